@@ -1,7 +1,7 @@
 """A simulated host, and the daemon's processes on it.
 
-A process that is killed is cancelled, and from that moment none of its ports does anything: what
-its `finally` blocks try is lost, as it is when a real process is killed.
+Killing a process cancels its tasks, and from that moment none of its ports does anything. Whatever
+its `finally` blocks try is therefore lost, as it is when a real process is killed.
 """
 
 import asyncio

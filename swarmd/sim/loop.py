@@ -1,9 +1,9 @@
 """An asyncio loop in virtual time, whose every choice comes from a seed.
 
-The selector never waits: it moves the clock to the next timer.  Ready callbacks are shuffled by the
-seed, so that each seed is another interleaving; tasks and futures hash to their sequence number, so
-that sets of them iterate alike in every process.  Nothing scheduled and nothing ready is a deadlock
-and raises.
+The selector never waits, but moves the clock to the next timer. Ready callbacks are shuffled by the
+seed, so that each seed gives another interleaving. Tasks and futures hash by their sequence number,
+so that sets of them iterate in the same order in every process. If nothing is scheduled and nothing
+is ready, the loop raises DeadlockError.
 """
 
 import asyncio
@@ -16,9 +16,10 @@ from typing import Any, TypeVar
 
 T = TypeVar("T")
 
-#: Knuth's multiplicative hash, in 60 bits.
-_SPREAD = 0x9E3779B97F4A7C15
-_WORD = (1 << 60) - 1
+#: The multiplier of Knuth's multiplicative hash.
+_HASH_MULTIPLIER = 0x9E3779B97F4A7C15
+#: Cuts a hash to 60 bits.
+_HASH_MASK = (1 << 60) - 1
 
 
 class DeadlockError(RuntimeError):
@@ -29,13 +30,14 @@ class _Task(asyncio.Task[T]):
     """A task that hashes alike in every run of a seed."""
 
     def __init__(self, sequence: int, coro: Any, **more: Any) -> None:
-        # Before asyncio puts it into its set of all tasks: one hash for all makes that a list.
+        # This must be set before asyncio adds the task to its set of all tasks. If all tasks had
+        # the same hash then, that set would be as slow as a list.
         self.sequence = sequence
         super().__init__(coro, **more)
 
     def __hash__(self) -> int:
-        # Spread: sets of consecutive numbers, with gaps where tasks ended, become long runs.
-        return self.sequence * _SPREAD & _WORD
+        # Consecutive hashes would form long runs in a set, which make it slow, so they are spread.
+        return self.sequence * _HASH_MULTIPLIER & _HASH_MASK
 
     def __eq__(self, other: object) -> bool:
         return self is other
@@ -47,26 +49,26 @@ class _Future(asyncio.Future[T]):
     sequence = 0
 
     def __hash__(self) -> int:
-        # Spread: sets of consecutive numbers, with gaps where tasks ended, become long runs.
-        return self.sequence * _SPREAD & _WORD
+        # The hashes are spread for the same reason as those of tasks.
+        return self.sequence * _HASH_MULTIPLIER & _HASH_MASK
 
     def __eq__(self, other: object) -> bool:
         return self is other
 
 
-class _NeverWaits(selectors.BaseSelector):
-    """Instead of waiting, virtual time passes."""
+class _VirtualTimeSelector(selectors.BaseSelector):
+    """A selector that advances virtual time instead of waiting."""
 
     def __init__(self) -> None:
         self.loop: SimLoop | None = None
         self._map: dict[Any, selectors.SelectorKey] = {}
 
     def register(self, *_: Any) -> selectors.SelectorKey:
-        """Not to be called."""
+        """Raise RuntimeError, because the simulation has no file descriptors."""
         raise RuntimeError("the simulation has no file descriptors")
 
     def unregister(self, *_: Any) -> selectors.SelectorKey:
-        """Not to be called."""
+        """Raise RuntimeError, because the simulation has no file descriptors."""
         raise RuntimeError("the simulation has no file descriptors")
 
     def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
@@ -99,12 +101,12 @@ class SimLoop(asyncio.SelectorEventLoop):
         self.steps = 0
         self._chance = Random(f"loop {seed}")
         self._sequence = 0
-        selector = _NeverWaits()
+        selector = _VirtualTimeSelector()
         super().__init__(selector)
         selector.loop = self
         self.set_task_factory(self._new_task)
-        self.set_exception_handler(self._unhandled)
-        #: exceptions that nobody retrieved: bugs
+        self.set_exception_handler(self._record_unhandled)
+        #: The exceptions that nobody retrieved. Each is a bug.
         self.unhandled: list[BaseException] = []
 
     def time(self) -> float:
@@ -128,7 +130,7 @@ class SimLoop(asyncio.SelectorEventLoop):
         self._sequence += 1
         return _Task(self._sequence, coro, loop=loop, context=context)
 
-    def _unhandled(self, _loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
+    def _record_unhandled(self, _loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
         error = context.get("exception")
         self.unhandled.append(error or RuntimeError(str(context.get("message"))))
 
@@ -148,17 +150,17 @@ class SimLoop(asyncio.SelectorEventLoop):
             self.now = timers[0].when()
         super()._run_once()  # type: ignore[misc]  # the turn of BaseEventLoop
 
-    # No self-pipe: nothing outside the simulation may wake it.
+    # The loop has no self-pipe, because nothing outside the simulation may wake it.
 
     def _make_self_pipe(self) -> None:
         self._ssock = self._csock = None
         self._internal_fds = 0
 
     def _close_self_pipe(self) -> None:
-        """There is none."""
+        """Do nothing, because there is no self-pipe."""
 
     def _write_to_self(self) -> None:
-        """Threads would do this; there are none."""
+        """Do nothing. Only other threads would wake the loop, and there are none."""
 
     def run_in_executor(self, *_: Any) -> Any:  # type: ignore[override]  # whatever it is given
         """Raises RuntimeError: only ports use threads, and the simulated ports have none."""

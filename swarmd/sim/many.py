@@ -1,6 +1,6 @@
 """Runs many seeds, prints the progress, and lists those that violated an invariant.
 
-A seed that fails stops none of the others, however it fails.
+However a seed fails, it does not stop the others.
 """
 
 import time
@@ -26,16 +26,16 @@ def run_each(one: Run, seeds: Sequence[int], jobs: int, mix: Mix) -> bool:
     failed: list[Outcome] = []
     done = 0
     began = time.perf_counter()
-    told = began
+    reported_at = began
     try:
-        for outcome in _outcomes(partial(_survive, one, mix), seeds, jobs):
+        for outcome in _run_seeds(partial(_run_catching, one, mix), seeds, jobs):
             done += 1
             click.echo(f"{outcome.report}\ndigest: {outcome.digest}")
             if outcome.violation:
                 failed.append(outcome)
             now = time.perf_counter()
-            if now - told >= TELL_S:
-                told = now
+            if now - reported_at >= TELL_S:
+                reported_at = now
                 click.echo(progress(done, len(seeds), len(failed), now - began), err=True)
     finally:
         click.echo(summary(done, failed), err=True)
@@ -56,7 +56,7 @@ def summary(done: int, failed: Sequence[Outcome]) -> str:
     return "\n".join([f"{done} seeds, {len(failed)} with a violation", *lines])
 
 
-def _outcomes(run_seed: Run, seeds: Sequence[int], jobs: int) -> Iterator[Outcome]:
+def _run_seeds(run_seed: Run, seeds: Sequence[int], jobs: int) -> Iterator[Outcome]:
     if jobs == 1:
         yield from map(run_seed, seeds)
         return
@@ -67,8 +67,8 @@ def _outcomes(run_seed: Run, seeds: Sequence[int], jobs: int) -> Iterator[Outcom
         pool.shutdown(cancel_futures=True)
 
 
-def _survive(run_seed: Run, mix: Mix, seed: int) -> Outcome:
-    """A run that ends with an exception has found something, too; alone, its seed shows where."""
+def _run_catching(run_seed: Run, mix: Mix, seed: int) -> Outcome:
+    """Run a seed, and report an exception as a violation. Running it alone shows the traceback."""
     try:
         return run_seed(seed)
     except Exception as error:

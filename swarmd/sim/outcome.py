@@ -16,29 +16,29 @@ class Mix(msgspec.Struct, frozen=True, kw_only=True):
 
     managers: int = 3
     workers: int = 2
-    #: the managers' records alone: no nodes, services or tasks
+    #: Run only Raft and the store, without nodes, services or tasks.
     only_managers: bool = False
-    #: the workload of `fleet` instead of the usual one
+    #: Run the workload `fleet` instead of the usual one.
     fleet: bool = False
-    #: the workload of `application` instead of the usual one
+    #: Run the workload `application` instead of the usual one.
     application: bool = False
-    #: the workload of `tenant` instead of the usual one
+    #: Run the workload `tenant` instead of the usual one.
     tenant: bool = False
-    #: the workload `releases.Canaries` instead of the usual one
+    #: Run the workload `releases.Canaries` instead of the usual one.
     canaries: bool = False
-    #: the usual workload gives most services a route; canaries get one, and verdicts
+    #: Give most services of the usual workload a route. Canaries get a route and verdicts.
     routes: bool = False
-    #: the swarm logs in to the registry of the tenant's images, again and again
+    #: Make the swarm log in repeatedly to the registry of the tenant's images.
     logins: bool = False
-    #: names of faults; empty = all of them
+    #: The names of the faults to inject. Empty means all of them.
     faults: tuple[str, ...] = ()
-    #: the workload of `outages` instead of the usual one
+    #: Run the workload `outages` instead of the usual one.
     ledger: bool = False
-    #: its clients know only a floating address
+    #: Let the clients of that workload know only a floating address.
     floating: bool = False
-    #: the workload of `followers` instead of the usual one
+    #: Run the workload `followers` instead of the usual one.
     followers: bool = False
-    #: the workload of `previews` instead of the usual one
+    #: Run the workload `previews` instead of the usual one.
     previews: bool = False
 
     def command(self, seed: int) -> str:
@@ -56,8 +56,9 @@ class Mix(msgspec.Struct, frozen=True, kw_only=True):
 MIX = Mix()
 
 
-#: In the words of a violation: an id; a host or a service.
+#: Finds an id in the text of a violation.
 _ID = re.compile(r"\b([0-9a-z]{25})\b")
+#: Finds the name of a host or a service in it.
 _NAME = re.compile(rf"\b(h\d+|{'|'.join((*NAMES, *CONTESTED, *FLEET, *SERVICES, *TENANT))})\b")
 
 
@@ -65,10 +66,11 @@ class Outcome(msgspec.Struct, frozen=True, kw_only=True):
     """The result of running one seed."""
 
     digest: str
-    #: the first invariant that did not hold, or empty
+    #: The first violation of an invariant, or "" if there was none.
     violation: str
-    #: requests that were answered, callbacks run
+    #: The number of requests that were answered.
     answered: int
+    #: The number of callbacks that the loop has run.
     steps: int
     #: the command that reproduces the run
     command: str

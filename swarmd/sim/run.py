@@ -35,13 +35,15 @@ from swarmd.sim.workloads.workload import ACME, Workload
 from swarmd.sim.world import World
 from swarmd.wire.swarm import InitRequest, JoinRequest
 
-#: Virtual seconds of faults, and the time limit for converging afterwards.
+#: The virtual seconds during which faults are injected.
 SAFETY_S = 45.0
+#: The time limit for converging afterwards.
 LIVENESS_S = 120.0
-#: Virtual seconds in which daemons without a swarm are up.
+#: The virtual seconds that daemons may take to start, before they are in a swarm.
 START_S = 5.0
-#: Part of the requests that are about nodes: in the usual workload, and in the others.
+#: The share of the requests that change nodes, in the usual workload.
 OPERATIONS = 0.3
+#: The same share in the other workloads.
 FEWER_OPERATIONS = 0.08
 #: How many faults may overlap.
 FAULTS = 2
@@ -54,11 +56,12 @@ def run(
 ) -> Outcome:
     """Run a seed; `prepare` may change the world first, such as to plant a bug."""
     loop = SimLoop(seed)
-    gc.disable()  # a collection at another moment must not be another run
+    gc.disable()  # The moment of a garbage collection must not change the run.
     try:
         simulation: Sitting | _Run
         if mix.only_managers:
-            world: World = (council := Council(loop, seed, mix.managers))
+            council = Council(loop, seed, mix.managers)
+            world: World = council
             prepare(world)
             simulation = Sitting(council, mix)
         else:
@@ -122,13 +125,13 @@ class _Run:
 
     @property
     def answered(self) -> int:
-        """Requests that were."""
+        """The number of answered requests."""
         return self._client.answered
 
     async def all(self) -> None:
         """Boot the swarm, inject faults, heal them, and check the result."""
         async with asyncio.TaskGroup() as group:
-            looking = group.create_task(self._look())
+            looking = group.create_task(self._check_managers())
             await self._boot()
             if isinstance(self._workload, Application | Tenant | Workload):
                 await self._workload.begin()
@@ -143,7 +146,7 @@ class _Run:
             self._world.shut_down()
             await asyncio.sleep(2)  # let what was cancelled unwind
 
-    async def _look(self) -> None:
+    async def _check_managers(self) -> None:
         while not self._world.violations:
             self._checkers.look()
             await asyncio.sleep(0.05)
@@ -184,8 +187,15 @@ class _Run:
             or mix.followers
             or mix.previews
         )
-        special_s = FLEET_S if mix.fleet else FOLLOWERS_S if mix.followers else APPLICATION_S
-        end = self._world.loop.now + (SAFETY_S if is_usual else special_s)
+        if is_usual:
+            duration_s = SAFETY_S
+        elif mix.fleet:
+            duration_s = FLEET_S
+        elif mix.followers:
+            duration_s = FOLLOWERS_S
+        else:
+            duration_s = APPLICATION_S
+        end = self._world.loop.now + duration_s
         async with asyncio.TaskGroup() as group:
             tasks = [group.create_task(self._fault_until(end)) for _ in range(FAULTS)]
             if is_usual:
@@ -195,10 +205,10 @@ class _Run:
                 is_about_nodes = self._chance.random() < (
                     OPERATIONS if is_usual else FEWER_OPERATIONS
                 )
-                asked = self._operator if is_about_nodes else self._workload
-                tasks.append(group.create_task(asked.once()))
+                actor = self._operator if is_about_nodes else self._workload
+                tasks.append(group.create_task(actor.once()))
             if self._world.violations:
-                for task in tasks:  # nothing more is to be learned, and it may take long
+                for task in tasks:  # They would reveal nothing more, and may take long.
                     task.cancel()
         self._rivals.judge()
 
@@ -218,9 +228,9 @@ class _Run:
             mending = group.create_task(self._operator.mend())
             # An abandoned deployment takes a minute to fail, and its rollback may take another.
             within_s = LIVENESS_S * (1.5 if self._mix.application or self._mix.followers else 1)
-            is_well = await world.until(lambda: not self._unwell(), within_s)
+            is_well = await world.until(lambda: not self._find_final_problem(), within_s)
             if not is_well and not world.violations:
-                problem = self._unwell()
+                problem = self._find_final_problem()
                 world.violate(
                     f"not converged {within_s:g} s after everything was healed: {problem}"
                 )
@@ -228,7 +238,7 @@ class _Run:
         await self._rivals.look()
         self._rivals.judge()
 
-    def _unwell(self) -> str:
+    def _find_final_problem(self) -> str:
         view = self._checkers.newest
         if view is None:
             return "no manager has a state"

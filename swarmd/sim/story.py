@@ -15,8 +15,8 @@ from swarmd.store.apply import Touched
 from swarmd.store.entry import Kind
 from swarmd.store.view import View
 
-#: Of the trace: told always.
-_FAULTS = ("fault", "kill", "start", "ended", "cut", "leaves", "joins")
+#: The events of the trace that are always printed.
+_ALWAYS_PRINTED = ("fault", "kill", "start", "ended", "cut", "leaves", "joins")
 
 
 class Story:
@@ -26,26 +26,32 @@ class Story:
         self._world = world
         self._about = about
         self._tell = tell
-        #: service → its name, those that are gone too
+        #: The name of each service by its id, including removed services.
         self._names: dict[str, str] = {}
-        world.on_newer.append(self._newer)
-        world.trace.listener = self._traced
+        world.on_newer.append(self._on_newer_state)
+        world.trace.listener = self._on_trace_event
 
-    def _say(self, what: str) -> None:
+    def _print_event(self, what: str) -> None:
         self._tell(f"{self._world.loop.now:9.3f} s  {what}")
 
     # ---- the state
 
-    def _newer(self, before: View | None, view: View, touched: Sequence[Touched] | None) -> None:
+    def _on_newer_state(
+        self, before: View | None, view: View, touched: Sequence[Touched] | None
+    ) -> None:
         for service in view.services().values():
             self._names[service.id] = service.name
-        records = _all(view) if touched is None else dict.fromkeys((t.kind, t.id) for t in touched)
+        records = (
+            _list_all_keys(view)
+            if touched is None
+            else dict.fromkeys((change.kind, change.id) for change in touched)
+        )
         for kind, identity in records:
-            old = _record(before, kind, identity)
-            new = _record(view, kind, identity)
+            old = _find_record(before, kind, identity)
+            new = _find_record(view, kind, identity)
             if old != new and self._is_about(old or new):
-                text = f"{kind} {identity} is gone" if new is None else _described(view, new)
-                self._say(f"{view.index:5}: {text}{self._owner(new)}")
+                text = f"{kind} {identity} is gone" if new is None else _describe_record(view, new)
+                self._print_event(f"{view.index:5}: {text}{self._describe_owner(new)}")
 
     def _is_about(self, record: Task | Service | Node | None) -> bool:
         match record:
@@ -63,27 +69,27 @@ class Story:
                 return False
         return any(name.startswith(self._about) for name in names)
 
-    def _owner(self, record: Task | Service | Node | None) -> str:
+    def _describe_owner(self, record: Task | Service | Node | None) -> str:
         return f" ({self._names.get(record.service_id)})" if isinstance(record, Task) else ""
 
     # ---- the world
 
-    def _traced(self, _now: Seconds, parts: tuple[object, ...]) -> None:
-        is_told = parts[0] in _FAULTS
+    def _on_trace_event(self, _now: Seconds, parts: tuple[object, ...]) -> None:
+        is_printed = parts[0] in _ALWAYS_PRINTED
         if parts[0] in ("engine", "acknowledged", "refused", "operation"):
-            is_told = any(self._about in str(part) for part in parts[1:])
-        if is_told:
-            self._say("       " + " ".join(map(str, parts)))
+            is_printed = any(self._about in str(part) for part in parts[1:])
+        if is_printed:
+            self._print_event("       " + " ".join(map(str, parts)))
 
 
-def _all(view: View) -> Iterator[tuple[Kind, str]]:
-    """A snapshot came: everything may be another."""
+def _list_all_keys(view: View) -> Iterator[tuple[Kind, str]]:
+    """Yield the key of every record. After a snapshot, any of them may have changed."""
     yield from ((Kind.NODE, node_id) for node_id in view.nodes())
     yield from ((Kind.SERVICE, service_id) for service_id in view.services())
     yield from ((Kind.TASK, task.id) for task in view.tasks())
 
 
-def _record(view: View | None, kind: Kind, identity: str) -> Task | Service | Node | None:
+def _find_record(view: View | None, kind: Kind, identity: str) -> Task | Service | Node | None:
     if view is None:
         return None
     match kind:
@@ -97,7 +103,7 @@ def _record(view: View | None, kind: Kind, identity: str) -> Task | Service | No
             return None
 
 
-def _described(view: View, record: Task | Service | Node) -> str:
+def _describe_record(view: View, record: Task | Service | Node) -> str:
     match record:
         case Task():
             node = view.node(record.node_id)
@@ -109,8 +115,8 @@ def _described(view: View, record: Task | Service | Node) -> str:
                 f"to be {record.desired_state}; {words}"
             )
         case Service():
-            told = record.update_status
-            update = f"{told.state}: {told.message}" if told else "none"
+            update_status = record.update_status
+            update = f"{update_status.state}: {update_status.message}" if update_status else "none"
             return f"service {record.id} {record.name}: spec {record.spec_version}, update {update}"
         case Node():
             parts = (record.status.state, record.spec.availability, record.spec.role, record.role)

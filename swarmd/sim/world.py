@@ -1,8 +1,8 @@
 """The simulated world: hosts with disks, clocks, engines and daemons, and their network.
 
-Everything that happens follows from the seed.  A life of a daemon is a `Process`: the real `Daemon`
-on simulated ports.  The world also keeps what must be seen from outside: who led in which term, what
-state each manager had at which index (`checkers`), and the trace.
+Everything that happens follows from the seed. Each life of a daemon is a `Process` that runs the
+real `Daemon` on simulated ports. The world also keeps the trace and the violations, and calls the
+checks through its `on_` hooks.
 """
 
 import asyncio
@@ -44,7 +44,7 @@ from swarmd.sim.trace import Trace
 from swarmd.store.apply import Touched
 from swarmd.store.view import View
 
-#: Small files: the simulated disk keeps each byte twice.
+#: Journal files are small, because the simulated disk keeps each byte twice.
 RAFT = RaftConfig(journal_step_bytes=1 << 15, segment_bytes=1 << 20)
 
 #: systemd's pause before it starts a daemon again that has ended (packaging/swarmd.service).
@@ -62,11 +62,11 @@ class Machine:
         self.undisturbed_since = 0.0
         self.started_at = 0.0
         self.lives = 0
-        #: the daemon has found that it can run here
+        #: Whether the daemon has finished starting.
         self.is_up = False
-        #: it was asked to leave the swarm: its containers go
+        #: Whether it was asked to leave the swarm, which removes its containers.
         self.is_leaving = False
-        #: what systemd hands to the next daemon
+        #: The socket that systemd hands to the next daemon.
         self.held_socket: HeldSocket | None = HeldSocket(SWARMD_PATH, inode=1)
 
     @property
@@ -95,7 +95,7 @@ class World:
         self.seed = seed
         self.chance = Random(f"world {seed}")
         self.trace = Trace(loop.time)
-        #: oldest first
+        #: The violated invariants, oldest first.
         self.violations: list[str] = []
         self._is_over = False
         self.servers = Servers()
@@ -106,16 +106,17 @@ class World:
         self.fabric = Fabric(loop, Random(f"net {seed}"), self.trace)
         self.registry = Registry()
         self.follower: Follower | None = None
-        #: `--allow` of the daemons that start
+        #: The `--allow` options of the daemons that start from now on.
         self.grants: tuple[str, ...] = ()
         self.storage = Storage()
         self.segment = Segment(self.fabric)
         self.machines = [self._machine(number) for number in range(1, count + 1)]
-        #: called with each new life
+        #: Called each time a daemon starts.
         self.on_life: Callable[[Machine], None] = lambda _machine: None
         #: called when an engine creates, starts or removes a container
         self.on_act: Callable[[Machine, str, Container], None] = lambda *_: None
-        #: called with each state that nobody had yet: (before, after, what was touched)
+        #: Called with each state that no manager had reached before. The arguments are the previous
+        #: state, the new one, and the records that were touched.
         self.on_newer: list[Callable[[View | None, View, Sequence[Touched] | None], None]] = []
 
     def _machine(self, number: int) -> Machine:
@@ -133,7 +134,7 @@ class World:
         return machine
 
     def _host_at(self, address: str) -> Host:
-        return next(m.host for m in self.machines if m.host.address == address)
+        return next(machine.host for machine in self.machines if machine.host.address == address)
 
     def _acted(self, machine: Machine, what: str, container: Container) -> None:
         self.trace("engine", machine.name, what, container.name)
@@ -228,7 +229,7 @@ class World:
             self.start(machine)
 
     def kill(self, machine: Machine, *, power: bool = False) -> None:
-        """Kill -9 of the daemon, or a power failure of its host."""
+        """Kill the daemon with SIGKILL. With `power`, its whole host loses power."""
         host = machine.host
         process = machine.host.process
         if process is None:

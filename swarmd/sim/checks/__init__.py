@@ -1,11 +1,13 @@
 """The invariants that every seed must keep.
 
-Modules:
+Checks only observe. Those for safety look at each new state of the store and each action of an
+engine, and call `World.violate`. Those for liveness look at the final state, once all faults are
+healed, and return what is still wrong with it.
 
-    checkers            invariants
+    checkers            the invariants of tasks, nodes and addresses
     agreement           managers agree on leaders, records and responses
-    history             linearizability
-    room                placement rules
+    history             the clients' operations are linearizable
+    room                the placement rules
     reaching            traffic reaches the right tasks
     ending              the final state
     fleet_checks        scheduled, autoscaled, rebalanced and stateful services

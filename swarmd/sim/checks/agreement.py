@@ -1,4 +1,4 @@
-"""What managers must agree on: who leads, what is written, what clients were told."""
+"""Checks that managers agree on who leads, on what is written, and on what clients were told."""
 
 import hashlib
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -18,7 +18,8 @@ from swarmd.store.rows import ROW_OF, ROWS
 from swarmd.store.store import Store
 from swarmd.store.view import View
 
-#: Whole states are compared this often; in between, what each batch wrote.
+#: Whole states are compared at every such index. In between, only the records that each batch wrote
+#: are compared.
 WHOLE_EVERY = 50
 
 
@@ -62,12 +63,12 @@ class Agreement:
         self._acknowledged = acknowledged
         self._trace = trace
         self._violate = violate
-        self._told = applied
-        #: (what, index) → digest of it, of whoever came there first
-        self._states: dict[tuple[str, int], bytes] = {}
-        #: term → who led in it
+        self._on_applied = applied
+        #: For each kind of content and log index, the digest of the first manager that reached it.
+        self._digests: dict[tuple[str, int], bytes] = {}
+        #: The name of the leader of each term.
         self._leaders: dict[int, str] = {}
-        #: those that are watched; kept, so that none gets another's id
+        #: The replicas that are being watched. Keeping them alive prevents a reuse of their ids.
         self._watched: list[Replica] = []
 
     def look(self, replicas: Sequence[tuple[str, Replica]]) -> None:
@@ -75,79 +76,82 @@ class Agreement:
         for name, replica in replicas:
             if not any(replica is other for other in self._watched):
                 self._watched.append(replica)
-                self._remembers(name, replica.store.view())
-                replica.store.watch(partial(self._applied, name, replica.store))
+                self._check_acknowledged(name, replica.store.view())
+                replica.store.watch(partial(self._check_applied, name, replica.store))
         statuses = [(name, replica, replica.raft.status()) for name, replica in replicas]
-        # Of all that can be asked now: whoever led a moment ago may not know yet that it does not.
+        # Only the leader of the newest term must have all writes. A former leader may not know yet
+        # that it was replaced.
         newest = max([*self._leaders, *(status.term for _, _, status in statuses)], default=0)
         for name, replica, status in statuses:
             if status.is_leader:
-                self._leads(name, status.term)
+                self._check_one_leader(name, status.term)
                 if replica.is_leader() and status.term == newest:
-                    self._knows_all(name, replica.store.view())
+                    self._check_leader_has_all(name, replica.store.view())
 
-    def _leads(self, name: str, term: int) -> None:
-        """One leader in a term."""
+    def _check_one_leader(self, name: str, term: int) -> None:
+        """Check that a term has only one leader."""
         other = self._leaders.setdefault(term, name)
         if other != name:
             self._violate(f"two leaders in term {term}: {other} and {name}")
 
-    def _knows_all(self, name: str, view: View) -> None:
-        """The newest leader has everything that was acknowledged."""
+    def _check_leader_has_all(self, name: str, view: View) -> None:
+        """Check that the newest leader has every write that was acknowledged."""
         for write in self._acknowledged.values():
             if view.answered(write.request_id) != write.index:
-                self._misses(f"{name}, the leader,", view, write)
+                self._report_missing(f"{name}, the leader,", view, write)
 
-    def _applied(self, name: str, store: Store, touched: Sequence[Touched] | None) -> None:
+    def _check_applied(self, name: str, store: Store, touched: Sequence[Touched] | None) -> None:
         view = store.view()
         self._trace("applied", name, view.index)
-        self._remembers(name, view)
+        self._check_acknowledged(name, view)
         if touched is not None:
-            self._agree(name, view, "batch", _written(view, touched))
-            self._has_reasons(store.last_batch)
+            self._check_agreement(name, view, "batch", _list_written(view, touched))
+            self._check_reasons(store.last_batch)
         if touched is None or view.index % WHOLE_EVERY == 0:
-            self._agree(name, view, "state", _whole(view))
-            self._agree(name, view, "history", _events(view))
-        self._told(name, view, touched)
+            self._check_agreement(name, view, "state", _list_all_records(view))
+            self._check_agreement(name, view, "history", _list_events(view))
+        self._on_applied(name, view, touched)
 
-    def _has_reasons(self, batch: Sequence[Entry]) -> None:
-        """Every change that control makes has a reason."""
+    def _check_reasons(self, batch: Sequence[Entry]) -> None:
+        """Check that every change that control makes has a reason."""
         for entry in batch:
             if entry.principal == CONTROL and entry.feature_level >= HISTORY_LEVEL:
                 for change in entry.changes:
                     if reason_of(change) is None:
                         self._violate(f"control made a change without a reason: {change}")
 
-    def _remembers(self, name: str, view: View) -> None:
-        """What clients were told of is in every state from then on."""
+    def _check_acknowledged(self, name: str, view: View) -> None:
+        """Check that a state has every acknowledged write up to its index."""
         for write in self._acknowledged.values():
             if write.is_missing(view):
-                self._misses(name, view, write)
+                self._report_missing(name, view, write)
 
-    def _misses(self, who: str, view: View, write: Acknowledged) -> None:
+    def _report_missing(self, who: str, view: View, write: Acknowledged) -> None:
         self._violate(
             f"{who} is at index {view.index} and misses {write.what}, which was acknowledged at "
             f"{write.index}"
         )
 
-    def _agree(self, name: str, view: View, what: str, records: Iterator[msgspec.Struct]) -> None:
-        """Two managers have the same at one index."""
-        shown = [_as_read(_without_key(record)) for record in records]
+    def _check_agreement(
+        self, name: str, view: View, what: str, records: Iterator[msgspec.Struct]
+    ) -> None:
+        """Check that all managers have the same records at one index."""
+        shown = [_round_trip(_without_key(record)) for record in records]
         digest = hashlib.sha256(msgspec.msgpack.encode(shown)).digest()
-        if self._states.setdefault((what, view.index), digest) != digest:
+        if self._digests.setdefault((what, view.index), digest) != digest:
             self._violate(f"{name} disagrees with another manager on {what} at index {view.index}")
 
 
-def _as_read(record: msgspec.Struct) -> msgspec.Struct:
-    """As every manager but the one that proposed it has it.
+def _round_trip(record: msgspec.Struct) -> msgspec.Struct:
+    """Encode and decode a record, as every manager has done except the one that proposed it.
 
-    Equal records are not always encoded alike: a default is left out only if it is the very object,
-    and "0" out of a client's JSON is another "0".
+    Equal records are not always encoded alike. A default is left out only if it is the identical
+    object, and a "0" from a client's JSON is not identical to the default "0".
     """
     return msgspec.msgpack.decode(msgspec.msgpack.encode(record), type=type(record))
 
 
-def _written(view: View, touched: Sequence[Touched]) -> Iterator[msgspec.Struct]:
+def _list_written(view: View, touched: Sequence[Touched]) -> Iterator[msgspec.Struct]:
     """The records that a batch wrote, as they are after it."""
     for change in touched:
         yield change
@@ -157,17 +161,17 @@ def _written(view: View, touched: Sequence[Touched]) -> Iterator[msgspec.Struct]
 
 
 def _without_key(record: msgspec.Struct) -> msgspec.Struct:
-    """A manager that starts again reads a secret that is gone by now without its key."""
+    """Clear a secret's key, because a restarted manager replays a deleted secret without it."""
     return msgspec.structs.replace(record, key=b"") if isinstance(record, Sealed) else record
 
 
-def _whole(view: View) -> Iterator[msgspec.Struct]:
+def _list_all_records(view: View) -> Iterator[msgspec.Struct]:
     """Every record."""
     for row in ROWS:
         yield from sorted(row.each(view), key=row.id_of)
 
 
-def _events(view: View) -> Iterator[msgspec.Struct]:
+def _list_events(view: View) -> Iterator[msgspec.Struct]:
     """Every event of the history."""
     for log in (view.object_history, view.task_history):
         for chunk in reversed(log.chunks()):

@@ -1,6 +1,7 @@
-"""The five rules of deployments (docs/reference/deployments.md), as invariants of the application workload.
+"""Checks the five rules of deployments (docs/reference/deployments.md) in the application workload.
 
-They judge by what the engines really did, and by the names of images: one named `SICK` never works.
+The checks judge by what the engines really did, and by the names of images: an image named `SICK`
+never works.
 """
 
 from collections.abc import Iterator, Set
@@ -29,7 +30,7 @@ from swarmd.stacks.content import open_deployment, revisions
 from swarmd.stacks.progress import State, judged
 from swarmd.store.view import View
 
-#: After a power cut, the first states may hold decisions from before it.
+#: For this long after a power cut, new states may still hold decisions that were made before it.
 _REPLAY_S = 0.9
 
 
@@ -41,23 +42,25 @@ class ApplicationChecks:
         self._newest: View | None = None
         #: the newest release whose migration has really exited with 0
         self._migrated = -1
-        #: the boots of all hosts when a database last ran, and when a state first showed newer ones
+        #: The boot count of each host when a database last ran.
         self._boots: list[int] = []
+        #: When a state was first seen after all hosts had booted again.
         self._rebooted_at: float | None = None
         #: tasks that their host or engine has stopped
         self._cut_off: set[str] = set()
-        #: (service, slot) that a broken release added, or took from an unfinished one before it ran
-        self._idle: set[tuple[str, int]] = set()
-        self._also_acted = world.on_act
-        world.on_act = self._acted
-        world.on_newer.append(self._newer)
+        #: The service and number of each slot that a broken release added, or took over from an
+        #: unfinished release before its task ran.
+        self._idle_slots: set[tuple[str, int]] = set()
+        self._previous_on_act = world.on_act
+        world.on_act = self._on_act
+        world.on_newer.append(self._on_newer_state)
 
-    def _acted(self, machine: Machine, what: str, container: Container) -> None:
-        self._also_acted(machine, what, container)
+    def _on_act(self, machine: Machine, what: str, container: Container) -> None:
+        self._previous_on_act(machine, what, container)
         name = container.name.partition(".")[0]
         task_id = container.labels.get(TASK_ID_LABEL, "")
         if what == "exit" and name == MIGRATE and container.exit_code == 0:
-            self._migrated = max(self._migrated, _release(container.image))
+            self._migrated = max(self._migrated, _parse_release(container.image))
         if what == "cut off":
             self._cut_off.add(task_id)
         if (
@@ -66,13 +69,13 @@ class ApplicationChecks:
             and self._newest
             and (task := self._newest.task(task_id))
         ):
-            needs = _needs(self._newest.spec_of(task))
+            needs = _read_needed_migration(self._newest.spec_of(task))
             if needs > self._migrated:
                 self._world.violate(
                     f"{WEB}: task {task_id} started before migration {needs} had completed"
                 )
 
-    def _newer(self, before: View | None, view: View, _touched: object) -> None:
+    def _on_newer_state(self, before: View | None, view: View, _touched: object) -> None:
         self._newest = view
         has_lost_database = self._has_lost_database()
         if not before:
@@ -81,12 +84,12 @@ class ApplicationChecks:
             assert before is not None
             self._note_idle_slots(before, view, service)
             problems = [
-                *_keeps_what_works(before, view, service),
-                *_starts_first(before, view, service),
-                *self._blames_no_task(view, service),
-                *_lets_work_end(before, view, service),
+                *_check_keeps_what_works(before, view, service),
+                *_check_start_first(before, view, service),
+                *self._check_interruptions(view, service),
+                *_check_finished_work(before, view, service),
             ]
-            if service.name == WEB and has_lost_database and _placed(before, view, service):
+            if service.name == WEB and has_lost_database and _list_placed(before, view, service):
                 problems.append("a task was placed by a status from before the power cut")
             for problem in problems:
                 self._world.violate(f"{service.name}: {problem}")
@@ -101,11 +104,11 @@ class ApplicationChecks:
             if task.is_wanted and not task.is_running
             if specs[task.spec_version].is_untried and not _is_sick(before.spec_of(task))
         }
-        for task in _created(before, view, service):
+        for task in _list_created(before, view, service):
             if not _is_sick(view.spec_of(task)):
-                self._idle.discard((service.name, task.slot))
+                self._idle_slots.discard((service.name, task.slot))
             elif task.slot not in known or task.slot in unfinished:
-                self._idle.add((service.name, task.slot))
+                self._idle_slots.add((service.name, task.slot))
 
     def _has_lost_database(self) -> bool:
         """Whether every host has lost power since a database last ran."""
@@ -126,14 +129,14 @@ class ApplicationChecks:
         self._rebooted_at = self._rebooted_at or now
         return now > self._rebooted_at + _REPLAY_S
 
-    def _blames_no_task(self, view: View, service: Service) -> Iterator[str]:
-        """The host's troubles are no success, no failed attempt and no failed update."""
+    def _check_interruptions(self, view: View, service: Service) -> Iterator[str]:
+        """Check that a host's fault never counts as a task's result, or fails an update."""
         tasks = view.tasks_of(service.id)
         for task in tasks.values():
             is_result = task.has_failed or task.state is TaskState.COMPLETE
             if task.id in self._cut_off and is_result and not task.is_overdue:
                 yield f"task {task.id} was stopped by its host, and counts as {task.state}"
-            last = _predecessor(view, task)
+            last = _find_predecessor(view, task)
             if last and last.status.is_interrupted and len(task.restarts) > len(last.restarts):
                 yield f"the interruption of task {last.id} used an attempt"
         if service.update_status:
@@ -142,14 +145,18 @@ class ApplicationChecks:
                     yield f"the interruption of task {task_id} failed the update"
 
     def unsettled(self, view: View) -> str:
-        """The first problem in the final state; empty if there is none."""
+        """Return the first problem in the final state, or "" if there is none."""
         managers = (machine.manager for machine in self._world.live() if machine.manager)
         now = max((manager.store.now() for manager in managers), default=view.time)
-        return (*_ends(view, now), *_serves(view, self._idle), "")[0]
+        problems = [
+            *_check_deployments_ended(view, now),
+            *_check_replicas_run(view, self._idle_slots),
+        ]
+        return problems[0] if problems else ""
 
 
-def _keeps_what_works(before: View, view: View, service: Service) -> Iterator[str]:
-    """Neither a rollback nor a restart brings a version that has never worked."""
+def _check_keeps_what_works(before: View, view: View, service: Service) -> Iterator[str]:
+    """Check that neither a rollback nor a restart brings in a version that has never worked."""
     old = before.service(service.id)
     has_worked = last_good(view, service) or any(
         0 < task.running_at < view.time - UPDATE_MONITOR
@@ -165,16 +172,20 @@ def _keeps_what_works(before: View, view: View, service: Service) -> Iterator[st
         or statuses[0] != statuses[1]
     ):
         return
-    for task in _created(before, view, service):
+    for task in _list_created(before, view, service):
         others = [
-            t for t in before.tasks_of(service.id).values() if t.slot == task.slot and t.is_wanted
+            other
+            for other in before.tasks_of(service.id).values()
+            if other.slot == task.slot and other.is_wanted
         ]
-        if _is_sick(view.spec_of(task)) and not any(_is_sick(before.spec_of(t)) for t in others):
+        if _is_sick(view.spec_of(task)) and not any(
+            _is_sick(before.spec_of(other)) for other in others
+        ):
             yield f"task {task.id} brings a broken version into its slot while the update is paused"
 
 
-def _starts_first(before: View, view: View, service: Service) -> Iterator[str]:
-    """With start-first and room, a broken release stops no task that works."""
+def _check_start_first(before: View, view: View, service: Service) -> Iterator[str]:
+    """Check that a broken start-first release stops no working task, if there is room."""
     spec = view.scaled_spec(service)
     config = spec.update_config
     placement = spec.task_template.placement
@@ -187,20 +198,20 @@ def _starts_first(before: View, view: View, service: Service) -> Iterator[str]:
         nodes = (state.node(task.node_id) for state in (before, view))
         is_stopped = old and old.is_wanted and task.desired_state is TaskState.SHUTDOWN
         is_moved = any(
-            t.is_wanted and t.is_running and t.slot == task.slot
-            for t in view.tasks_of(service.id).values()
+            other.is_wanted and other.is_running and other.slot == task.slot
+            for other in view.tasks_of(service.id).values()
         )
         if (
             is_stopped
             and task.is_running
             and not is_moved
-            and all(n and not n.is_invalid for n in nodes)
+            and all(node and not node.is_invalid for node in nodes)
         ):
             yield f"task {task.id} worked, and was stopped for a version that does not"
 
 
-def _lets_work_end(before: View, view: View, service: Service) -> Iterator[str]:
-    """Exiting with 0 fails no update, and a scheduled run that is over stays over."""
+def _check_finished_work(before: View, view: View, service: Service) -> Iterator[str]:
+    """Check that exiting with 0 fails no update, and that a finished scheduled run stays finished."""
     status = service.update_status
     tasks = view.tasks_of(service.id)
     culprit = (
@@ -211,18 +222,18 @@ def _lets_work_end(before: View, view: View, service: Service) -> Iterator[str]:
     if service.name == MIGRATE and culprit and culprit.state is TaskState.COMPLETE:
         yield f"task {culprit.id} did its work, and failed the update"
     if service.name == DUMP and view.spec(service).slots is None:
-        for task in _created(before, view, service):
+        for task in _list_created(before, view, service):
             run = [
-                t
-                for t in before.tasks_of(service.id).values()
-                if t.job_iteration == task.job_iteration
+                other
+                for other in before.tasks_of(service.id).values()
+                if other.job_iteration == task.job_iteration
             ]
             if run and not any(member.is_wanted for member in run):
                 yield f"task {task.id} joins a run that is over"
 
 
-def _ends(view: View, now: int) -> Iterator[str]:
-    """Every deployment ends.  An atomic one leaves no broken version behind."""
+def _check_deployments_ended(view: View, now: int) -> Iterator[str]:
+    """Check that every deployment has ended, and that no atomic one left a broken version."""
     services = view.services_in(STACK)
     if watched := open_deployment(view, STACK):
         yield f"the atomic deployment of revision {watched.number} has not ended"
@@ -239,11 +250,13 @@ def _ends(view: View, now: int) -> Iterator[str]:
                     yield f"{DUMP}: task {task.id} outlasts its time limit"
 
 
-def _serves(view: View, idle: Set[tuple[str, int]]) -> Iterator[str]:
-    """As long as a database runs, a failed release costs one replica of a good version at most."""
+def _check_replicas_run(view: View, idle: Set[tuple[str, int]]) -> Iterator[str]:
+    """Check that a failed release costs at most one good replica, as long as a database runs."""
     running = {
         service.name: {
-            t.slot for t in view.tasks_of(service.id).values() if t.is_wanted and t.is_running
+            task.slot
+            for task in view.tasks_of(service.id).values()
+            if task.is_wanted and task.is_running
         }
         for service in view.services().values()
     }
@@ -256,37 +269,39 @@ def _serves(view: View, idle: Set[tuple[str, int]]) -> Iterator[str]:
             continue
         spec = view.scaled_spec(service)
         is_limited = spec.task_template.placement and spec.task_template.placement.max_replicas
-        owed = min(spec.replicas, ready) if is_limited else spec.replicas
+        expected = min(spec.replicas, ready) if is_limited else spec.replicas
         is_paused = service.update_status is not None and service.update_status.state.is_paused
-        added = {t.slot for t in view.tasks_of(service.id).values() if (name, t.slot) in idle}
-        if len(running[name] | added) < owed - (is_paused or _is_sick(spec)):
-            yield f"{name}: {len(running[name])} of {owed} tasks run"
+        added = {
+            task.slot for task in view.tasks_of(service.id).values() if (name, task.slot) in idle
+        }
+        if len(running[name] | added) < expected - (is_paused or _is_sick(spec)):
+            yield f"{name}: {len(running[name])} of {expected} tasks run"
 
 
 def _is_sick(spec: ServiceSpec) -> bool:
     return spec.image.startswith(SICK)
 
 
-def _release(image: str) -> int:
+def _parse_release(image: str) -> int:
     return int(image.partition("@")[0].partition(":")[2])
 
 
-def _needs(spec: ServiceSpec) -> int:
+def _read_needed_migration(spec: ServiceSpec) -> int:
     container = spec.task_template.container_spec
     assert container is not None
     return int(container.env[0].removeprefix(f"{NEEDS}="))
 
 
-def _created(before: View, view: View, service: Service) -> list[Task]:
+def _list_created(before: View, view: View, service: Service) -> list[Task]:
     return [task for task in view.tasks_of(service.id).values() if before.task(task.id) is None]
 
 
-def _placed(before: View, view: View, service: Service) -> list[Task]:
+def _list_placed(before: View, view: View, service: Service) -> list[Task]:
     placed = (task for task in view.tasks_of(service.id).values() if task.takes_room)
     return [task for task in placed if not ((old := before.task(task.id)) and old.takes_room)]
 
 
-def _predecessor(view: View, task: Task) -> Task | None:
+def _find_predecessor(view: View, task: Task) -> Task | None:
     """The last earlier task of the same slot and version."""
     earlier = (
         other

@@ -29,10 +29,12 @@ class Checkers:
     def __init__(self, world: World, client: Client) -> None:
         self._world = world
         self._client = client
-        self._agreement = Agreement(client.acknowledged, world.trace, world.violate, self._applied)
-        #: task → (state's rank, node)
+        self._agreement = Agreement(
+            client.acknowledged, world.trace, world.violate, self._on_applied
+        )
+        #: The rank of each task's state, and its node, when the task was last seen.
         self._tasks: dict[str, tuple[int, str]] = {}
-        #: the newest state that anybody has
+        #: The newest state that any manager has.
         self.newest: View | None = None
         self._payloads = PayloadChecks(world)
         self._jobs = JobChecks(world)
@@ -42,51 +44,57 @@ class Checkers:
     def look(self) -> None:
         """Start watching new managers, and check the current leaders."""
         live = self._world.live()
-        self._agreement.look([(m.name, manager) for m in live if (manager := m.manager)])
+        self._agreement.look(
+            [(machine.name, manager) for machine in live if (manager := machine.manager)]
+        )
 
     # ---- a manager applied a batch
 
-    def _applied(self, _name: str, view: View, touched: Sequence[Touched] | None) -> None:
+    def _on_applied(self, _name: str, view: View, touched: Sequence[Touched] | None) -> None:
         if self.newest is None or view.index > self.newest.index:
             before = self.newest
             self.newest = view
-            self._newer(before, view, touched)
+            self._check_new_state(before, view, touched)
         # A new manager replays old entries, in which a node may have been down with good cause.
         if view.index == self.newest.index and any(
             change.kind is Kind.NODE for change in touched or ()
         ):
-            for node in _reach(view, touched)[1].values():
-                self._down(node)
+            for node in _find_affected(view, touched)[1].values():
+                self._check_down_node(node)
 
-    def _newer(self, before: View | None, view: View, touched: Sequence[Touched] | None) -> None:
-        """A state that nobody had yet."""
+    def _check_new_state(
+        self, before: View | None, view: View, touched: Sequence[Touched] | None
+    ) -> None:
+        """Check a state that no manager had reached before."""
         self._payloads.learn(view)
-        tasks, nodes = _reach(view, touched)
+        tasks, nodes = _find_affected(view, touched)
         for task in tasks:
-            self._moved(task)
-            self._placed(before, view, task)
+            self._check_task_progress(task)
+            self._check_placement(before, view, task)
         for node in nodes.values():
-            self._fits(view, node)
-            self._shows_its_data(node)
+            self._check_reservations(view, node)
+            self._check_data_labels(node)
         if before is not None:
-            self._same_images(before, view, touched)
+            self._check_same_images(before, view, touched)
         if any(not change.is_status for change in touched or ()):
-            self._addresses(view)
+            self._check_addresses(view)
         if problem := self._world.servers.wrong(view, touched):
             self._world.violate(problem)
-        for told in self._world.on_newer:
-            told(before, view, touched)
+        for listener in self._world.on_newer:
+            listener(before, view, touched)
 
-    def _same_images(self, before: View, view: View, touched: Sequence[Touched] | None) -> None:
-        """What a version of a spec runs is decided once."""
+    def _check_same_images(
+        self, before: View, view: View, touched: Sequence[Touched] | None
+    ) -> None:
+        """Check that the digest of a spec version never changes once it is set."""
         for change in touched or ():
             if change.kind is Kind.SPEC and not change.is_deleted:
                 old, new = (ROW_OF[change.kind].find(state, change.id) for state in (before, view))
                 if old and new and old.digest not in ("", new.digest):
                     self._world.violate(f"spec {change.id} got another image")
 
-    def _moved(self, task: Task) -> None:
-        """A task's state never goes back, and its node never changes."""
+    def _check_task_progress(self, task: Task) -> None:
+        """Check that a task's state never goes back, and that its node never changes."""
         rank, node = self._tasks.get(task.id, (-1, ""))
         if task.state.rank < rank:
             self._world.violate(f"the state of task {task.id} went back to {task.state}")
@@ -94,11 +102,11 @@ class Checkers:
             self._world.violate(f"task {task.id} moved from {node} to {task.node_id or 'nowhere'}")
         self._tasks[task.id] = (task.state.rank, task.node_id)
 
-    def _placed(self, before: View | None, view: View, task: Task) -> None:
-        """A task that was just placed may be where it is, by the state before or the one after."""
-        was = before.task(task.id) if before is not None else None
+    def _check_placement(self, before: View | None, view: View, task: Task) -> None:
+        """Check that a newly placed task may be on its node, by the state before or after."""
+        old = before.task(task.id) if before is not None else None
         assigned = TaskState.ASSIGNED.rank
-        if task.state is not TaskState.ASSIGNED or (was is not None and was.state.rank >= assigned):
+        if task.state is not TaskState.ASSIGNED or (old is not None and old.state.rank >= assigned):
             return
         known = [state.node(task.node_id) for state in (before, view) if state is not None]
         spec = view.spec_of(task)
@@ -108,25 +116,27 @@ class Checkers:
             )
             self._world.violate(f"task {task.id} was placed on {where}, where it may not be")
 
-    def _down(self, node: Node) -> None:
-        """Who was not disturbed is not held to be dead."""
+    def _check_down_node(self, node: Node) -> None:
+        """Check that a node without a recent fault is not marked as down."""
         if node.status.state is not NodeState.DOWN:
             return
-        machine = next((m for m in self._world.machines if m.node_id == node.id), None)
+        machine = next(
+            (candidate for candidate in self._world.machines if candidate.node_id == node.id), None
+        )
         if machine is None:
             return
         quiet = self._world.loop.now - machine.undisturbed_since
         if machine.engine.is_up and quiet > QUIET_S:
             self._world.violate(f"{machine.name} was marked down although it had no fault")
 
-    def _shows_its_data(self, node: Node) -> None:
-        """An older manager would have only the labels."""
+    def _check_data_labels(self, node: Node) -> None:
+        """Check that a node's labels match its homes and old copies. Older managers see only labels."""
         shown = read_homes(node.spec.labels), read_old_copies(node.spec.labels)
         if shown != (node.homes, node.old_copies):
             self._world.violate(f"the labels of {node.id} differ from its homes and old copies")
 
-    def _fits(self, view: View, node: Node) -> None:
-        """Reservations stay within what the node has."""
+    def _check_reservations(self, view: View, node: Node) -> None:
+        """Check that reservations and host ports stay within what the node has."""
         if node.description is None or not node.description.resources.memory_bytes:
             return  # its engine never answered
         free = room(view, node)
@@ -136,10 +146,10 @@ class Checkers:
         if len(ports) > len(set(ports)):
             self._world.violate(f"tasks of node {node.id} bind one port twice: {ports}")
 
-    def _addresses(self, view: View) -> None:
-        """An address has one owner: a task, a service or a node."""
+    def _check_addresses(self, view: View) -> None:
+        """Check that each address has only one owner: a task, a service or a node."""
         held: dict[tuple[str, str], str] = {}
-        for network_id, address, owner in _owners(view):
+        for network_id, address, owner in _list_address_owners(view):
             other = held.setdefault((network_id, address), owner)
             if other != owner:
                 self._world.violate(f"{address} is held by {other} and by {owner}")
@@ -159,15 +169,18 @@ class Checkers:
             self._payloads.started(machine, container, self.newest)
             self._jobs.started(machine, container, self.newest)
         task = self.newest.task(task_id) if self.newest else None
-        # A desired state only rises: whoever is wanted now was wanted in every set before.
+        # A desired state only rises, so a task that is wanted now was wanted in every earlier
+        # assignment.
         is_wanted = task is not None and task.is_wanted and task.holds_resources
         is_running = container.status == "running"
         if what == "remove" and is_wanted and is_running and not machine.is_leaving:
             self._world.violate(f"{machine.name} removed the running container of task {task_id}")
 
 
-def _reach(view: View, touched: Sequence[Touched] | None) -> tuple[list[Task], dict[str, Node]]:
-    """The tasks that a batch wrote and the nodes that it concerns; None = all of them."""
+def _find_affected(
+    view: View, touched: Sequence[Touched] | None
+) -> tuple[list[Task], dict[str, Node]]:
+    """Return the tasks that a batch wrote and the nodes it concerns, or all if `touched` is None."""
     if touched is None:
         return list(view.tasks()), {node.id: node for node in view.nodes().values()}
     tasks = [task for change in touched if (task := view.task(change.id)) is not None]
@@ -177,8 +190,8 @@ def _reach(view: View, touched: Sequence[Touched] | None) -> tuple[list[Task], d
     return tasks, {node.id: node for node_id in ids if (node := view.node(node_id)) is not None}
 
 
-def _owners(view: View) -> Iterator[tuple[str, str, str]]:
-    """(network, address, owner) of every address that is held."""
+def _list_address_owners(view: View) -> Iterator[tuple[str, str, str]]:
+    """Yield the network, address and owner of every address that is held."""
     for task in view.tasks():
         if task.holds_resources:
             for attachment in task.held:

@@ -1,4 +1,4 @@
-"""Checks the final state after healing: all that was acknowledged, and nothing else."""
+"""Checks that the final state, after healing, has all that was acknowledged and nothing else."""
 
 from collections.abc import Sequence
 
@@ -22,31 +22,34 @@ from swarmd.store.view import View
 
 
 def unwell(view: View, wishes: Wishes, machines: Sequence[Machine]) -> str:
-    """Describe the first problem in the final state; empty if there is none."""
+    """Describe the first problem in the final state, or return "" if there is none.
+
+    Each `_check` function in this module reports in the same way.
+    """
     for machine in machines:
-        if problem := _node(view, machine, wishes.nodes.get(machine.node_id)):
+        if problem := _check_node(view, machine, wishes.nodes.get(machine.node_id)):
             return problem
     nodes = [node for machine in machines if (node := view.node(machine.node_id))]
     for name, wish in wishes.services.items():
-        if wish is not None and (problem := _service(view, name, wish, nodes)):
+        if wish is not None and (problem := _check_service(view, name, wish, nodes)):
             return problem
     for name, is_there in wishes.networks.items():
         if is_there is not None and (view.id_by_name("network", name) is not None) != is_there:
             return f"network {name} was {'created but is missing' if is_there else 'removed but exists'}"
     for machine in machines:
-        if problem := _containers(view, machine):
+        if problem := _check_containers(view, machine):
             return problem
     return (
         differs(view, wishes)
         or unfinished(view, wishes)
         or unreleased(view, wishes)
         or unreached(view, machines)
-        or _unkept(view, machines)
+        or _check_image_copies(view, machines)
     )
 
 
-def _unkept(view: View, machines: Sequence[Machine]) -> str:
-    """Each built image that a service runs, or may return to, is on three nodes."""
+def _check_image_copies(view: View, machines: Sequence[Machine]) -> str:
+    """Check that each built image that a service runs, or may return to, is on three nodes."""
     images = {view.spec_of(task).image for task in view.tasks() if task.is_wanted}
     for service in view.services().values():
         versions = list_needed_versions(view, service)
@@ -62,8 +65,8 @@ def _unkept(view: View, machines: Sequence[Machine]) -> str:
 # ---- nodes
 
 
-def _node(view: View, machine: Machine, wish: NodeWish | None) -> str:
-    """Ready, in the role that it was given, and knowing it."""
+def _check_node(view: View, machine: Machine, wish: NodeWish | None) -> str:
+    """Check that the node is ready, has the role that it was given, and knows that role."""
     node = view.node(machine.node_id)
     if node is None or machine.daemon is None:
         return f"{machine.name} is not in the swarm"
@@ -89,25 +92,25 @@ def _node(view: View, machine: Machine, wish: NodeWish | None) -> str:
 # ---- services
 
 
-def _service(view: View, name: str, wish: ServiceWish, nodes: Sequence[Node]) -> str:
-    """As its last acknowledged request asked, and running as far as there is room."""
+def _check_service(view: View, name: str, wish: ServiceWish, nodes: Sequence[Node]) -> str:
+    """Check that the service matches its last acknowledged request, and runs where there is room."""
     service_id = view.id_by_name("service", name)
     if wish.is_removed or service_id is None:
         if wish.is_removed == (service_id is None):
             return ""
         return f"{name} was {'removed but exists' if wish.is_removed else 'created but is missing'}"
     service = view.services()[ServiceID(service_id)]
-    problem = _differs(view, service, wish) or _runs_not(view, service, wish, nodes)
+    problem = _check_spec(view, service, wish) or _check_tasks(view, service, wish, nodes)
     return f"{name}: {problem}" if problem else ""
 
 
-def _runs_not(view: View, service: Service, wish: ServiceWish, nodes: Sequence[Node]) -> str:
+def _check_tasks(view: View, service: Service, wish: ServiceWish, nodes: Sequence[Node]) -> str:
     tasks = [task for task in view.tasks_of(service.id).values() if task.is_wanted]
-    misplaced = [problem for task in tasks if (problem := _misplaced(view, task))]
+    misplaced = [problem for task in tasks if (problem := _check_placement(view, task))]
     if misplaced:
         return misplaced[0]
     if wish.replicas is None:
-        return _global(view, service, tasks, nodes)
+        return _check_global_service(view, service, tasks, nodes)
     running = sum(task.is_ready for task in tasks)
     blocked = sum(_has_no_room(view, task) for task in tasks)
     if running + blocked != wish.replicas:
@@ -115,11 +118,11 @@ def _runs_not(view: View, service: Service, wish: ServiceWish, nodes: Sequence[N
     return ""
 
 
-def _differs(view: View, service: Service, wish: ServiceWish) -> str:
+def _check_spec(view: View, service: Service, wish: ServiceWish) -> str:
     spec = view.spec(service)
     template = spec.task_template
     network = view.id_by_name("network", wish.network) if wish.network else None
-    has = {
+    actual = {
         "environment": template.container_spec.env if template.container_spec else (),
         "constraints": template.placement.constraints if template.placement else (),
         "reservations": (reserved(spec).memory_bytes, reserved(spec).nano_cpus),
@@ -130,7 +133,7 @@ def _differs(view: View, service: Service, wish: ServiceWish) -> str:
         "replicas": spec.slots,
         "files": names_newest(view, template.container_spec or ContainerSpec()),
     }
-    owed = {
+    expected = {
         "environment": (f"MARK={wish.mark}",),
         "constraints": (wish.constraint,) if wish.constraint else (),
         "reservations": (wish.memory_bytes, wish.nano_cpus),
@@ -142,14 +145,17 @@ def _differs(view: View, service: Service, wish: ServiceWish) -> str:
         "files": wish.files,
     }
     return "; ".join(
-        f"{what} {has[what]}, not {owed[what]}" for what in owed if has[what] != owed[what]
+        f"{what} {actual[what]}, not {expected[what]}"
+        for what in expected
+        if actual[what] != expected[what]
     )
 
 
-def _misplaced(view: View, task: Task) -> str:
-    """A task that is wanted where it may not be; paused nodes keep what they have.
+def _check_placement(view: View, task: Task) -> str:
+    """Check that a wanted task may be on its node. A paused node keeps the tasks that it has.
 
-    What it was made with counts too: an update may have no room to go on.
+    The task's own spec counts as well as the current one, because an update may lack the room to
+    continue.
     """
     node = view.node(task.node_id)
     if node is None or node.spec.availability is Availability.PAUSE:
@@ -162,13 +168,19 @@ def _misplaced(view: View, task: Task) -> str:
     return ""
 
 
-def _global(view: View, service: Service, tasks: Sequence[Task], nodes: Sequence[Node]) -> str:
-    """One on each node that is active and matches, one at most on a paused one."""
+def _check_global_service(
+    view: View, service: Service, tasks: Sequence[Task], nodes: Sequence[Node]
+) -> str:
+    """Check that each active, matching node has one task, and that no node has more than one."""
     for node in nodes:
         own = [task for task in tasks if task.node_id == node.id]
-        well = sum(task.is_ready or _has_no_room(view, task) for task in own)
+        healthy_count = sum(task.is_ready or _has_no_room(view, task) for task in own)
         is_active = node.spec.availability is Availability.ACTIVE
-        if is_active and may_be_on(view.spec(service), node) and (well, len(own)) != (1, 1):
+        if (
+            is_active
+            and may_be_on(view.spec(service), node)
+            and (healthy_count, len(own)) != (1, 1)
+        ):
             return f"{node.hostname} has {[task.status for task in own]}"
         if len(own) > 1:
             return f"{node.hostname} has {len(own)} tasks"
@@ -176,7 +188,7 @@ def _global(view: View, service: Service, tasks: Sequence[Task], nodes: Sequence
 
 
 def _has_no_room(view: View, task: Task) -> bool:
-    """It waits, and may go nowhere at the moment."""
+    """Whether the task is pending, and fits on no node at the moment."""
     if task.state is not TaskState.PENDING:
         return False
     node = view.node(task.node_id)
@@ -187,8 +199,8 @@ def _has_no_room(view: View, task: Task) -> bool:
 # ---- containers
 
 
-def _containers(view: View, machine: Machine) -> str:
-    """Every container is that of a task that is known; one that runs is wanted; files go with it."""
+def _check_containers(view: View, machine: Machine) -> str:
+    """Check that containers and files belong to known tasks, and that only wanted tasks run."""
     for container in machine.engine.containers.values():
         task = view.task(container.labels.get(TASK_ID_LABEL, ""))
         is_running = container.status == "running"

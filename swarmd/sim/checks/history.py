@@ -1,12 +1,14 @@
 """Records the requests and responses of each object, and checks that they are linearizable.
 
-A cluster is linearizable if each request could have been carried out at one moment between its call
-and its answer.  The search is Wing's and Gong's: take a request that nothing unanswered forbids to
-be the next, see whether its answer fits the state, go on; remember what was tried (Lowe).  Objects
-are judged one by one, which is as strict as all of them together (Herlihy and Wing, locality).
+A cluster is linearizable if each request could have taken effect at one moment between its call and
+its answer. The search is that of Wing and Gong: pick a request that may come next, check that its
+answer fits the state, and continue. States that were already tried are skipped, as Lowe proposes.
+Each object is judged separately, which is as strict as judging all together (the locality theorem
+of Herlihy and Wing).
 
-The object holds a mark, a word that no other request writes.  So a request that changes what its
-client has read is a compare-and-set of marks, and each answer says exactly what the state was.
+An object's value is a mark: a string that no other request writes. A request that changes what its
+client has read is therefore a compare-and-set of marks, and each answer says exactly what the state
+was.
 """
 
 import math
@@ -28,21 +30,22 @@ class UnansweredError(Exception):
 
 
 class Asked(msgspec.Struct, frozen=True, kw_only=True):
-    """One request, and what its client learned of the object by it."""
+    """One request, and what its answer revealed about the object."""
 
-    #: for whoever reads the history
+    #: A description for error messages.
     what: str
     called: Seconds
     answered: Seconds = NEVER
-    #: the mark that the object had, as the answer tells; None = any but `not_before`
+    #: The mark that the object had before, according to the answer. None allows any mark except
+    #: `not_before`.
     before: str | None = None
     #: a mark that the object cannot have had
     not_before: str | None = None
-    #: the mark that it got; None = it kept its own
+    #: The mark that the request wrote, or None if it wrote nothing.
     after: str | None = None
 
     def step(self, mark: str) -> str | None:
-        """The object's mark after this request, given `mark` before it; None if that is impossible."""
+        """Return the object's mark after this request, or None if it cannot follow `mark`."""
         if mark == self.not_before or self.before not in (None, mark):
             return None
         return mark if self.after is None else self.after
@@ -57,7 +60,7 @@ class Histories:
 
     def __init__(self, names: Sequence[str], now: Callable[[], Seconds]) -> None:
         self._now = now
-        self._of: dict[str, list[Asked]] = {name: [] for name in names}
+        self._requests_by_name: dict[str, list[Asked]] = {name: [] for name in names}
         self._count = 0
 
     def new_mark(self) -> str:
@@ -69,7 +72,7 @@ class Histories:
         """Record a read that returned `mark`."""
         what = f"read {mark or 'nothing'}"
         asked = Asked(what=what, called=called, answered=self._now(), before=mark)
-        self._of[name].append(asked)
+        self._requests_by_name[name].append(asked)
 
     async def change(
         self, name: str, before: str | None, after: str, request: Awaitable[Seconds]
@@ -78,8 +81,9 @@ class Histories:
 
         `request` returns the time of its answer, or raises UnansweredError or the cluster's error.
         """
+        source = "anything" if before is None else before or "nothing"
         wish = Asked(
-            what=f"from {'anything' if before is None else before or 'nothing'} to {after or 'nothing'}",
+            what=f"from {source} to {after or 'nothing'}",
             called=self._now(),
             before=before,
             not_before=ABSENT if before is None else None,
@@ -88,7 +92,7 @@ class Histories:
         refused = msgspec.structs.replace(wish, what=f"{wish.what}, refused", after=None)
         try:
             learned = msgspec.structs.replace(wish, answered=await request)
-        except UnansweredError:  # it may come true at any time, or never
+        except UnansweredError:  # It may take effect at any time, or never.
             learned = wish
         except NotFoundError:
             learned = msgspec.structs.replace(
@@ -98,45 +102,52 @@ class Histories:
             learned = msgspec.structs.replace(
                 refused, answered=self._now(), before=None, not_before=before
             )
-        except SwarmError:  # not carried out, and nothing is learned
+        except SwarmError:  # It was not carried out, and reveals nothing.
             return
-        self._of[name].append(learned)
+        self._requests_by_name[name].append(learned)
 
     def problem(self) -> str:
         """Describe the first history that is not linearizable; empty if all are."""
-        for name, history in self._of.items():
+        for name, history in self._requests_by_name.items():
             if stuck := unexplained(history):
                 return f"no order explains what clients were told of {name}: {stuck}"
         return ""
 
 
 def unexplained(history: Sequence[Asked]) -> str:
-    """Empty if the history is linearizable; else the requests at which the longest order stops."""
-    asked = sorted(history, key=lambda operation: (operation.called, operation.answered))
-    owed = sum(1 << at for at, operation in enumerate(asked) if operation.answered != NEVER)
+    """Return "" if the history is linearizable, or else describe where the longest order stops."""
+    requests = sorted(history, key=lambda operation: (operation.called, operation.answered))
+    answered_mask = sum(
+        1 << index for index, operation in enumerate(requests) if operation.answered != NEVER
+    )
+    # A search state is a bit mask of the requests that are ordered so far, and the object's mark.
     start = (0, ABSENT)
     tried = {start}
-    open_ends = [start]
+    stack = [start]
     furthest = start
-    while open_ends:
-        done, mark = open_ends.pop()
-        if done & owed == owed:
+    while stack:
+        done, mark = stack.pop()
+        if done & answered_mask == answered_mask:
             return ""
-        if (done & owed).bit_count() > (furthest[0] & owed).bit_count():
+        if (done & answered_mask).bit_count() > (furthest[0] & answered_mask).bit_count():
             furthest = done, mark
-        for at in _next(asked, done):
-            after = asked[at].step(mark)
-            end = (done | 1 << at, after or ABSENT)
-            if after is not None and end not in tried:
-                tried.add(end)
-                open_ends.append(end)
+        for index in _list_candidates(requests, done):
+            after = requests[index].step(mark)
+            state = (done | 1 << index, after or ABSENT)
+            if after is not None and state not in tried:
+                tried.add(state)
+                stack.append(state)
     done, mark = furthest
-    stuck = "; ".join(str(asked[at]) for at in _next(asked, done) if asked[at].answered != NEVER)
+    stuck = "; ".join(
+        str(requests[index])
+        for index in _list_candidates(requests, done)
+        if requests[index].answered != NEVER
+    )
     return f"while it has {mark or 'nothing'}: {stuck}"
 
 
-def _next(asked: Sequence[Asked], done: int) -> Iterator[int]:
-    """Those that may come next: called before any other that is left was answered."""
-    left = [at for at in range(len(asked)) if not done >> at & 1]
-    first = min(asked[at].answered for at in left)
-    return (at for at in left if asked[at].called <= first)
+def _list_candidates(requests: Sequence[Asked], done: int) -> Iterator[int]:
+    """Yield the indexes of the remaining requests that were called before any other was answered."""
+    remaining = [index for index in range(len(requests)) if not done >> index & 1]
+    first_answer = min(requests[index].answered for index in remaining)
+    return (index for index in remaining if requests[index].called <= first_answer)

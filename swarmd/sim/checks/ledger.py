@@ -1,9 +1,9 @@
-"""Judges what swarmd says by what its clients got.  Pure; the tests on real hosts use it too.
+"""Judges what swarmd reports by what its clients got. Pure; the tests on real hosts use it too.
 
-The rule: if clients fail for a minute outside announced work, swarmd has named the cause in
-`status` and to its receivers.  If they do not fail, and nothing is at risk, it is silent.
+The rule is this: if clients fail for a minute outside announced work, swarmd names the cause in
+`status` and to its receivers. If they do not fail, and nothing is at risk, it stays silent.
 
-The limits here are the promise to users.  None is imported from the code that they judge.
+The limits here are the promise to users, so none is imported from the code that they judge.
 """
 
 import math
@@ -16,11 +16,13 @@ import msgspec
 
 from swarmd.ports import Seconds
 
-#: An outage lasts this long, with this many failed requests in that time, and no longer gap.
+#: Failures count as an outage once they have gone on for this long.
 OUTAGE_S = 60.0
+#: At least this many requests must have failed in that time.
 MIN_FAILURES = 10
+#: A longer gap between two failures ends the outage.
 MAX_GAP_S = 15.0
-#: For a message to arrive, and for `status` to be asked again.
+#: The time that is allowed for a message to arrive, and for `status` to be asked again.
 DELIVERY_S: Seconds = 10.0
 #: How long swarmd may still report something that is over.
 AFTERMATH_S: Seconds = 120.0
@@ -63,9 +65,9 @@ class Period(msgspec.Struct):
 class Fault(Period, kw_only=True):
     """Something that was broken on purpose."""
 
-    #: a regular expression that matches a text which names it
+    #: A regular expression that matches any text that names the fault.
     pattern: str
-    #: only a person can repair it, so it must be named even if no client fails
+    #: Whether only a person can repair it. It must then be named even if no client fails.
     needs_person: bool = False
 
     def is_named_in(self, text: str) -> bool:
@@ -77,7 +79,7 @@ class Ledger(msgspec.Struct, kw_only=True):
     """What was done to a swarm and what its users saw, by one clock."""
 
     requests: list[Request] = []
-    #: these two are in the order of time
+    #: The statuses and the notices are in chronological order.
     statuses: list[Status] = []
     notices: list[Notice] = []
     announced: list[Period] = []
@@ -128,7 +130,7 @@ def _find_silences(ledger: Ledger) -> Iterator[str]:
 
 
 def _find_outages(ledger: Ledger) -> Iterator[tuple[Seconds, Seconds]]:
-    """Each time at which clients have failed for a minute or more, after the time since when."""
+    """Yield the start of the outage and the time of the failure, for each failure in an outage."""
     start = 0.0
     recent = deque[Seconds]()
     for at in _list_unannounced_failures(ledger):
@@ -149,7 +151,10 @@ def _find_unnamed_faults(ledger: Ledger) -> Iterator[str]:
 
 
 def _find_false_problems(ledger: Ledger) -> Iterator[str]:
-    """`status` may show the effects of announced work, such as a manager that restarts."""
+    """Yield each problem in `status` that has no cause.
+
+    `status` may show the effects of announced work, such as a manager that restarts.
+    """
     failures = [request.at for request in ledger.requests if not request.is_served]
     for status in ledger.statuses:
         if any(work.covers(status.at, DELIVERY_S) for work in ledger.announced):
@@ -160,7 +165,7 @@ def _find_false_problems(ledger: Ledger) -> Iterator[str]:
 
 
 def _find_false_alerts(ledger: Ledger) -> Iterator[str]:
-    """Announced work is no reason for a message, even if clients fail during it."""
+    """Yield each alert that has no cause. Announced work is none, even if clients fail during it."""
     failures = _list_unannounced_failures(ledger)
     for notice in ledger.notices:
         text = f"{notice.title}: {notice.text}"
@@ -180,7 +185,7 @@ def _list_unannounced_failures(ledger: Ledger) -> list[Seconds]:
 
 
 def _list_problems(ledger: Ledger, at: Seconds) -> Sequence[str]:
-    """A `status` that no longer answers names nothing."""
+    """Return the problems that `status` showed at that time, or none if it had stopped answering."""
     last = next((status for status in reversed(ledger.statuses) if status.at <= at), None)
     return last.problems if last and at - last.at <= MAX_GAP_S else ()
 

@@ -1,6 +1,7 @@
 """Checks placement with an independent implementation of the scheduler's conditions.
 
-Neither the product's filters nor its index of what is used are asked: they are what is checked.
+It uses neither the product's filters nor its index of used resources, because those are what it
+checks.
 """
 
 import re
@@ -44,13 +45,13 @@ def may_be_on(spec: ServiceSpec, node: Node) -> bool:
 
 def value_on(key: str, node: Node) -> str:
     """The node's value for the key of a constraint."""
-    has: Mapping[str, str] = {
+    values_by_key: Mapping[str, str] = {
         "node.id": node.id,
         "node.role": node.role.value,
         "node.hostname": node.hostname,
         "node.labels.zone": node.spec.labels.get("zone", ""),
     }
-    return has[key]
+    return values_by_key[key]
 
 
 def _holds(constraint: str, node: Node) -> bool:
@@ -71,13 +72,15 @@ def _holds(constraint: str, node: Node) -> bool:
 
 def room(view: View, node: Node) -> Room:
     """The node's unreserved resources; a negative amount is a violation."""
-    has = node.description.resources if node.description else None
+    resources = node.description.resources if node.description else None
     needs = [
-        reserved(view.spec_of(task)) for task in view.tasks_on(node.id).values() if _is_in(task)
+        reserved(view.spec_of(task))
+        for task in view.tasks_on(node.id).values()
+        if _takes_room(task)
     ]
     return Room(
-        (has.memory_bytes if has else 0) - sum(need.memory_bytes for need in needs),
-        (has.nano_cpus if has else 0) - sum(need.nano_cpus for need in needs),
+        (resources.memory_bytes if resources else 0) - sum(need.memory_bytes for need in needs),
+        (resources.nano_cpus if resources else 0) - sum(need.nano_cpus for need in needs),
     )
 
 
@@ -95,9 +98,9 @@ def host_ports(spec: ServiceSpec) -> Iterator[int]:
 def ports_taken(view: View, node: Node) -> list[int]:
     """The ports that tasks bind on the node; a duplicate is a violation."""
     tasks = view.tasks_on(node.id).values()
-    return [port for task in tasks if _is_in(task) for port in host_ports(view.spec_of(task))]
+    return [port for task in tasks if _takes_room(task) for port in host_ports(view.spec_of(task))]
 
 
-def _is_in(task: Task) -> bool:
-    """A container of it may be on its node, or will."""
+def _takes_room(task: Task) -> bool:
+    """Whether the task has, or will have, a container on its node."""
     return task.takes_room

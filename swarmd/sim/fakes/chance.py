@@ -9,7 +9,7 @@ from swarmd.sim.loop import SimLoop
 
 T = TypeVar("T")
 
-#: 2026-01-01: where wall clocks begin.
+#: The time at which wall clocks start: 2026-01-01.
 EPOCH: Timestamp = 1_767_225_600 * 10**9
 
 
@@ -20,21 +20,22 @@ class SimClock:
         self._loop = loop
         #: seconds of this clock per virtual second
         self._rate = 1.0
-        #: what it showed when its rate was set last, and the virtual time then
-        self._shown = 0.0
-        self._since = 0.0
+        #: What the clock showed when its rate was last set.
+        self._base_s = 0.0
+        #: The virtual time at that moment.
+        self._base_at = 0.0
         #: how often the host lost its power
         self.boots = 0
-        #: by how much somebody has set the wall clock
-        self._set_by_s = 0.0
+        #: The offset by which somebody has set the wall clock wrong.
+        self._wall_offset_s = 0.0
 
     def monotonic(self) -> Seconds:
-        """Virtual seconds at this host's rate, and the seconds that it jumped."""
-        return self._shown + (self._loop.now - self._since) * self._rate
+        """Return the virtual seconds at this host's rate, plus the seconds that it has jumped."""
+        return self._base_s + (self._loop.now - self._base_at) * self._rate
 
     def wall(self) -> Timestamp:
         """EPOCH plus the elapsed time, including drift, jumps and the offset from `set_wall`."""
-        return EPOCH + int((self.monotonic() + self._set_by_s) * 1e9)
+        return EPOCH + int((self.monotonic() + self._wall_offset_s) * 1e9)
 
     def boot(self) -> str:
         """As `Clock.boot`."""
@@ -42,17 +43,17 @@ class SimClock:
 
     def drift(self, rate: float) -> None:
         """Go faster or slower from now on."""
-        self._shown = self.monotonic()
-        self._since = self._loop.now
+        self._base_s = self.monotonic()
+        self._base_at = self._loop.now
         self._rate = rate
 
     def set_wall(self, by_s: Seconds) -> None:
         """Offset the wall clock by `by_s`, as a time server or `date` would."""
-        self._set_by_s = by_s
+        self._wall_offset_s = by_s
 
     def jump(self, by_s: Seconds) -> None:
         """Advance the clock as if the host had stalled for `by_s`; incoming messages stay queued."""
-        self._shown += by_s
+        self._base_s += by_s
 
 
 class SimRandom:

@@ -1,7 +1,7 @@
-"""Simulated cryptography: certificates are plain text.
+"""Simulated cryptography, in which certificates are plain text.
 
-The simulated network checks what TLS would: that the certificate was issued by a trusted root and
-has not ended.
+The simulated network checks what TLS would: that the certificate was issued by a trusted root, and
+has not expired.
 """
 
 from collections.abc import Callable
@@ -13,7 +13,7 @@ from swarmd.ports import CertificateFacts, Timestamp
 from swarmd.ports.crypto import SiteFacts
 
 
-class _Paper(msgspec.Struct, frozen=True):
+class _Certificate(msgspec.Struct, frozen=True):
     """A certificate, root or request."""
 
     facts: CertificateFacts
@@ -39,7 +39,7 @@ class SimCrypto:
             not_after=now + 20 * 365 * 86_400 * 10**9,
             issuer_public_key=number.encode(),
         )
-        return _write(_Paper(facts, number, number)), f"key of {number}"
+        return _write(_Certificate(facts, number, number)), f"key of {number}"
 
     def new_request(self) -> tuple[str, str]:
         """As `Crypto.new_request`."""
@@ -56,7 +56,7 @@ class SimCrypto:
         self.check_request(request)
         number = request.removeprefix("request ")
         facts = msgspec.structs.replace(facts, serial=self._token(8).hex())
-        return _write(_Paper(facts, read(root[0]).number, number))
+        return _write(_Certificate(facts, read(root[0]).number, number))
 
     def facts(self, certificate: str) -> CertificateFacts:
         """As `Crypto.facts`."""
@@ -86,7 +86,7 @@ class SimCrypto:
         """As `Crypto.cross_sign`."""
         paper = read(certificate)
         facts = msgspec.structs.replace(paper.facts, not_before=now)
-        return _write(_Paper(facts, read(root[0]).number, paper.number))
+        return _write(_Certificate(facts, read(root[0]).number, paper.number))
 
     def can_sign_as(self, certificate: str, root: str) -> bool:
         """As `Crypto.can_sign_as`."""
@@ -116,27 +116,27 @@ class SimCrypto:
 
     def seal(self, key: bytes, nonce: bytes, data: bytes) -> bytes:
         """As `Crypto.seal`: 16 bytes longer, and opened only with the same key and nonce."""
-        return data + _mark(key, nonce)
+        return data + _make_tag(key, nonce)
 
     def unseal(self, key: bytes, nonce: bytes, data: bytes) -> bytes:
         """As `Crypto.unseal`."""
-        if len(data) < 16 or data[-16:] != _mark(key, nonce):
+        if len(data) < 16 or data[-16:] != _make_tag(key, nonce):
             raise WireError("sealed with another key")
         return data[:-16]
 
 
-def _mark(key: bytes, nonce: bytes) -> bytes:
+def _make_tag(key: bytes, nonce: bytes) -> bytes:
     return (key[:8] + nonce[-8:]).ljust(16, b"\0")
 
 
-def _write(paper: _Paper) -> str:
+def _write(paper: _Certificate) -> str:
     return msgspec.json.encode(paper).decode() + "\n"
 
 
-def read(certificate: str) -> _Paper:
+def read(certificate: str) -> _Certificate:
     """Parse the first certificate of a chain.  Raises InvalidArgumentError if it is invalid."""
     try:
-        return msgspec.json.decode(certificate.partition("\n")[0], type=_Paper)
+        return msgspec.json.decode(certificate.partition("\n")[0], type=_Certificate)
     except msgspec.DecodeError as error:
         raise InvalidArgumentError(f"not a certificate: {error}") from error
 

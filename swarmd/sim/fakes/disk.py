@@ -12,17 +12,17 @@ from swarmd.ports import DiskSpace
 
 T = TypeVar("T")
 
-#: Between two looks whether a disk hangs still.
-_LOOK_S = 0.05
+#: How often a waiting call checks whether the disk still hangs.
+_POLL_INTERVAL_S = 0.05
 
 
 class _Content:
-    """One file: as written, as durable, and the writes between."""
+    """One file: what readers see, what is durable, and the writes that are not durable yet."""
 
     def __init__(self) -> None:
         self.seen = bytearray()
         self.durable = bytearray()
-        #: (offset, data) since the last sync
+        #: The offset and data of each write since the last sync.
         self.unsynced: list[tuple[int, bytes]] = []
 
 
@@ -31,9 +31,9 @@ class DiskState:
 
     def __init__(self) -> None:
         self.files: dict[str, _Content] = {}
-        #: those of `SimLogFiles`, which are written whole
+        #: The files of `SimLogFiles`, which are always written whole.
         self.logs: dict[str, bytes] = {}
-        #: syncs have no effect: planted by a test of the simulator
+        #: Whether syncs have no effect. A test of the simulator sets this as a planted fault.
         self.lies = False
         #: writes that need room fail while it is set
         self.is_full = False
@@ -41,7 +41,7 @@ class DiskState:
         self.is_hanging = False
 
     def crash(self, chance: Random) -> None:
-        """Lose power: of each file's unsynced writes a prefix survives, its last one torn."""
+        """Lose power. Of each file's unsynced writes, the first few survive, and the next is torn."""
         for name in sorted(self.files):
             content = self.files[name]
             kept = chance.randrange(len(content.unsynced) + 1)
@@ -68,7 +68,7 @@ class SimDisk:
         self._state = state
         self._is_alive = is_alive
         self._chance = chance
-        self._turn = asyncio.Lock()
+        self._lock = asyncio.Lock()
 
     def list(self, prefix: str = "") -> Sequence[str]:
         """As `Disk.list`."""
@@ -106,16 +106,16 @@ class SimDisk:
 
     async def run(self, call: Callable[[], T]) -> T:
         """Run `call` with a delay before and after, so that a crash or hang can hit either side."""
-        async with self._turn:
-            await self._pass()
+        async with self._lock:
+            await self._wait_for_disk()
             result = call()
-            await self._pass()
+            await self._wait_for_disk()
             return result
 
-    async def _pass(self) -> None:
+    async def _wait_for_disk(self) -> None:
         await asyncio.sleep(self._chance.uniform(0.00005, 0.001))
         while self._state.is_hanging:  # noqa: ASYNC110 - until the world says so
-            await asyncio.sleep(_LOOK_S)
+            await asyncio.sleep(_POLL_INTERVAL_S)
 
     def check_room(self, size: int) -> None:
         """Raises OSError(ENOSPC) if the disk is full and `size` is not 0."""
@@ -156,7 +156,7 @@ class SimFile:
             self._content.unsynced.append((offset, bytes(data)))
 
     def truncate(self, size: int) -> None:
-        """As `DiskFile.truncate`; what is cut off was never synced."""
+        """As `DiskFile.truncate`. The part that is cut off must never have been synced."""
         if self._disk.is_alive:
             content = self._content
             del content.seen[size:]
@@ -183,7 +183,7 @@ class SimLogFiles:
     async def _files(self) -> dict[str, bytes]:
         await asyncio.sleep(0)
         while self._state.is_hanging:  # noqa: ASYNC110 - nothing announces its end
-            await asyncio.sleep(_LOOK_S)
+            await asyncio.sleep(_POLL_INTERVAL_S)
         if not self._is_alive():
             raise asyncio.CancelledError
         return self._state.logs

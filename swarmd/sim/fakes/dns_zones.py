@@ -12,16 +12,18 @@ class SimZones:
     """The DnsZones port of all processes.  The last two parts of a name are its zone."""
 
     def __init__(self) -> None:
-        #: record → when the second server has it
+        #: For each record, the time at which the second server has it.
         self.records: dict[TxtRecord, Seconds] = {}
         self.names: dict[str, NameFacts] = {}
         self.propagation_s: Seconds = 3.0
         #: the names of providers that are not installed
         self.missing: set[str] = set()
-        #: a fault: credentials that the providers refuse
+        #: A fault: the credentials that the providers refuse.
         self.revoked: set[str] = set()
-        #: faults: no server answers a poll; a removal succeeds without effect
-        self.is_silent = self.ignores_removals = False
+        #: A fault: no server answers a poll.
+        self.is_silent = False
+        #: A fault: a removal succeeds, but has no effect.
+        self.ignores_removals = False
 
     def resolve(self, name: str) -> list[str]:
         """The TXT values that a CA finds at the second server."""
@@ -61,7 +63,7 @@ class SimZones:
     async def add(self, provider: DnsProvider, record: TxtRecord) -> None:
         """As `DnsZones.add`.  The answer takes a while, so a leader may die without it."""
         await self.check_login(provider, record.zone)
-        if provider.name == "duckdns":  # it has one value for all names of a domain
+        if provider.name == "duckdns":  # It has one value for all names of a domain.
             domain = record.name.split(".")[-3:]
             for other in list(self.records):
                 if other != record and other.name.split(".")[-3:] == domain:

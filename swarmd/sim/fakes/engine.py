@@ -31,7 +31,7 @@ from swarmd.wire.bridge import BRIDGE_OPTION
 
 
 class _NetworkBody(msgspec.Struct, rename="pascal"):
-    """What the simulator reads of a network's create."""
+    """The fields that the simulator reads of a request to create a network."""
 
     name: str
     driver: str = "bridge"
@@ -69,7 +69,14 @@ class SimEngine:
         found = self._state.containers.get(reference)
         if found is not None:
             return found
-        return next((c for c in self._state.containers.values() if c.name == reference), None)
+        return next(
+            (
+                container
+                for container in self._state.containers.values()
+                if container.name == reference
+            ),
+            None,
+        )
 
     async def info(self) -> EngineInfo:
         """As `Engine.info`."""
@@ -94,9 +101,9 @@ class SimEngine:
         state = await self._call()
         key, _, value = label.partition("=")
         return [
-            c.id
-            for c in state.containers.values()
-            if key in c.labels and value in ("", c.labels[key])
+            container.id
+            for container in state.containers.values()
+            if key in container.labels and value in ("", container.labels[key])
         ]
 
     async def inspect_container(self, reference: str) -> Container | None:
@@ -216,12 +223,12 @@ class SimEngine:
     async def create_exec(self, container_id: str, body: bytes) -> str:
         """As `Engine.create_exec`."""
         state = await self._call()
-        container = self._running(container_id)
+        container = self._find_running(container_id)
         exec_id = state.new_id()
         state.execs[exec_id] = container.id, body, Exec()
         return exec_id
 
-    def _running(self, container_id: str) -> Container:
+    def _find_running(self, container_id: str) -> Container:
         container = self._find(container_id)
         if container is None or container.status != "running":
             raise EngineError(409, f"container {container_id} is not running")
@@ -232,7 +239,7 @@ class SimEngine:
         state = await self._call(0.005, 0.05)
         container_id, body, found = state.execs[exec_id]
         if found == Exec():
-            state.hook_started(self._running(container_id), body)
+            state.hook_started(self._find_running(container_id), body)
             state.execs[exec_id] = container_id, body, Exec(is_running=True)
             ended = {exec_id: (container_id, body, Exec(exit_code=0))}
             asyncio.get_running_loop().call_later(
@@ -349,10 +356,12 @@ class SimEngine:
 
     def _with_users(self, volume: Volume) -> Volume:
         users = [
-            c for c in self._state.containers.values() if volume.name in self._state.sources[c.id]
+            container
+            for container in self._state.containers.values()
+            if volume.name in self._state.sources[container.id]
         ]
-        running = tuple(c.name for c in users if c.status == "running")
-        stopped = tuple(c.name for c in users if c.status != "running")
+        running = tuple(container.name for container in users if container.status == "running")
+        stopped = tuple(container.name for container in users if container.status != "running")
         return msgspec.structs.replace(
             self._state.follow_link(volume), running=running, stopped=stopped
         )
@@ -424,14 +433,18 @@ class SimEngine:
         state = await self._call()
         key, _, value = label.partition("=")
         return [
-            n for n in state.networks.values() if key in n.labels and value in ("", n.labels[key])
+            network
+            for network in state.networks.values()
+            if key in network.labels and value in ("", network.labels[key])
         ]
 
     async def inspect_network(self, reference: str) -> bytes | None:
         """As `Engine.inspect_network`, but only by id, and without addresses."""
         if (network := (await self._call()).networks.get(reference)) is None:
             return None
-        return msgspec.json.encode({k.title(): v for k, v in msgspec.to_builtins(network).items()})
+        return msgspec.json.encode(
+            {key.title(): value for key, value in msgspec.to_builtins(network).items()}
+        )
 
     async def create_network(self, body: bytes) -> str:
         """As `Engine.create_network`."""
@@ -458,7 +471,11 @@ class SimEngine:
         network = state.networks.get(network_id)
         if network is None:
             return
-        if any(network.name in c.addresses for c in state.containers.values() if c.pid):
+        if any(
+            network.name in container.addresses
+            for container in state.containers.values()
+            if container.pid
+        ):
             raise EngineError(403, f"network {network.name} has active endpoints")
         del state.networks[network_id]
         bridge = network.options.get(BRIDGE_OPTION, "")
@@ -474,14 +491,19 @@ class SimEngine:
     async def list_names(self, without_label: str) -> Mapping[str, str]:
         """As `Engine.list_names`."""
         containers = reversed((await self._call()).containers.values())
-        return {c.name: c.id for c in containers if without_label not in c.labels}
+        return {
+            container.name: container.id
+            for container in containers
+            if without_label not in container.labels
+        }
 
     async def list_members(self, networks: Sequence[str], without_label: str) -> Mapping[str, str]:
         """As `Engine.list_members`."""
         return {
-            c.id: f"{c.status} {c.pid}"
-            for c in (await self._call()).containers.values()
-            if without_label not in c.labels and not c.addresses.keys().isdisjoint(networks)
+            container.id: f"{container.status} {container.pid}"
+            for container in (await self._call()).containers.values()
+            if without_label not in container.labels
+            and not container.addresses.keys().isdisjoint(networks)
         }
 
     async def disconnect_network(self, network_id: str, container_id: str) -> None:
@@ -491,7 +513,10 @@ class SimEngine:
 
 
 def _load_built(state: EngineState, data: bytes) -> str:
-    """As the classic image store, which opens only the layers that it lacks.  Returns the tag or id."""
+    """Load an archive, and return the image's tag or id.
+
+    Like the classic image store, it opens only the layers that it lacks.
+    """
     try:
         with tarfile.open(fileobj=io.BytesIO(data)) as archive:
             files = {

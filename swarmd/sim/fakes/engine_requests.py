@@ -1,16 +1,16 @@
-"""What the simulated engine reads of a request to create a container."""
+"""The fields that the simulated engine reads of a request to create a container."""
 
 import msgspec
 
 
 class _Address(msgspec.Struct, frozen=True):
-    """What a container asks for in a network."""
+    """The address that a container asks for in a network."""
 
     ipv4: str = msgspec.field(name="IPv4Address", default="")
 
 
 class _Endpoint(msgspec.Struct, frozen=True):
-    """Its place in a network."""
+    """A container's attachment to a network."""
 
     ipam: _Address | None = msgspec.field(name="IPAMConfig", default=None)
 
@@ -28,13 +28,13 @@ class _Binding(msgspec.Struct, rename="pascal", frozen=True):
 
 
 class _VolumeOptions(msgspec.Struct, rename="pascal", frozen=True):
-    """What a volume gets if its mount creates it."""
+    """The options that a volume gets if its mount creates it."""
 
     labels: dict[str, str] | None = None
 
 
 class _Mount(msgspec.Struct, rename="pascal", frozen=True):
-    """A part of the host's files."""
+    """A mount of a volume or a host path."""
 
     source: str = ""
     target: str = ""
@@ -42,14 +42,14 @@ class _Mount(msgspec.Struct, rename="pascal", frozen=True):
 
 
 class _HostConfig(msgspec.Struct, rename="pascal", frozen=True):
-    """Ports by `90/tcp`."""
+    """The mounts, and the port bindings by keys such as `90/tcp`."""
 
     mounts: tuple[_Mount, ...] = ()
     port_bindings: dict[str, tuple[_Binding, ...]] | None = None
 
 
 class CreateRequest(msgspec.Struct, rename="pascal"):
-    """What the simulator reads of a create."""
+    """The body of a request to create a container."""
 
     image: str = ""
     labels: dict[str, str] = {}

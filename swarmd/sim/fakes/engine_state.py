@@ -34,22 +34,22 @@ from swarmd.sim.fakes.kernel import KernelState
 from swarmd.sim.fakes.memory_files import MemoryState
 from swarmd.wire.bridge import BRIDGE_OPTION
 
-#: The image of containers that end by themselves, one in `_FAILS` of them with a failure.
+#: The image of containers that end by themselves. One in `_RUNS_PER_FAILURE` of them fails.
 WORK = "work"
-_WORK_S = (0.2, 8.0)
-_FAILS = 6
+_WORK_DURATION_S = (0.2, 8.0)
+_RUNS_PER_FAILURE = 6
 #: The image of containers that fail at once.
 BROKEN = "broken"
 #: The image of containers that do their work and exit with 0.
 SCRIPT = "script"
 #: The image of containers that never pass their health check, and fail after a while.
 SICK = "sick"
-#: An image whose digest begins so behaves like `BROKEN`.
+#: An image whose digest has this prefix behaves like `BROKEN`.
 BROKEN_DIGEST = "sha256:badbadbadbad"
 
 
 def archive_of(*blobs: bytes) -> bytes:
-    """As `docker save` writes it, without the files that swarmd does not trust."""
+    """Pack blobs as `docker save` does, but without the files that swarmd does not trust."""
     data = io.BytesIO()
     with tarfile.open(fileobj=data, mode="w") as archive:
         for blob in blobs:
@@ -60,7 +60,7 @@ def archive_of(*blobs: bytes) -> bytes:
 
 
 def fate_of(container: Container) -> str:
-    """Its image without tag and digest, which decides how it behaves."""
+    """Return the container's image without tag and digest. That name decides how it behaves."""
     if BROKEN_DIGEST in container.image:
         return BROKEN
     return container.image.partition("@")[0].partition(":")[0]
@@ -75,22 +75,26 @@ def volume_path(name: str) -> str:
 
 
 class Registry:
-    """The registry of all engines.  It has each image but `unknown`; a push changes the digests."""
+    """The registry of all engines.
+
+    It has every image except those in `unknown`. A push changes the digests.
+    """
 
     def __init__(self) -> None:
         self.pushes = 0
-        #: an image's name and tag, or its digest → the paths that it declares with `VOLUME`
+        #: The paths that an image declares with `VOLUME`, by its name and tag, or by its digest.
         self.volumes: dict[str, tuple[str, ...]] = {}
-        #: host → the one password that it takes now; the others want none
+        #: The one password that each registry host accepts now. Other hosts ask for none.
         self.passwords: dict[str, str] = {}
-        #: credential programs answer with that password, unless they are broken
+        #: Whether credential programs fail. Otherwise they answer with that password.
         self.has_broken_programs = False
         #: the tags that `push` has set, with their digests
         self.tags: dict[str, str] = {}
-        #: the digest of an index → its manifests; None if it was deleted
+        #: The manifests of each index, by its digest. None means that it was deleted.
         self.indexes: dict[str, Sequence[Manifest] | None] = {}
-        #: the images that `fetch_digest` was asked for, and what it raises
+        #: The images that `fetch_digest` was asked for.
         self.lookups: list[str] = []
+        #: The error that lookups raise, if any.
         self.lookup_error: RegistryError | None = None
         #: the tags and ids of images that were built by hand
         self.unknown: set[str] = set()
@@ -170,17 +174,20 @@ class Registry:
 
 
 class EngineState:
-    """An engine and its containers; belongs to the host."""
+    """An engine and its containers. It belongs to the host."""
 
-    #: the size of its pool, and what the pool's file or device has beyond that
+    #: The size of the host's pool.
     pool_bytes = 100 << 30
+    #: How much larger than the pool its file or device is.
     pool_slack_bytes = 0
     is_pool_device = False
-    #: see `PoolFile.grows` and `PoolFile.unfinished_bytes`
+    #: See `PoolFile.grows`.
     pool_grows = False
+    #: See `PoolFile.unfinished_bytes`.
     pool_goal_bytes = 0
-    #: the disk that holds a pool's file, and what else is on it
+    #: The size of the disk that holds a pool's file.
     disk_bytes = 100 << 30
+    #: How much other data is on that disk.
     other_bytes = 0
 
     def __init__(
@@ -200,55 +207,57 @@ class EngineState:
         self.list_host_ports: Callable[[], Collection[int]] = tuple
         self.is_up = True
         self.stops = 0
-        #: the share of its events that a reader misses, silently, as a slow one does
+        #: The share of events that a reader silently misses, as a slow reader does.
         self.missed_events = 0.05
-        #: its containers run on while it is stopped
+        #: Whether its containers keep running while it is stopped.
         self.has_live_restore = chance.random() < 0.3
         #: calls get no answer while it is set
         self.is_hanging = False
         #: "active" if the engine has a swarm of its own
         self.swarm_state = "inactive"
-        #: what it says about each container that it creates
+        #: The warnings that it returns for each container that it creates.
         self.warnings: Sequence[str] = ()
         self.containers: dict[str, Container] = {}
-        #: container → what of the host's files it has mounted
+        #: The sources of each container's mounts, by the container's id.
         self.sources: dict[str, tuple[str, ...]] = {}
-        #: by project, what Docker Compose has set for some of `containers`
+        #: For each project, the details of those `containers` that Docker Compose has created.
         self.projects: dict[str, list[ComposeContainer]] = {}
         self.restart_policies: dict[str, tuple[str, int]] = {}
-        #: id → its container, its request, and how far it is
+        #: The container, request and state of each exec, by its id.
         self.execs: dict[str, tuple[str, bytes, Exec]] = {}
         self.networks: dict[str, EngineNetwork] = {}
         self.volumes: dict[str, Volume] = {}
-        #: mountpoint → the writes that it has seen
+        #: The writes that each directory has received, by its path.
         self.directories: dict[str, tuple[str, ...]] = {}
         self.marked: set[str] = set()
-        #: by mountpoint
+        #: The stamp of each volume, by its mountpoint.
         self.stamps: dict[str, bytes] = {}
         #: the volumes that a prune spares
         self.held: set[str] = set()
         self.has_pool = False
-        #: "frozen", "hung", "read-only" or empty; and the time that a probe of the pool takes
+        #: The pool's fault: "frozen", "hung", "read-only", or empty.
         self.pool_fault = ""
+        #: The time that a probe of the pool takes.
         self.pool_delay_s = 0.0
         self.is_pool_damaged = False
         self.last_scrub = Scrub()
-        #: mountpoint → the directory in the pool to which it leads
+        #: For each mountpoint that is a link, the directory in the pool to which it leads.
         self.links: dict[str, str] = {}
-        #: for each snapshot that was sent, whether only its differences were
+        #: For each snapshot that was sent, whether it was sent incrementally.
         self.sent_snapshots: list[bool] = []
-        #: the longest that a part of a copy takes, and whether it fails for lack of room
+        #: The longest time that a part of a copy takes.
         self.copy_s = 1.0
+        #: Whether copies fail for lack of room.
         self.is_full = False
-        #: by container, when it got SIGKILL while it ran
+        #: When each container got SIGKILL while it ran.
         self.killed_at: dict[str, float] = {}
-        #: pulled so far, by name and by digest
+        #: The images that it has, by name and by digest.
         self.images: set[str] = set()
-        #: the reference by which an image was pulled → its digest then
+        #: For each reference that was pulled, its digest at that time.
         self.digests: dict[str, str] = {}
-        #: of those in `images` that were built: the config, and then the layers
+        #: The config and then the layers of each built image in `images`.
         self.built: dict[str, tuple[bytes, ...]] = {}
-        #: the tag of an image that was built by hand → its id
+        #: The id of each image that was built by hand, by its tag.
         self.image_ids: dict[str, str] = {}
         #: the references of the images that have a holder
         self.held_images: set[str] = set()
@@ -259,23 +268,24 @@ class EngineState:
         self.registry = Registry()
         #: the registry's current behaviour: "answers" | "refuses" | "is silent"
         self.pulling = "answers"
-        #: calls that fail from now on
+        #: The number of upcoming calls that will fail.
         self.failures = 0
         #: the loop's time when a call last hung or failed
         self.failed_at = 0.0
-        #: starts of a container, by task id: more than one is a restart
+        #: How often the container of each task was started. More than once is a restart.
         self.starts: dict[str, int] = {}
-        #: called at every create, start, end and removal, also at failed starts: ("start", container)
+        #: Called with an action such as "start" and its container, at every create, start, end and
+        #: removal. Failed starts count too.
         self.on_act: Callable[[str, Container], None] = lambda _what, _container: None
         self._queues: list[asyncio.Queue[EngineEvent | None]] = []
-        self._count = 0
-        #: pid of the newest container
-        self._processes = 1000
+        self._id_count = 0
+        #: The pid of the newest container.
+        self._last_pid = 1000
 
     def new_id(self) -> str:
         """A new id of 64 hex digits."""
-        self._count += 1
-        return f"{self.name}-{self._count}".encode().hex().ljust(64, "0")
+        self._id_count += 1
+        return f"{self.name}-{self._id_count}".encode().hex().ljust(64, "0")
 
     def build_image(self, tag: str) -> str:
         """As `docker build --tag`.  Returns the id of the image, which no registry has."""
@@ -303,12 +313,12 @@ class EngineState:
         self.images = {name for name in self.images if self._identify_image(name) in kept}
 
     def _identify_image(self, reference: str) -> str:
-        """What all names of one image have in common."""
+        """Return a key that is the same for all names of one image."""
         digest = reference.partition("@")[2] or self.digests.get(reference)
         return digest or self.image_ids.get(reference, reference)
 
     def volume(self, name: str, labels: Mapping[str, str]) -> Volume:
-        """The volume of that name, made if there is none."""
+        """Return the volume with this name, and create it if there is none."""
         if name not in self.volumes:
             self.volumes[name] = Volume(
                 name=name, driver="local", labels=labels, path=volume_path(name)
@@ -328,7 +338,7 @@ class EngineState:
         return msgspec.structs.replace(volume, path=path, link=volume.path) if path else volume
 
     def add_anonymous_volume(self, target: str) -> str:
-        """Returns its name."""
+        """Create an anonymous volume for the mount path `target`, and return its name."""
         volume = self.volume(self.new_id(), {})
         self.volumes[volume.name] = msgspec.structs.replace(volume, target=target)
         return volume.name
@@ -377,13 +387,13 @@ class EngineState:
         )
 
     def _write(self, container: Container, what: str) -> None:
-        """A container writes to its volumes when it starts, and at its end."""
+        """Record a write to the container's volumes. It makes one at its start, and one at its end."""
         for path in map(self.locate, self.volumes_of(container.id)):
             if path in self.directories:
                 self.directories[path] += (f"{what} {container.name}",)
 
     def hook_started(self, container: Container, request: bytes) -> None:
-        """No container may run the same command twice."""
+        """Report "hook twice" if the container has already run the same command."""
         earlier = (entry for entry in self.execs.values() if entry[:2] == (container.id, request))
         if any(found != Exec() for _, _, found in earlier):
             self.on_act("hook twice", container)
@@ -408,10 +418,10 @@ class EngineState:
             queue.put_nowait(event)
 
     def exited(self, container_id: str, code: int, act: str = "exit") -> None:
-        """The container's process ended."""
+        """Record that the container's process has ended."""
         container = self.containers.get(container_id)
         if container is not None and container.status == "running":
-            self._left(container)
+            self._drop_namespace(container)
             self._write(container, "end")
             ended = msgspec.structs.replace(
                 container,
@@ -427,16 +437,16 @@ class EngineState:
         """Remove a container and send its destroy event."""
         container = self.containers.pop(container_id)
         del self.sources[container_id]
-        self._left(container)
+        self._drop_namespace(container)
         self.tell(container, "destroy")
 
-    def _left(self, container: Container) -> None:
-        """Its network namespace is gone with its last process."""
+    def _drop_namespace(self, container: Container) -> None:
+        """Remove the container's network namespace, which ends with its last process."""
         if container.pid:
             self.kernel.tables.pop(container.pid, None)
 
     def _check_ports(self, container: Container, others: Sequence[Container]) -> None:
-        bound = {published for c in others for _, _, published in c.ports}
+        bound = {published for other in others for _, _, published in other.ports}
         if bound & {published for _, _, published in container.ports}:
             raise EngineError(500, "Bind for 0.0.0.0 failed: port is already allocated")
         for protocol, _, published in container.ports:
@@ -454,11 +464,11 @@ class EngineState:
         if any(map(self.memory.lacks, self.sources[container.id])):
             self.on_act("start without files", container)
         self.check_sources(self.sources[container.id])
-        others = [c for c in self.containers.values() if c.status == "running"]
+        others = [other for other in self.containers.values() if other.status == "running"]
         for name, address in container.addresses.items():
             if not any(network.name == name for network in self.networks.values()):
                 raise EngineError(404, f"network {name} not found")
-            if any(c.addresses.get(name) == address for c in others):
+            if any(other.addresses.get(name) == address for other in others):
                 raise EngineError(403, "Address already in use")
         self._check_ports(container, others)
         paths = (
@@ -467,23 +477,23 @@ class EngineState:
         for path in sorted(set(filter(None, paths)) - self.directories.keys()):
             raise EngineError(500, f"{path}: no such file or directory")
         self._write(container, "start")
-        self._processes += 1
-        self.kernel.tables[self._processes] = ""
+        self._last_pid += 1
+        self.kernel.tables[self._last_pid] = ""
         image = fate_of(container)
         running = msgspec.structs.replace(
             container,
             status="running",
-            pid=self._processes,
+            pid=self._last_pid,
             started_at=self.clock.wall(),
             health="starting" if image == SICK else "",
         )
         self.put(running, "start")
         if image == WORK:
-            code = int(self.chance.randrange(_FAILS) == 0)
-            delay = self.chance.uniform(*_WORK_S)
+            code = int(self.chance.randrange(_RUNS_PER_FAILURE) == 0)
+            delay = self.chance.uniform(*_WORK_DURATION_S)
             asyncio.get_running_loop().call_later(delay, self.exited, container.id, code)
         elif image in (SCRIPT, SICK):
-            delay = self.chance.uniform(*_WORK_S) / 2
+            delay = self.chance.uniform(*_WORK_DURATION_S) / 2
             asyncio.get_running_loop().call_later(
                 delay, self.exited, container.id, int(image == SICK)
             )
@@ -500,7 +510,10 @@ class EngineState:
             )
 
     def stop(self, *, containers_die: bool) -> None:
-        """Stop the engine and end its event streams.  Many programs exit with 0 when told to stop."""
+        """Stop the engine and end its event streams.
+
+        Its containers may exit with 0, as many programs do when they are told to stop.
+        """
         self.is_up = False
         self.stops += 1
         if containers_die:

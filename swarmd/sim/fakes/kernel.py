@@ -1,7 +1,7 @@
-"""A host's kernel as far as swarmd reads it back: links, forwarding and neighbour entries, routes.
+"""The parts of a host's kernel that swarmd reads back: links, routes, and their tables' entries.
 
-It obeys the lines of `ip` and `bridge`, and refuses one about a device that is not there.  Of
-nftables it keeps the lines that made what is there; `packets` reads them.
+It carries out the command lines of `ip` and `bridge`, and refuses one that names a missing device.
+For nftables it keeps the lines that created the present ruleset, which `packets` reads.
 """
 
 import asyncio
@@ -12,8 +12,8 @@ from msgspec.structs import replace
 from swarmd.ports import MAIN_TABLE, Entry, Link, PortUser, Route, RoutingRule, UdpFlow, Vxlan
 from swarmd.ports.resolver import Answer, Listening
 
-#: A command of nft → the kinds of objects that it removes.
-_REMOVED = {
+#: The kinds of objects that each nft command removes.
+_REMOVED_KINDS = {
     ("delete", "table"): ("table", "chain", "rule", "set", "map", "element", "counter"),
     ("delete", "counter"): ("counter",),
     ("delete", "chain"): ("chain", "rule"),
@@ -31,17 +31,19 @@ class KernelState:
     def __init__(self, address: str) -> None:
         self._address = address
         self.links: dict[str, Link] = {}
-        #: (device, address) → MAC address; (device, MAC address) → node
+        #: The MAC address for each device and IP address.
         self.neighbours: dict[tuple[str, str], str] = {}
+        #: The node's address for each device and MAC address.
         self.forwarding: dict[tuple[str, str], str] = {}
-        #: (table, destination) → route
+        #: The routes, by their table and destination.
         self.routes: dict[tuple[int, str], Route] = {}
         self.rules: dict[str, RoutingRule] = {}
-        #: who is told of links that are deleted
+        #: The queues that receive the names of deleted links.
         self.watchers: list[asyncio.Queue[str]] = []
-        #: pid of a process in a container's namespace → its nftables; 0 = the host's
+        #: The nftables ruleset of each network namespace, by the pid of a process in it. The key 0
+        #: stands for the host.
         self.tables: dict[int, str] = {}
-        #: address → who answers for names there
+        #: The function that answers DNS queries at each address.
         self.resolvers: dict[str, Answer] = {}
         self.crash()
 
@@ -56,7 +58,9 @@ class KernelState:
         """Create a network's bridge as the engine does, with the addresses in its labels."""
         addresses = labels.get("swarmd.gateways", "").split(",")
         bridge = Link(name=name, kind="bridge", mtu=1450, mac="02:42:de:ad:be:ef", is_up=True)
-        self._put(replace(bridge, subnets=tuple(f"{a}/32" for a in addresses if a)))
+        self._put(
+            replace(bridge, subnets=tuple(f"{address}/32" for address in addresses if address))
+        )
 
     def _put(self, link: Link) -> None:
         self.links[link.name] = link
@@ -95,13 +99,13 @@ class KernelState:
             case "link", "set":
                 self._set_link(words[2:])
             case (("neigh" | "fdb"), _):
-                self._entry(words)
+                self._change_entry(words)
             case "route", verb:
-                self._route(verb, words[2:])
+                self._change_route(verb, words[2:])
             case "rule", "add":
-                self.rules[str(_rule(words))] = _rule(words)
+                self.rules[str(_parse_rule(words))] = _parse_rule(words)
             case "rule", "del":
-                self.rules.pop(str(_rule(words)), None)
+                self.rules.pop(str(_parse_rule(words)), None)
             case _:
                 raise OSError(f"{line}: not simulated; add it to sim/kernel.py")
 
@@ -109,13 +113,15 @@ class KernelState:
         if name in self.links:
             raise OSError("RTNETLINK answers: File exists")
         vxlan = Vxlan(
-            vni=int(_after(words, "id")),
-            local=_after(words, "local"),
-            port=int(_after(words, "dstport")),
+            vni=int(_get_word_after(words, "id")),
+            local=_get_word_after(words, "local"),
+            port=int(_get_word_after(words, "dstport")),
             learning="nolearning" not in words,
             proxy="proxy" in words,
         )
-        self._put(Link(name=name, kind="vxlan", mtu=int(_after(words, "mtu")), vxlan=vxlan))
+        self._put(
+            Link(name=name, kind="vxlan", mtu=int(_get_word_after(words, "mtu")), vxlan=vxlan)
+        )
 
     def _set_link(self, words: Sequence[str]) -> None:
         if words[0] == "dev":  # `bridge link set dev … hairpin on`
@@ -133,78 +139,79 @@ class KernelState:
             case _:
                 raise OSError(f"link set {' '.join(words)}: not simulated; add it to sim/kernel.py")
 
-    def _entry(self, words: Sequence[str]) -> None:
+    def _change_entry(self, words: Sequence[str]) -> None:
         table = self.neighbours if words[0] == "neigh" else self.forwarding
-        device = _after(words, "dev")
+        device = _get_word_after(words, "dev")
         key = words[2]
         self.link(device)
-        if "master" in words:  # what the bridge itself is told is not read back
+        if "master" in words:  # Entries of the bridge itself are never read back.
             return
         if words[1] == "del":
             if table.pop((device, key), None) is None:
                 raise OSError("RTNETLINK answers: No such file or directory")
         else:
-            table[device, key] = _after(words, "lladdr" if words[0] == "neigh" else "dst")
+            table[device, key] = _get_word_after(words, "lladdr" if words[0] == "neigh" else "dst")
 
-    def _route(self, verb: str, words: Sequence[str]) -> None:
-        table = int(_after(words, "table")) if "table" in words else MAIN_TABLE
+    def _change_route(self, verb: str, words: Sequence[str]) -> None:
+        table = int(_get_word_after(words, "table")) if "table" in words else MAIN_TABLE
         place = (table, words[0])
         if verb == "del":
             if self.routes.pop(place, None) is None:
                 raise OSError("RTNETLINK answers: No such process")
             return
-        device = _after(words, "dev")
+        device = _get_word_after(words, "dev")
         self.link(device)
-        protocol = int(_after(words, "proto").replace("kernel", "2"))
-        gateway = _after(words, "via") if "via" in words else ""
+        protocol = int(_get_word_after(words, "proto").replace("kernel", "2"))
+        gateway = _get_word_after(words, "via") if "via" in words else ""
         self.routes[place] = Route(words[0], device, gateway, table, protocol)
 
 
-def _rule(words: Sequence[str]) -> RoutingRule:
-    mark, mask = (_after(words, "fwmark") if "fwmark" in words else "0/0").split("/")
-    source = _after(words, "from").removesuffix("/32") if "from" in words else ""
-    priority = int(_after(words, "pref"))
-    table = int(_after(words, "lookup"))
+def _parse_rule(words: Sequence[str]) -> RoutingRule:
+    mark, mask = (_get_word_after(words, "fwmark") if "fwmark" in words else "0/0").split("/")
+    source = _get_word_after(words, "from").removesuffix("/32") if "from" in words else ""
+    priority = int(_get_word_after(words, "pref"))
+    table = int(_get_word_after(words, "lookup"))
     return RoutingRule(priority, int(mark, 16), int(mask, 16), table, source)
 
 
-def _after(words: Sequence[str], word: str) -> str:
+def _get_word_after(words: Sequence[str], word: str) -> str:
     return words[words.index(word) + 1]
 
 
 def applied(known: str, text: str) -> str:
-    """The ruleset after applying the transaction `text` to `known`, as `add` lines, one per element.
+    """Apply the nft transaction `text` to the ruleset `known`, and return the result.
 
-    Raises OSError if a table that is to be created exists.
+    A ruleset consists of `add` lines, one for each element. Raises OSError if a table that is to be
+    created exists.
     """
     lines = dict.fromkeys(known.splitlines())
     for line in text.splitlines():
         verb, kind, place = line.split(" ", 2)
         if verb == "create" and f"add table {place}" in lines:
             raise OSError("nft: File exists")
-        elements = _one_by_one(place) if kind == "element" else [place]
+        elements = _split_elements(place) if kind == "element" else [place]
         for element in elements:
             if verb in ("add", "create"):
                 lines[f"add {kind} {element}"] = None
             else:
-                gone = tuple(f"add {part} {element} " for part in _REMOVED[verb, kind])
+                gone = tuple(f"add {part} {element} " for part in _REMOVED_KINDS[verb, kind])
                 lines = {old: None for old in lines if not f"{old} ".startswith(gone)}
     return "".join(f"{line}\n" for line in lines)
 
 
-def _one_by_one(elements: str) -> list[str]:
+def _split_elements(elements: str) -> list[str]:
     place, _, listed = elements.removesuffix(" }").partition(" { ")
     return [f"{place} {element}" for element in listed.split(", ")]
 
 
-class _Bound:
+class _BoundSockets:
     """Sockets of one address."""
 
     def __init__(self, unbind: Callable[[], object] = lambda: None) -> None:
         self._unbind = unbind
 
     def close(self) -> None:
-        """Nobody answers there any more."""
+        """Stop answering at the address."""
         self._unbind()
 
 
@@ -226,10 +233,10 @@ class SimKernel:
         self, text: str, pids: Sequence[int], table: str = ""
     ) -> Mapping[int, Mapping[str, int]]:
         """As `Kernel.nft_each`."""
-        there = [pid for pid in pids if pid in self._state.tables]
-        for pid in there:
+        existing_pids = [pid for pid in pids if pid in self._state.tables]
+        for pid in existing_pids:
             await self.nft(text, pid=pid)
-        return await self.container_counters(table, there)
+        return await self.container_counters(table, existing_pids)
 
     def release_namespaces(self) -> None:
         """As `Kernel.release_namespaces`: nothing is kept open here."""
@@ -260,19 +267,19 @@ class SimKernel:
 
     async def ip(self, lines: Sequence[str]) -> None:
         """As `Kernel.ip`."""
-        self._batch(lines)
+        self._run_batch(lines)
 
     async def bridge(self, lines: Sequence[str]) -> None:
         """As `Kernel.bridge`."""
-        self._batch(lines)
+        self._run_batch(lines)
 
     async def entries(self, neighbours: Sequence[str], forwarding: Sequence[str]) -> None:
         """As `Kernel.entries`."""
         await self.ip(neighbours)
         await self.bridge(forwarding)
 
-    def _batch(self, lines: Sequence[str]) -> None:
-        """All lines are tried; then the first refusal is raised."""
+    def _run_batch(self, lines: Sequence[str]) -> None:
+        """Try all lines, and then raise the first error, if there was one."""
         refused: list[OSError] = []
         if self._is_alive():
             for line in lines:
@@ -288,7 +295,7 @@ class SimKernel:
         return [] if pid else list(self._state.links.values())
 
     async def list_routes(self, *, pid: int = 0, is_ipv6: bool = False) -> Sequence[Route]:
-        """As `Kernel.list_routes`, likewise."""
+        """As `Kernel.list_routes`. Those of containers and of IPv6 are not simulated."""
         return [] if pid or is_ipv6 else list(self._state.routes.values())
 
     async def has_route_to(self, address: str) -> bool:
@@ -302,7 +309,9 @@ class SimKernel:
 
     async def list_neighbours(self) -> Sequence[Entry]:
         """As `Kernel.list_neighbours`."""
-        return [Entry(d, mac, address) for (d, address), mac in self._state.neighbours.items()]
+        return [
+            Entry(device, mac, address) for (device, address), mac in self._state.neighbours.items()
+        ]
 
     async def list_forwarding(self) -> Sequence[Entry]:
         """As `Kernel.list_forwarding`."""
@@ -374,10 +383,10 @@ class SimKernel:
         """As `Kernel.keep_half_closed`: connections are not tracked here."""
         assert pid >= 0
 
-    def hold_port(self, protocol: str, port: int, address: str) -> _Bound:
+    def hold_port(self, protocol: str, port: int, address: str) -> _BoundSockets:
         """As `Kernel.hold_port`: no other program runs here."""
         assert protocol, (port, address)
-        return _Bound()
+        return _BoundSockets()
 
     def is_port_served(self, protocol: str, port: int, address: str) -> bool:
         """As `Kernel.is_port_served`."""
@@ -408,4 +417,4 @@ class SimKernel:
         resolvers = self._state.resolvers
         if self._is_alive():
             resolvers[address] = answer
-        return _Bound(lambda: resolvers.pop(address) if self._is_alive() else None)
+        return _BoundSockets(lambda: resolvers.pop(address) if self._is_alive() else None)

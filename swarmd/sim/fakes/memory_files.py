@@ -16,13 +16,13 @@ class MemoryState:
     """The files in one host's memory, which outlive its processes."""
 
     def __init__(self) -> None:
-        #: folder → its files by path
+        #: The files of each folder, by their paths.
         self.folders: dict[str, dict[str, MemoryFile]] = {}
         #: nothing can be written while it is set
         self.is_full = False
 
     def lacks(self, source: str) -> bool:
-        """Whether a mount's source should be here, and is not."""
+        """Whether a mount's source lies in this memory, but does not exist."""
         folder, _, path = source.removeprefix(f"{_ROOT}/").partition("/")
         files = self.folders.get(folder, {})
         is_there = any(f"{name}/".startswith(f"{path}/") for name in files)

@@ -19,25 +19,26 @@ from swarmd.sim.fakes.crypto import is_trusted, read
 from swarmd.sim.host import Process
 from swarmd.sim.loop import SimLoop
 
-#: A stream that could not deliver for so long breaks, an idle one too whose peer has no power.
+#: A stream breaks if it cannot deliver for this long. So does an idle one whose peer has no power.
 BREAK_S = float(DEAD_AFTER_S)
 CONNECT_S = 3.0
 LATENCY_S = (0.0002, 0.002)
+#: The range of the extra delay of a late datagram, in seconds.
 FAR = (0.01, 0.2)
 
 
 class Fabric:
-    """All links; owned by the world."""
+    """The links between all hosts. It belongs to the world."""
 
     def __init__(self, loop: SimLoop, chance: Random, trace: Callable[..., None]) -> None:
         self.loop = loop
         self.chance = chance
         self.trace = trace
-        #: (from host, to host): nothing passes
+        #: The pairs of source and target host between which nothing passes.
         self.cut: set[tuple[str, str]] = set()
         #: pairs of hosts between which only the overlay networks are blocked
         self.blocked_overlays: set[frozenset[str]] = set()
-        #: chance of a datagram to be lost, doubled, late
+        #: The probabilities that a datagram is lost, duplicated or late.
         self.loss = self.double = self.late = 0.0
         self.listeners: dict[tuple[str, int], _Listener] = {}
         self.sockets: dict[tuple[str, int], _Socket] = {}
@@ -61,9 +62,13 @@ class Fabric:
         """The host's kernel resets the process's streams and closes its ports."""
         for end in [end for end in self.streams if end.process is process]:
             end.reset()
-        for key in [k for k, listener in self.listeners.items() if listener.process is process]:
+        for key in [
+            address for address, listener in self.listeners.items() if listener.process is process
+        ]:
             del self.listeners[key]
-        for socket_key in [k for k, s in self.sockets.items() if s.process is process]:
+        for socket_key in [
+            address for address, socket in self.sockets.items() if socket.process is process
+        ]:
             del self.sockets[socket_key]
 
 
@@ -81,7 +86,7 @@ class SimNetwork:
         accept: Callable[[Connection], Awaitable[None]],
     ) -> Listener:
         """As `Network.listen`; a host part of 0.0.0.0 means the host's address."""
-        key = (self._process.host.address, _port(address))
+        key = (self._process.host.address, _parse_port(address))
         if key in self._fabric.listeners:
             raise OSError(98, f"Address already in use: {address}")
         listener = _Listener(self._fabric, self._process, key, credentials, accept)
@@ -116,7 +121,7 @@ class SimNetwork:
         self, address: Address, receive: Callable[[bytes, Address], None]
     ) -> Datagrams:
         """As `Network.open_datagrams`."""
-        key = (self._process.host.address, _port(address))
+        key = (self._process.host.address, _parse_port(address))
         if key in self._fabric.sockets:
             raise OSError(98, f"Address already in use: {address}")
         socket = self._fabric.sockets[key] = _Socket(self._fabric, self._process, key, receive)
@@ -135,7 +140,7 @@ class SimNetwork:
         return self._process.host.address
 
 
-def _port(address: str) -> int:
+def _parse_port(address: str) -> int:
     return int(address.rsplit(":", 1)[1])
 
 
@@ -158,35 +163,37 @@ class _Listener:
 
     @property
     def port(self) -> int:
-        """Its number."""
+        """The number of the port."""
         return self._key[1]
 
     def close(self) -> None:
-        """No new streams."""
+        """Stop accepting new streams."""
         if self._fabric.listeners.get(self._key) is self:
             del self._fabric.listeners[self._key]
 
     def accepted(self, client: Process, shown: Credentials, address: Address) -> Connection:
-        """The client's end of a new stream; the server's end is given to `accept`."""
-        mine = self._credentials()
-        server_peer = _verified(mine.certificate, shown.trusted, str(address))
+        """Open a stream, pass the server's end to `accept`, and return the client's end."""
+        server_credentials = self._credentials()
+        server_peer = _verify_peer(server_credentials.certificate, shown.trusted, str(address))
         client_peer = Peer(host=client.host.address)
         if shown.certificate:
-            client_peer = _verified(shown.certificate, mine.trusted, "client")
-        ours = _End(self._fabric, client, msgspec.structs.replace(server_peer, host=self._key[0]))
-        theirs = _End(
+            client_peer = _verify_peer(shown.certificate, server_credentials.trusted, "client")
+        client_end = _End(
+            self._fabric, client, msgspec.structs.replace(server_peer, host=self._key[0])
+        )
+        server_end = _End(
             self._fabric,
             self.process,
             msgspec.structs.replace(client_peer, host=client.host.address),
         )
-        ours.other = theirs
-        theirs.other = ours
-        self._fabric.streams |= {ours: None, theirs: None}
-        self.process.spawn(self._accept(theirs))
-        return ours
+        client_end.other = server_end
+        server_end.other = client_end
+        self._fabric.streams |= {client_end: None, server_end: None}
+        self.process.spawn(self._accept(server_end))
+        return client_end
 
 
-def _verified(certificate: str, trusted: str, who: str) -> Peer:
+def _verify_peer(certificate: str, trusted: str, who: str) -> Peer:
     if trusted and not is_trusted(certificate, trusted):
         raise ConnectionError(f"{who}: certificate refused")
     facts = read(certificate).facts
@@ -210,15 +217,15 @@ class _End:
         self._fabric = fabric
         self._received: deque[bytes] = deque()
         self._news = asyncio.Event()
-        self._ended: str | None = None
-        #: frames on their way to the other end, in order: when each may arrive
+        self._end_reason: str | None = None
+        #: The frames that are on their way to the other end, in order.
         self._sent: deque[bytes] = deque()
-        self._pump: asyncio.TimerHandle | None = None
+        self._delivery_timer: asyncio.TimerHandle | None = None
         self._stuck_since: float | None = None
 
     def send(self, frame: bytes) -> None:
         """As `Connection.send`."""
-        if self._ended is None and self.process.is_alive:
+        if self._end_reason is None and self.process.is_alive:
             self._sent.append(frame)
             self._schedule(self._fabric.latency())
 
@@ -228,22 +235,22 @@ class _End:
 
     async def drain(self) -> None:
         """As `Connection.drain`."""
-        if self._ended is not None:
-            raise ConnectionError(self._ended)
+        if self._end_reason is not None:
+            raise ConnectionError(self._end_reason)
         await asyncio.sleep(0)
 
     async def receive(self) -> bytes:
         """As `Connection.receive`."""
         while not self._received:
-            if self._ended is not None:
-                raise ConnectionError(self._ended)
+            if self._end_reason is not None:
+                raise ConnectionError(self._end_reason)
             self._news.clear()
             await self._news.wait()
         return self._received.popleft()
 
     def close(self) -> None:
         """As `Connection.close`: what was sent still arrives."""
-        if self._ended is None:
+        if self._end_reason is None:
             self._end("closed at this end")
             delay = self._fabric.latency() + len(self._sent) * 0.002
             self._fabric.loop.call_later(delay, self._tell_other, "closed by the peer")
@@ -251,13 +258,13 @@ class _End:
     # ---- what the world does to it
 
     def reset(self) -> None:
-        """The process died: the peer hears of it."""
+        """End the stream because the process died. The peer gets a reset."""
         self._sent.clear()
         self._end("the process died")
         self._tell_other("connection reset by peer")
 
     def vanish(self) -> None:
-        """The host died: the peer hears nothing, and its kernel's probes are not answered."""
+        """End the stream because the host died. The peer notices only when its keepalives time out."""
         self._sent.clear()
         self._end("the host died")
         assert self.other is not None
@@ -275,27 +282,27 @@ class _End:
 
     @property
     def is_ended(self) -> bool:
-        """Nobody reads here any more."""
-        return self._ended is not None
+        """Whether this end has stopped reading."""
+        return self._end_reason is not None
 
     def ended_by_peer(self, why: str) -> None:
-        """Frames that arrived before are still read."""
+        """End the stream from the other side. Frames that have already arrived can still be read."""
         self._end(why)
 
     def _end(self, why: str) -> None:
-        if self._ended is None:
-            self._ended = why
+        if self._end_reason is None:
+            self._end_reason = why
             self._news.set()
             self._fabric.streams.pop(self, None)
 
     # ---- delivery
 
     def _schedule(self, delay: float) -> None:
-        if self._pump is None:
-            self._pump = self._fabric.loop.call_later(delay, self._deliver)
+        if self._delivery_timer is None:
+            self._delivery_timer = self._fabric.loop.call_later(delay, self._deliver)
 
     def _deliver(self) -> None:
-        self._pump = None
+        self._delivery_timer = None
         other = self.other
         now = self._fabric.loop.now
         assert other is not None
@@ -312,15 +319,15 @@ class _End:
             return
         self._stuck_since = None
         if other.is_ended:
-            # The other end was given up there: its kernel answers with a reset.
+            # The other end is already closed, so its kernel answers with a reset.
             self.ended_by_peer("connection reset by peer")
             return
         while self._sent:
             other.arrived(self._sent.popleft(), here.name)
 
     def arrived(self, frame: bytes, source: str) -> None:
-        """A frame is here."""
-        if self._ended is None:
+        """Queue a frame that has arrived at this end."""
+        if self._end_reason is None:
             self._fabric.trace("frame", source, self.process.host.name, frame)
             self._received.append(frame)
             self._news.set()

@@ -11,9 +11,9 @@ class SimNotifier:
     """See `ports.notifier.Notifier`."""
 
     def __init__(self) -> None:
-        #: by address: what has arrived, and when
+        #: The messages that each address has received, with their times.
         self.received: dict[str, list[tuple[Seconds, Message]]] = {}
-        #: by address: after how long an attempt fails
+        #: The addresses that are down, each with the time after which an attempt fails.
         self.down: dict[str, Seconds] = {}
         #: addresses with a second target that refuses all messages
         self.half_wrong: set[str] = set()

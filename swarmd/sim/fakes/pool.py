@@ -35,7 +35,7 @@ def write_data(state: EngineState, volume: str, text: str, size_bytes: int) -> s
 
 
 def _count_used(state: EngineState, added: Iterable[str] = ()) -> int:
-    """Equal writes share their blocks, as those of snapshots and clones do."""
+    """Return the bytes in use. Equal writes share their blocks, as in snapshots and clones."""
     contents = (writes for path, writes in state.directories.items() if path.startswith(POOL_PATH))
     return measure(set(added).union(*contents))
 
@@ -142,7 +142,7 @@ class SimPool(Programs):
             raise ProgramError("Read-only file system")
 
     def _read(self, directory: str) -> _Files:
-        """What lies below it, by the rest of the path."""
+        """Return the writes of each directory below this one, by its relative path."""
         prefix = f"{directory}/"
         items = self._state.directories.items()
         return {
@@ -150,7 +150,7 @@ class SimPool(Programs):
         }
 
     async def _write(self, directory: str, files: _Files) -> None:
-        """A crash may leave a part, under another name."""
+        """Write the files below a directory. A crash may leave a part of them, under another name."""
         await self._check_writable()
         (await self._work())[f"{directory}{PARTIAL_SUFFIX}/part"] = ()
         directories = await self._work(0.2)
@@ -171,7 +171,10 @@ class SimPool(Programs):
     async def clone(self, snapshot: str, tree: str, volumes: Sequence[str]) -> None:
         """See `Pool`."""
         files = self._read(f"{snapshot}/{SUBVOLUME}")
-        await self._write(tree, {k: v for k, v in files.items() if k.partition("/")[0] in volumes})
+        await self._write(
+            tree,
+            {path: writes for path, writes in files.items() if path.partition("/")[0] in volumes},
+        )
 
     async def add_volume(self, path: str, volume_id: str) -> None:
         """See `Pool`."""

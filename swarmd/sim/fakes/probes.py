@@ -6,7 +6,7 @@ from swarmd.model.networking.devices import VXLAN_PREFIX
 from swarmd.sim.fakes.net import Fabric
 from swarmd.sim.host import Host
 
-#: As `dataplane.dns.probe`: a packet a second, three times.
+#: As in `dataplane.dns.probe`, a probe sends three packets, one each second.
 _TRIES = 3
 _PAUSE_S = 1.0
 
@@ -44,7 +44,10 @@ class Probes:
         return min(too_large - 1, max(fits, min(self._find_mtus(host), default=0)))
 
     def _find_mtus(self, address: str) -> tuple[int, ...]:
-        """The MTUs here and there; empty if no answer comes back.  No swarmd need run there."""
+        """Return the MTUs at both ends, or nothing if no answer would come back.
+
+        The other host answers even if its swarmd does not run.
+        """
         kernel = self._host.kernel
         passes = self._fabric.passes
         for (device, known), mac in kernel.neighbours.items():

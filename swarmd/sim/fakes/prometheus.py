@@ -7,7 +7,7 @@ class SimPrometheus:
     """See `ports.Prometheus`."""
 
     def __init__(self) -> None:
-        #: by expression; any other query fails
+        #: The result of each expression. Any other query fails.
         self.results: dict[str, float] = {}
 
     async def query(self, url: str, expression: str) -> float:

@@ -20,14 +20,14 @@ from swarmd.ports.proxy import (
 from swarmd.ports.traffic import Ending, LoggedRequest, Traffic
 from swarmd.sim.fakes.traffic import CONNECT_FAILURES, STATUSES, TrafficLog
 
-#: The first one, and `retries`.
+#: The first attempt, and HAProxy's `retries`.
 _ATTEMPTS = 4
 START_S = 0.05
 _MAX_SILENT_CHECKS = 6
 
 
 class ProxyState:
-    """A host's proxy process: it outlives the daemon, not the power."""
+    """A host's proxy process. It outlives the daemon, but not a power failure."""
 
     def __init__(self) -> None:
         self.serving: Serving | None = None
@@ -36,18 +36,21 @@ class ProxyState:
         self.targets: Mapping[RouteKey, Targets] = {}
         self.trusted: tuple[str, ...] = ()
         self.counts: dict[RouteKey, Counts] = {}
-        #: by (service id, address), for this process
+        #: The samples of the current process, by service id and address.
         self.samples: dict[tuple[str, str], Sample] = {}
         self.traffic = TrafficLog()
         self._turns = Counter[RouteKey]()
-        #: the tasks with open requests
+        #: The addresses of the tasks that have open requests.
         self.busy_addresses: set[str] = set()
-        self.is_draining = self.has_health_checks = False
+        self.is_draining = False
+        self.has_health_checks = False
         self.starts = 0
         self.start_s = START_S
-        #: faults: no proxy is installed; it hangs; it refuses the open routes of these hosts
+        #: A fault: no proxy is installed.
         self.is_missing = False
+        #: A fault: the proxy hangs.
         self.is_hung = False
+        #: A fault: the proxy refuses a table with open routes for these hosts.
         self.refused_hosts: set[str] = set()
         self.warnings: Sequence[str] = ()
 
@@ -129,7 +132,7 @@ class ProxyState:
         return request.status
 
     def end(self) -> None:
-        """The process exits."""
+        """Make the process exit."""
         self.serving = None
         self.table = ProxyTable()
         self.servers = {}

@@ -1,4 +1,4 @@
-"""External CAs: those of nodes, which sign for whoever they trust, and an ACME directory."""
+"""Simulates the external CAs of node certificates, and an ACME directory."""
 
 import asyncio
 from collections.abc import Callable, Sequence
@@ -12,14 +12,14 @@ from swarmd.sim.fakes.dns_zones import SimZones
 from swarmd.sim.host import Host
 
 _SECOND = 1_000_000_000
-_LIFE: Timestamp = 30 * 86_400 * _SECOND
+_CERTIFICATE_LIFETIME: Timestamp = 30 * 86_400 * _SECOND
 
 
 class SimSigners:
     """The Signers port of all processes."""
 
     def __init__(self) -> None:
-        #: URL → the root (certificate, key), and what signs
+        #: For each URL, the CA's root certificate and key, and the Crypto port that signs.
         self.cas: dict[str, tuple[tuple[str, str], Crypto]] = {}
         self.asked: list[str] = []
 
@@ -28,13 +28,13 @@ class SimSigners:
         await self.reach(url, shown)
         self.asked.append(url)
         root, crypto = self.cas[url]
-        asked = msgspec.json.decode(body)
-        request = asked["certificate_request"]
-        if asked.get("profile") == "CA":
+        parsed = msgspec.json.decode(body)
+        request = parsed["certificate_request"]
+        if parsed.get("profile") == "CA":
             next_root = request.removeprefix("request ")
             certificate = crypto.cross_sign(self._root_named(next_root), root, 0)
         else:
-            certificate = crypto.issue(request, root, _facts(asked))
+            certificate = crypto.issue(request, root, _facts(parsed))
         return msgspec.json.encode({"success": True, "result": {"certificate": certificate}})
 
     async def reach(self, url: str, shown: Credentials) -> None:
@@ -66,7 +66,7 @@ def _facts(asked: dict[str, object]) -> CertificateFacts:
         cluster_id=names["O"],
         serial="",
         not_before=since * _SECOND,
-        not_after=since * _SECOND + _LIFE,
+        not_after=since * _SECOND + _CERTIFICATE_LIFETIME,
     )
 
 
@@ -83,25 +83,27 @@ class SimAcme:
         self._keys = 0
         self.dns = SimZones()
         self.life: Timestamp = 90 * 86_400 * _SECOND
-        #: the host of each order; its URL is its index
+        #: The host name of each order. An order's URL is its index in this list.
         self.orders: list[str] = []
-        #: order → (host, certificate)
+        #: The host name and certificate of each order that was fulfilled.
         self.issued: dict[str, tuple[str, str]] = {}
         self.validation_s: Seconds = 1.0
-        #: (account, host) → its pending order
+        #: The pending order of each account and host name.
         self._pending: dict[tuple[str, str], str] = {}
-        #: by order: when its validation ends, and why that has failed
+        #: When the validation of each order ends.
         self._validated_at: dict[str, Seconds] = {}
+        #: Why the validation of each order has failed, or "" if it has not.
         self._failures: dict[str, str] = {}
-        #: a second certificate for a host is a violation
+        #: Whether a second certificate for a host is a violation.
         self.is_strict = False
-        #: faults: names that lead elsewhere; what it answers to orders, by host or "" for all
+        #: A fault: the names that lead to another server.
         self.elsewhere: set[str] = set()
+        #: A fault: the error that orders get, by host name. The key "" applies to all calls.
         self.errors: dict[str, AcmeError] = {}
-        #: a fault: host → the first address of its name, at which nothing answers
+        #: A fault: for each host name, its first address, at which nothing answers.
         self.silent: dict[str, str] = {}
         self.calls = 0
-        #: in how long it wants certificates renewed
+        #: The time after which the CA wants certificates to be renewed.
         self.renew_s: Seconds | None = None
 
     async def new_key(self) -> tuple[str, str]:
@@ -157,7 +159,8 @@ class SimAcme:
             if problem := await self._validate(account, host, order, by_dns):
                 raise AcmeError(f"the CA could not verify its name: {problem}")
             if self.is_strict and any(
-                h == host and o != order for o, (h, _) in self.issued.items()
+                issued_host == host and issued_order != order
+                for issued_order, (issued_host, _) in self.issued.items()
             ):
                 self._violate(f"{host} got a second certificate")
             until = self._hosts()[0].clock.wall() + self.life

@@ -1,4 +1,4 @@
-"""Simulates probes of tasks, whose readiness flaps, and checks what the swarm makes of them."""
+"""Simulates servers whose readiness flaps, and checks that task statuses match their probes."""
 
 import asyncio
 from collections.abc import Sequence
@@ -18,8 +18,9 @@ PROBED = {
     READY: f"http://:{_READY_PORT}/up interval=1s retries=2",
     LIVE: f"tcp://:{_LIVE_PORT} interval=1s retries=3 start-period=2s",
 }
-#: A server stays well or unwell this long; by port, how often it is unwell.
-_SPELL_S = 4.0
+#: How long a server stays healthy or unhealthy.
+_PHASE_S = 4.0
+#: For each port, the probability that a server is unhealthy.
 _UNWELL = {_READY_PORT: 0.35, _LIVE_PORT: 0.05}
 
 
@@ -28,39 +29,39 @@ class Servers:
 
     def __init__(self) -> None:
         self.is_healed = False
-        #: their containers open no port
+        #: The images whose containers open no port.
         self.deaf_images = {"deaf", BROKEN}
-        #: no container opens these
+        #: The ports that no container opens.
         self.closed_ports: set[int] = set()
-        #: (container, port, whether it passed)
+        #: The container, port and success of each probe that was answered.
         self._answered: set[tuple[str, int, bool]] = set()
 
     def answer(self, request: ProbeRequest) -> str:
         """The result of a probe now."""
-        spell = asyncio.get_running_loop().time() // _SPELL_S
+        spell = asyncio.get_running_loop().time() // _PHASE_S
         draw = Random(f"{request.container_id} {request.port} {spell}").random()
         passes = self.is_healed or draw >= _UNWELL.get(request.port, 0)
         self._answered.add((request.container_id, request.port, passes))
         return "" if passes else "connection refused"
 
     def wrong(self, view: View, touched: Sequence[Touched] | None) -> str:
-        """The first status that no probe bears out; empty if there is none."""
+        """Describe the first task status that no probe supports, or return "" if there is none."""
         tasks = view.tasks() if touched is None else (view.task(change.id) for change in touched)
-        return next(filter(None, (self._wrong(view, task) for task in tasks if task)), "")
+        return next(filter(None, (self._check_status(view, task) for task in tasks if task)), "")
 
-    def _wrong(self, view: View, task: Task) -> str:
+    def _check_status(self, view: View, task: Task) -> str:
         status = task.status
         if status.container is None or not options_of(view.spec_of(task)).ready:
             return ""
-        here = status.container.container_id
+        container_id = status.container.container_id
         answered = self._answered
-        if task.is_running and (here, _READY_PORT, True) not in answered:
+        if task.is_running and (container_id, _READY_PORT, True) not in answered:
             return f"task {task.id} runs, but has never been ready"
         is_of_probe = status.err not in (UNREACHABLE, EXITED)
-        if status.is_unready and is_of_probe and (here, _READY_PORT, False) not in answered:
+        if status.is_unready and is_of_probe and (container_id, _READY_PORT, False) not in answered:
             return f"task {task.id} is not ready, but its probe has never failed"
         is_killed = task.state is TaskState.FAILED and status.err.startswith(NOT_LIVE)
-        if is_killed and (here, _LIVE_PORT, False) not in answered:
+        if is_killed and (container_id, _LIVE_PORT, False) not in answered:
             return f"task {task.id} was killed, but has always been live"
         return ""
 
@@ -85,5 +86,5 @@ class SimTaskProbes:
         return self._servers.answer(request)
 
     async def is_idle(self, pid: int) -> bool:
-        """Every other container has clients."""
+        """See `TaskProbes.is_idle`. Every second container has clients."""
         return pid % 2 == 0

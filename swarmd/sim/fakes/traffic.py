@@ -5,7 +5,7 @@ from collections.abc import Collection
 from swarmd.ports.proxy import RouteKey
 from swarmd.ports.traffic import Ending, LoggedRequest, Tally, Traffic
 
-#: The status that the proxy gives in a task's place.
+#: The status that the proxy returns when a task gives no valid answer.
 STATUSES = {Ending.DROPPED: 502, Ending.INVALID: 502, Ending.TIMED_OUT: 504}
 CONNECT_FAILURES = (Ending.REFUSED, Ending.UNREACHABLE)
 

@@ -36,7 +36,11 @@ class _SimTree:
         self._staged: dict[str, bytes] = {}
 
     def _load(self) -> dict[str, tuple[Entry, bytes]]:
-        writes = (w for w in self._state.directories.get(self._root, ()) if w.startswith(_PREFIX))
+        writes = (
+            entry_text
+            for entry_text in self._state.directories.get(self._root, ())
+            if entry_text.startswith(_PREFIX)
+        )
         decode = msgspec.json.Decoder(tuple[str, Entry, bytes]).decode
         files = (decode(write.removeprefix(_PREFIX)) for write in writes)
         return {path: (entry, data) for path, entry, data in files}
@@ -73,7 +77,9 @@ class _SimTree:
     def remove(self, path: str) -> None:
         start = f"{_PREFIX}[{msgspec.json.encode(path).decode()},"
         writes = self._state.directories.get(self._root, ())
-        self._state.directories[self._root] = tuple(w for w in writes if not w.startswith(start))
+        self._state.directories[self._root] = tuple(
+            write for write in writes if not write.startswith(start)
+        )
 
     def move(self, name: str, target: Tree) -> None:
         target.stage(name, (self, name))

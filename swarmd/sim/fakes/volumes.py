@@ -1,7 +1,8 @@
 """The simulated VolumeFiles and Archive ports.
 
-A volume's content is the list of the writes that it has seen.  A copy takes time, and arrives write
-by write, so one that is interrupted leaves a part.  A write takes one byte, unless it names its size.
+A volume's content is the list of the writes that it has received. A copy takes time and arrives in
+parts, so an interrupted copy leaves only some of the writes. A write takes one byte, unless it
+names its size.
 """
 
 import asyncio
@@ -43,7 +44,7 @@ _SIZE = re.compile(r" \(([0-9]+) bytes\)$")
 
 
 def make_large_write(text: str, size_bytes: int) -> str:
-    """A write that takes so much room, wherever it is copied to."""
+    """Return a write that takes `size_bytes` of room, wherever it is copied to."""
     return f"{text} ({size_bytes} bytes)"
 
 
@@ -64,14 +65,14 @@ class Storage:
         self.unreadable: set[str] = set()
         #: the locations and parts of repositories with damaged data
         self.damaged_parts: set[tuple[str, int]] = set()
-        #: snapshot → volume, or `_DUMP` → content
+        #: The content of each snapshot, by its id and then by the volume's name or `_DUMP`.
         self.contents: dict[str, dict[str, tuple[str, ...] | bytes]] = {}
-        #: from which the ids of snapshots are made
+        #: The counter from which the ids of snapshots are made.
         self.numbers = itertools.count()
         #: the ids of the keys that cannot write to a bucket
         self.read_only_keys: set[str] = set()
         self._issued_keys: list[Mapping[str, str]] = []
-        #: None until a revocation: any keys open a bucket
+        #: The keys that open a bucket. Until the first revocation this is None, and all keys do.
         self._valid_keys: list[Mapping[str, str]] | None = None
 
     def issue_keys(self) -> dict[str, str]:
@@ -106,14 +107,14 @@ class Storage:
 
 
 class Programs:
-    """What the programs of one process have in common."""
+    """The base of the ports that stand for external programs."""
 
     def __init__(self, state: EngineState, is_alive: Callable[[], bool]) -> None:
         self._state = state
         self._is_alive = is_alive
 
     async def _work(self, most_s: float = 0.02) -> dict[str, tuple[str, ...]]:
-        """The host's directories, after a while."""
+        """Sleep for a random time, as if a program worked, and return the host's directories."""
         await asyncio.sleep(self._state.chance.uniform(0.001, most_s))
         if not self._is_alive():
             raise asyncio.CancelledError
@@ -276,7 +277,9 @@ class SimArchive(Programs):
         super().__init__(state, is_alive)
         self._storage = storage
 
-    async def _opened(self, repository: Repository, *, creates: bool = False) -> list[Snapshot]:
+    async def _open_repository(
+        self, repository: Repository, *, creates: bool = False
+    ) -> list[Snapshot]:
         await self._work(0.3)
         storage = self._storage
         password = repository.environment["RESTIC_PASSWORD"]
@@ -289,11 +292,11 @@ class SimArchive(Programs):
 
     async def open(self, repository: Repository, *, creates: bool) -> None:
         """See `Archive`."""
-        await self._opened(repository, creates=creates)
+        await self._open_repository(repository, creates=creates)
         self._storage.check_access(repository, writes=True)
 
     async def probe(self, repository: Repository, *, tries_password: bool) -> None:
-        """See `Archive`.  It takes a fixed time, so that it draws nothing from the host's chance."""
+        """See `Archive`. It takes a fixed time, so that it draws no random number."""
         await asyncio.sleep(_PROBE_S)
         if not self._is_alive():
             raise asyncio.CancelledError
@@ -311,13 +314,13 @@ class SimArchive(Programs):
         if self._storage.is_reachable and repository.location not in self._storage.passwords:
             self._storage.check_access(repository)
             return []
-        listed = await self._opened(repository)
+        listed = await self._open_repository(repository)
         readable = [snapshot for snapshot in listed if snapshot.id not in self._storage.unreadable]
         if len(readable) < len(listed) and not skips_unreadable:
             raise UnreadableSnapshotError(f"a snapshot in {repository.location} cannot be read")
         return readable
 
-    def _volume_of(self, command: Command) -> str:
+    def _find_volume_of(self, command: Command) -> str:
         container = self._state.containers.get(command.container_id)
         if container is None or container.status != "running":
             raise ProgramError(f"{command.argv[0]} exited with 137")
@@ -333,21 +336,21 @@ class SimArchive(Programs):
         tags: Sequence[str],
     ) -> Snapshot:
         """See `Archive`."""
-        listed = await self._opened(repository)
+        listed = await self._open_repository(repository)
         directories = await self._work(self._state.copy_s)
         saved: dict[str, tuple[str, ...] | bytes]
         if isinstance(content, tuple):
             saved = {path.split("/")[-2]: directories[path] for path in content}
         elif isinstance(content, AsyncIterator):
             saved = {_DUMP: b"".join([chunk async for chunk in content])}
+        elif isinstance(content, bytes):
+            saved = {_DUMP: content}
         else:
-            saved = {
-                _DUMP: content
-                if isinstance(content, bytes)
-                else directories[self._volume_of(content)]
-            }
+            saved = {_DUMP: directories[self._find_volume_of(content)]}
         identity = hashlib.sha256(str(next(self._storage.numbers)).encode()).hexdigest()
-        size = sum(len(one) if isinstance(one, bytes) else measure(one) for one in saved.values())
+        size = sum(
+            len(part) if isinstance(part, bytes) else measure(part) for part in saved.values()
+        )
         now = self._state.clock.wall()
         self._storage.contents[identity] = saved
         volumes = tuple(saved) if isinstance(content, tuple) else ()
@@ -359,8 +362,10 @@ class SimArchive(Programs):
         progress(size)
         return listed[-1]
 
-    async def _writes(self, repository: Repository, snapshot_id: str, name: str) -> tuple[str, ...]:
-        await self._opened(repository)
+    async def _read_writes(
+        self, repository: Repository, snapshot_id: str, name: str
+    ) -> tuple[str, ...]:
+        await self._open_repository(repository)
         found = self._storage.contents[snapshot_id].get(name)
         if not isinstance(found, tuple):
             raise NotInBackupError(f"the backup has no volume {name}")
@@ -371,7 +376,7 @@ class SimArchive(Programs):
     ) -> None:
         """See `Archive`."""
         try:
-            writes = await self._writes(repository, snapshot_id, volume)
+            writes = await self._read_writes(repository, snapshot_id, volume)
         except NotInBackupError:
             self._state.directories.pop(path, None)
             raise
@@ -380,17 +385,17 @@ class SimArchive(Programs):
     async def load(self, repository: Repository, snapshot_id: str, into: Command | None) -> None:
         """See `Archive`."""
         if into is None:
-            await self._opened(repository)
+            await self._open_repository(repository)
             if not self._storage.contents[snapshot_id]:
                 raise ProgramError(f"snapshot {snapshot_id[:8]} is damaged")
             return
-        writes = await self._writes(repository, snapshot_id, _DUMP)
-        await self._fill(self._volume_of(into), writes, lambda _: None)
-        self._volume_of(into)
+        writes = await self._read_writes(repository, snapshot_id, _DUMP)
+        await self._fill(self._find_volume_of(into), writes, lambda _: None)
+        self._find_volume_of(into)
 
     async def read(self, repository: Repository, snapshot_id: str) -> bytes:
         """See `Archive`."""
-        await self._opened(repository)
+        await self._open_repository(repository)
         found = self._storage.contents[snapshot_id][_DUMP]
         assert isinstance(found, bytes)
         return found
@@ -413,9 +418,9 @@ class SimArchive(Programs):
     ) -> None:
         """See `Archive`.  A simulation is too short for any snapshot to expire."""
         del host, keep, tag
-        await self._opened(repository)
+        await self._open_repository(repository)
 
     async def delete(self, repository: Repository, snapshot_ids: Sequence[str]) -> None:
         """See `Archive`."""
-        listed = await self._opened(repository)
+        listed = await self._open_repository(repository)
         listed[:] = [snapshot for snapshot in listed if snapshot.id not in snapshot_ids]

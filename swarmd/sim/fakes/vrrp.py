@@ -14,7 +14,7 @@ _MISSED_ADVERTS = 3
 
 
 class Router:
-    """A host's keepalived: it outlives the daemon, not the power."""
+    """A host's keepalived. It outlives the daemon, but not a power failure."""
 
     def __init__(self, host: Host) -> None:
         self.host = host
@@ -26,11 +26,15 @@ class Router:
         #: the peer to which it was last told to relay connections
         self.relays_to = ""
         self.is_retaining = False
-        #: an update has replaced its program
+        #: Whether an update has replaced its program.
         self.is_outdated = False
-        #: faults: it is not installed; a firewall drops its adverts; the operator's program fails
-        self.is_missing = self.is_blocked = self.program_fails = False
-        #: a fault: why it refuses every configuration
+        #: A fault: keepalived is not installed.
+        self.is_missing = False
+        #: A fault: a firewall drops its adverts.
+        self.is_blocked = False
+        #: A fault: the operator's program fails.
+        self.program_fails = False
+        #: A fault: the error with which it refuses every configuration.
         self.refusal = ""
 
     @property
@@ -56,7 +60,7 @@ class Router:
             self.host.kernel.links[link.name] = replace(link, subnets=tuple(subnets))
 
     def end(self) -> None:
-        """The process exits, and its files go."""
+        """Make the process exit, and remove its configuration."""
         self.set_holder(is_holder=False)
         self.config = None
         self.is_running = False
@@ -64,11 +68,11 @@ class Router:
 
 
 class Segment:
-    """The network that the routers share; owned by the world."""
+    """The network that the routers share. It belongs to the world."""
 
     def __init__(self, fabric: Fabric) -> None:
         self._fabric = fabric
-        #: by the name of the host
+        #: The routers, by the names of their hosts.
         self.routers: dict[str, Router] = {}
         #: the MAC addresses of other machines, by their IP addresses
         self.strangers: dict[str, str] = {}

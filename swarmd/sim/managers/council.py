@@ -26,7 +26,7 @@ from swarmd.sim.world import RAFT, Machine, World
 from swarmd.store.store import Store
 
 PORT = 2377
-#: Snapshots are taken often, and followers that lag need them.
+#: Snapshots are frequent and few entries are kept, so that lagging followers need a snapshot.
 CONFIG = msgspec.structs.replace(RAFT, snapshot_interval=40, keep_entries=10)
 _DAY = 86_400 * 10**9
 
@@ -50,7 +50,7 @@ class Replica:
             begin = identity.join if council.has_begun else identity.bootstrap
             raft_id = begin(self._disk, sealer, random, CONFIG)
             council.has_begun = True
-        #: of this disk's life
+        #: The member's id, which lasts as long as its disk.
         self.raft_id = raft_id
         self.store = Store(host.clock, machine.name)
         ports = RaftPorts(
@@ -62,14 +62,11 @@ class Replica:
             believes=lambda _peer: True,
         )
         self.raft = RaftDriver(raft_id, ports, self.store, CONFIG)
-        #: the last term that it led in and had caught up
-        self._term: int | None = None
+        #: The last term in which it was the leader and had caught up.
+        self._caught_up_term: int | None = None
 
     async def run(self) -> None:
-        """Run until the process is killed.
-
-        Fatal errors of the Raft member propagate.  Raises what ends a raft member.
-        """
+        """Run until the process is killed. Fatal errors of the Raft member propagate."""
         await self._network.listen(self._address, lambda: self._credentials, self._accept)
         async with asyncio.TaskGroup() as group:
             group.create_task(self.raft.run())
@@ -79,18 +76,18 @@ class Replica:
     def is_leader(self) -> bool:
         """As `agreement.Replica`."""
         term = self.raft.leading_term()
-        return term is not None and term == self._term
+        return term is not None and term == self._caught_up_term
 
     async def _catch_up(self) -> None:
         while True:
             term = self.raft.leading_term()
-            if term is not None and term != self._term:
+            if term is not None and term != self._caught_up_term:
                 try:
                     await self.raft.barrier()
                 except SwarmError as error:
                     self._council.trace("not caught up", self._machine.name, str(error))
                 else:
-                    self._term = term
+                    self._caught_up_term = term
             await asyncio.sleep(0.05)
 
     @property
@@ -116,34 +113,34 @@ class Council(World):
 
     def __init__(self, loop: SimLoop, seed: int, count: int) -> None:
         super().__init__(loop, seed, count)
-        #: a founder's disk was written; all others join
+        #: Whether a founder has written its disk. All later members join.
         self.has_begun = False
-        #: by host; those that live
+        #: The replicas that are running, by their host names.
         self.replicas: dict[str, Replica] = {}
-        self._news = asyncio.Event()
+        self._election_won = asyncio.Event()
 
     def start(self, machine: Machine) -> None:
         """Start a replica on a host that has power."""
         machine.lives += 1
         process = machine.host.process = Process(machine.host)
         self.trace("start", machine.name)
-        process.spawn(self.live_out(machine, process, self._sit(machine, process)))
+        process.spawn(self.live_out(machine, process, self._run_replica(machine, process)))
 
-    async def _sit(self, machine: Machine, process: Process) -> None:
+    async def _run_replica(self, machine: Machine, process: Process) -> None:
         replica = self.replicas[machine.name] = Replica(self, machine, process)
-        replica.raft.subscribe(lambda: self._tell(replica))
+        replica.raft.subscribe(lambda: self._on_raft_change(replica))
         await replica.run()
 
-    def _tell(self, replica: Replica) -> None:
+    def _on_raft_change(self, replica: Replica) -> None:
         if replica.raft.leading_term() is not None and not replica.is_leader():
-            self._news.set()
+            self._election_won.set()
 
     async def new_leader(self, within_s: Seconds) -> None:
         """Wait until a replica wins an election, at most `within_s`."""
-        self._news.clear()
+        self._election_won.clear()
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(within_s):
-                await self._news.wait()
+                await self._election_won.wait()
 
     def kill(self, machine: Machine, *, power: bool = False) -> None:
         """As `World.kill`."""

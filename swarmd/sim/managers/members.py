@@ -1,4 +1,4 @@
-"""Manages a council's membership: every host's disk is a voter; leaders and disks change."""
+"""Keeps every host of a council a voter, while leaders change and disks are replaced."""
 
 import asyncio
 from random import Random
@@ -9,8 +9,9 @@ from swarmd.raft.interface import RaftID
 from swarmd.sim.managers.council import Council, Replica
 from swarmd.sim.world import Machine
 
-#: Pauses between membership checks, and between membership changes.
+#: The pause between two checks of the membership.
 LOOK_S = 0.3
+#: The range of the pause between two leader transfers or disk replacements.
 DEEDS_S = (2.0, 8.0)
 
 
@@ -21,7 +22,7 @@ class Members:
         self._council = council
         self._chance = Random(f"members {council.seed}")
 
-    # ---- in order
+    # ---- repairs
 
     async def keep(self) -> None:
         """Keep every host a voter, until cancelled."""
@@ -29,13 +30,17 @@ class Members:
             leader = self.leader()
             if leader is not None:
                 try:
-                    await self._mend(leader)
+                    await self._repair_membership(leader)
                 except SwarmError as error:
                     self._council.trace("members", str(error))
             await asyncio.sleep(LOOK_S)
 
-    async def _mend(self, leader: Replica) -> None:
-        """One change: a new disk learns, then votes; then the one that it replaces goes."""
+    async def _repair_membership(self, leader: Replica) -> None:
+        """Make the next change that the membership needs.
+
+        A new disk becomes a learner, and then a voter. After that, the member that it replaces is
+        removed.
+        """
         known = {member.id: member for member in leader.raft.status().members}
         present = [replica.raft_id for replica in self._council.replicas.values()]
         for raft_id in present:
@@ -53,10 +58,12 @@ class Members:
 
     def leader(self) -> Replica | None:
         """The leader with the highest term, if there is one."""
-        led = [(r.raft.leading_term(), r) for r in self._council.replicas.values()]
-        return max(
-            ((t, r) for t, r in led if t is not None), key=lambda pair: pair[0], default=(0, None)
-        )[1]
+        terms = [
+            (replica.raft.leading_term(), replica) for replica in self._council.replicas.values()
+        ]
+        leaders = ((term, replica) for term, replica in terms if term is not None)
+        _, newest = max(leaders, key=lambda pair: pair[0], default=(0, None))
+        return newest
 
     def is_whole(self) -> bool:
         """Whether every host is a voter and there are no other members.
@@ -90,15 +97,15 @@ class Members:
         leader = self.leader()
         if leader is None:
             return
-        to: RaftID = self._chance.choice([member.id for member in leader.raft.status().members])
-        self._council.trace("hands over", to)
+        target: RaftID = self._chance.choice([member.id for member in leader.raft.status().members])
+        self._council.trace("hands over", target)
         try:
-            await leader.raft.transfer(to)
+            await leader.raft.transfer(target)
         except SwarmError as error:
             self._council.trace("not handed over", str(error))
 
     def _replace(self, machine: Machine) -> None:
-        """The disk is lost; the host comes back with an empty one, as somebody new."""
+        """Lose the machine's disk. The host comes back with an empty one, as a new member."""
         self._council.trace("new disk", machine.name)
         self._council.kill(machine)
         machine.host.disk.files.clear()

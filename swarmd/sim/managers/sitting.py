@@ -12,8 +12,9 @@ from swarmd.sim.managers.writers import Writers
 from swarmd.sim.outcome import Mix
 from swarmd.sim.world import Machine
 
-#: Virtual seconds of faults, and the time limit for converging afterwards.
+#: The virtual seconds during which faults are injected.
 SAFETY_S = 25.0
+#: The time limit for converging afterwards.
 LIVENESS_S = 60.0
 #: The faults that affect a manager's records.
 FAULTS = (
@@ -29,7 +30,7 @@ FAULTS = (
 )
 #: Longest downtime of a leader that was killed while it answered.
 STRUCK_S = 3.0
-#: How many may overlap.
+#: The most faults that may overlap.
 AT_ONCE = 2
 
 
@@ -53,7 +54,10 @@ class Sitting:
         """Boot the managers, inject faults, heal them, and check the result."""
         council = self._council
         async with asyncio.TaskGroup() as group:
-            beside = [group.create_task(self._look()), group.create_task(self._members.keep())]
+            background = [
+                group.create_task(self._check_agreement()),
+                group.create_task(self._members.keep()),
+            ]
             for machine in council.machines:
                 council.start(machine)
             if not await council.until(self._members.is_whole, LIVENESS_S):
@@ -62,14 +66,14 @@ class Sitting:
             self._writers.judge()
             await self._heal()
             self._writers.judge()
-            for task in beside:
+            for task in background:
                 task.cancel()
             council.shut_down()
             await asyncio.sleep(1)  # let what was cancelled unwind
         if left := len(asyncio.all_tasks()) - 1:
             council.violate(f"{left} asyncio tasks still run after every process was killed")
 
-    async def _look(self) -> None:
+    async def _check_agreement(self) -> None:
         while not self._council.violations:
             self._agreement.look(list(self._council.replicas.items()))
             await asyncio.sleep(0.05)
@@ -79,7 +83,7 @@ class Sitting:
         async with asyncio.TaskGroup() as group:
             group.create_task(self._writers.run(end))
             group.create_task(self._members.change_until(end))
-            group.create_task(self._strike_until(end))
+            group.create_task(self._kill_leaders_until(end))
             for _ in range(AT_ONCE):
                 group.create_task(self._fault_until(end))
 
@@ -88,24 +92,24 @@ class Sitting:
             await asyncio.sleep(self._chance.uniform(0.5, 4.0))
             await self._faults.once()
 
-    async def _strike_until(self, end: float) -> None:
-        """A leader dies at the very moment at which it has answered."""
+    async def _kill_leaders_until(self, end: float) -> None:
+        """Repeatedly kill the leader at the very moment at which it has answered a write."""
         council = self._council
         while council.loop.now < end and not council.violations:
             await asyncio.sleep(self._chance.uniform(2.0, 8.0))
-            struck: list[Machine] = []
-            self._writers.on_answer = partial(self._strike, struck)
-            await council.until(partial(bool, struck), STRUCK_S)
+            killed: list[Machine] = []
+            self._writers.on_answer = partial(self._kill_leader, killed)
+            await council.until(partial(bool, killed), STRUCK_S)
             self._writers.on_answer = lambda: None
             await asyncio.sleep(self._chance.uniform(0.0, STRUCK_S))
-            for machine in struck:
+            for machine in killed:
                 council.revive(machine)
 
-    def _strike(self, struck: list[Machine]) -> None:
+    def _kill_leader(self, killed: list[Machine]) -> None:
         for machine in self._council.machines:
             replica = self._council.replicas.get(machine.name)
-            if not struck and replica is not None and replica.is_leader():
-                struck.append(machine)
+            if not killed and replica is not None and replica.is_leader():
+                killed.append(machine)
                 self._council.kill(machine)
 
     async def _heal(self) -> None:
@@ -113,12 +117,19 @@ class Sitting:
         council.fabric.cut.clear()
         for machine in council.machines:
             council.revive(machine)
-        if not await council.until(self._is_well, LIVENESS_S) and not council.violations:
-            told = {name: r.store.glance().index for name, r in council.replicas.items()}
-            council.violate(f"not converged {LIVENESS_S:g} s after everything was healed: {told}")
+        if not await council.until(self._has_converged, LIVENESS_S) and not council.violations:
+            indexes = {
+                name: running.store.glance().index for name, running in council.replicas.items()
+            }
+            council.violate(
+                f"not converged {LIVENESS_S:g} s after everything was healed: {indexes}"
+            )
         await self._writers.look()
 
-    def _is_well(self) -> bool:
-        """Everybody is a member, and has everything."""
+    def _has_converged(self) -> bool:
+        """Whether every host is a member, and all have applied the same entries."""
         replicas = self._council.replicas.values()
-        return self._members.is_whole() and len({r.store.glance().index for r in replicas}) == 1
+        return (
+            self._members.is_whole()
+            and len({replica.store.glance().index for replica in replicas}) == 1
+        )

@@ -23,7 +23,8 @@ CONTESTED = ("ledger", "register", "roll")
 #: Clients per record.
 RIVALS = 2
 PAUSE_S = 0.4
-#: Between a read and the change of what was read; others change it meanwhile.
+#: The longest pause between a read and the change that is based on it. Other clients may write
+#: meanwhile.
 THINK_S = 0.2
 
 T = TypeVar("T")
@@ -74,7 +75,7 @@ class Writers:
         self.answered = 0
         #: called at each acknowledgement
         self.on_answer: Callable[[], None] = lambda: None
-        #: by request
+        #: The acknowledged writes, by their request ids.
         self.acknowledged: dict[RequestID, Acknowledged] = {}
 
     async def run(self, end: Seconds) -> None:
@@ -109,7 +110,7 @@ class Writers:
     # ---- requests
 
     async def _read(self, name: str) -> tuple[str, Version] | None:
-        """(mark, version), or None if nobody answered."""
+        """Return the record's mark and version, or None if no manager answered."""
         called = self._council.loop.now
 
         async def read(replica: Replica) -> tuple[str, Version]:
@@ -127,12 +128,12 @@ class Writers:
         return mark, version
 
     async def _write(self, swap: Swap) -> Seconds:
-        """When it was acknowledged.  Raises as `client.Client.write`."""
+        """Write, and return the time of the acknowledgement. Raises as `client.Client.write` does."""
         self._count += 1
         write = Write(
             request_id=RequestID(f"{self._count}"), principal="writer", decide=swap.decide
         )
-        index = await self._insist(write)
+        index = await self._write_with_retries(write)
         answered = self._council.loop.now
         self.answered += 1
         what = f"{swap.name} {swap.after or 'removed'}"
@@ -143,7 +144,7 @@ class Writers:
             await self._repeat(write, index, what)
         return answered
 
-    async def _insist(self, write: Write) -> Version:
+    async def _write_with_retries(self, write: Write) -> Version:
         for attempt in range(RETRIES + 1):
             try:
                 return await self._ask(lambda replica: replica.store.write(write))
@@ -156,7 +157,7 @@ class Writers:
         raise UnansweredError(write.request_id)
 
     async def _repeat(self, write: Write, index: Version, what: str) -> None:
-        """The answer got lost on its way to the client."""
+        """Repeat an acknowledged write, as if its answer had been lost, and check the second answer."""
         try:
             again = await self._ask(lambda replica: replica.store.write(write))
         except UnansweredError:
@@ -168,9 +169,17 @@ class Writers:
             self._council.violate(f"a retry of the acknowledged {what} got a different response")
 
     async def _ask(self, work: Callable[[Replica], Awaitable[T]]) -> T:
-        """Somebody who takes himself for the leader, if there is one."""
-        machines = [m for m in self._council.machines if m.name in self._council.replicas]
-        leaders = [m for m in machines if self._council.replicas[m.name].raft.leading_term()]
+        """Run `work` on a replica that believes it leads, or else on any replica."""
+        machines = [
+            candidate
+            for candidate in self._council.machines
+            if candidate.name in self._council.replicas
+        ]
+        leaders = [
+            candidate
+            for candidate in machines
+            if self._council.replicas[candidate.name].raft.leading_term()
+        ]
         if not machines:
             raise UnansweredError("nobody runs")
         machine = self._chance.choice(leaders or machines)

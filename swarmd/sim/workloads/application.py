@@ -1,8 +1,8 @@
-"""The application workload: releases of one stack that uses all features at once.
+"""The application workload, which deploys releases of one stack that uses all features at once.
 
-A database with a sticky slot, a migration, a web server that waits for both, a worker that is
-autoscaled to zero, and a scheduled dump.  A release changes some of them, and may break one.  It
-may be atomic or guarded, be deployed twice, or lose its client half-way.
+The stack has a database with a sticky slot, a migration, a web server that waits for both, a worker
+that is autoscaled to zero, and a scheduled dump. A release changes some of them, and may break one.
+It may be atomic or guarded, be deployed twice, or lose its client half-way.
 """
 
 import asyncio
@@ -50,7 +50,7 @@ class Application:
         chance = self._chance = Random(f"application {world.seed}")
         self._is_busy = False
         self._deployments = 0
-        #: service → its image, whose tag is the release that last changed it
+        #: The image of each service. Its tag is the number of the release that last changed it.
         self._images = {name: f"{SCRIPT if name == MIGRATE else _SERVER}:0" for name in SERVICES}
         self._needs = 0
         self._replicas = chance.randint(1, 3)
@@ -99,7 +99,12 @@ class Application:
         changed = [name for name in SERVICES if name == WEB or chance.random() < 0.5]
         broken = chance.choice(changed) if chance.random() < 0.5 else ""
         for name in changed:
-            image = SICK if name == broken else SCRIPT if name == MIGRATE else _SERVER
+            if name == broken:
+                image = SICK
+            elif name == MIGRATE:
+                image = SCRIPT
+            else:
+                image = _SERVER
             self._images[name] = f"{image}:{number}"
         self._needs = int(self._images[MIGRATE].partition(":")[2])
 

@@ -17,12 +17,12 @@ from swarmd.sim.world import World
 from swarmd.store.view import View
 
 _NAME = "site"
-#: For each task, at each node, in each second.
+#: The requests that each task gets through each node, in each second.
 _REQUESTS = 2
 
 
 def _get_status(spec: ServiceSpec) -> int:
-    """What its tasks answer.  The tag of an image is `RELEASE-STATUS`."""
+    """Return the HTTP status with which the spec's tasks answer. Its tag is `RELEASE-STATUS`."""
     return int(spec.image.rpartition("-")[2])
 
 
@@ -110,7 +110,7 @@ class BadReleases:
 
 
 def find_wrong_verdict(before: View, view: View) -> str:
-    """A verdict that a release has not earned, or that endangers its data; else empty."""
+    """Describe a verdict that a release has not earned, or that endangers its data, or return ""."""
     if (service := view.service_named(_NAME)) is None:
         return ""
     for stored in view.specs_of(service.id).values():
@@ -130,7 +130,7 @@ def find_wrong_verdict(before: View, view: View) -> str:
 
 
 def find_open_verdict(view: View) -> str:
-    """Why the last release has not come to an end; empty if it has."""
+    """Explain why the last release has not finished, or return "" if it has."""
     service = view.service_named(_NAME)
     if service is None or not any(task.is_ready for task in view.tasks_of(service.id).values()):
         return ""

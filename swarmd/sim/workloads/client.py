@@ -1,7 +1,7 @@
 """A simulated API client, without HTTP, that retries with the same request id.
 
-It keeps what was acknowledged: whatever happens, each of these requests shows in every later state.
-A retry of an answered request must get the first answer again.
+It records each acknowledged write, which must be in every later state whatever happens. A retry of
+an answered request must get the first answer again.
 """
 
 import asyncio
@@ -30,13 +30,14 @@ from swarmd.sim.fakes.engine_state import archive_of
 from swarmd.sim.world import Machine, World
 
 API = ApiVersion(1, 51)
-#: How often a request of unknown outcome is sent again, and the longest pause before.
+#: How often a request with an unknown outcome is sent again.
 RETRIES = 3
+#: The longest pause before such a retry.
 PAUSE_S = 3.0
 #: Share of the answered requests that are repeated anyway.
 REPEATED = 0.15
-#: Sent without a request id: one is part of a request that also covers the engine's networks, and
-#: the others may have nothing to write.
+#: The handlers that are called without a request id. The first is part of a request that also
+#: covers the engine's networks, and the others may have nothing to write.
 NAMELESS = (
     "cluster_network_remove",
     "stack_report",
@@ -67,8 +68,8 @@ class Client:
         #: requests that were answered
         self.answered = 0
         #: the newest version of each object that anybody has read
-        self._read: dict[tuple[str, str], int] = {}
-        #: by request
+        self._newest_versions: dict[tuple[str, str], int] = {}
+        #: The acknowledged writes, by their request ids.
         self.acknowledged: dict[RequestID, Acknowledged] = {}
 
     async def version(self, handler: str, reference: str) -> str:
@@ -86,19 +87,21 @@ class Client:
 
         Raises SwarmError or UnansweredError.
         """
-        least = self._read.get((handler, reference), 0)
-        response = await self._ask(handler, _request("GET", reference, b"", {}, ""), manager)
+        least = self._newest_versions.get((handler, reference), 0)
+        response = await self._ask(handler, _build_request("GET", reference, b"", {}, ""), manager)
         assert isinstance(response.body, bytes)
         found = msgspec.json.decode(response.body, type=kind)
         version = found.version["Index"]
         if version < least:
             self._world.violate(f"a client reads {reference} of {version}, after one of {least}")
-        self._read[handler, reference] = max(version, self._read.get((handler, reference), 0))
+        self._newest_versions[handler, reference] = max(
+            version, self._newest_versions.get((handler, reference), 0)
+        )
         return found
 
     async def read_list(self, handler: str) -> list[dict[str, Any]]:
         """Read a list from any manager.  Raises SwarmError or UnansweredError."""
-        response = await self._ask(handler, _request("GET", "", b"", {}, ""))
+        response = await self._ask(handler, _build_request("GET", "", b"", {}, ""))
         assert isinstance(response.body, bytes)
         return msgspec.json.decode(response.body, type=list[dict[str, Any]])
 
@@ -114,10 +117,11 @@ class Client:
         deployment: str = "",
         **query: str,
     ) -> Seconds:
-        """Send a write, to `first` first, and return the time at which it was acknowledged.
+        """Send a write, and return the time at which it was acknowledged.
 
-        The request may be repeated afterwards.  Raises SwarmError if the first manager refused it,
-        so that nothing changed; UnansweredError if the outcome is unknown.
+        The first attempt goes to the manager `first`, if one is given. The request may be repeated
+        afterwards. Raises SwarmError if the first attempt was refused, so that nothing changed, and
+        UnansweredError if the outcome is unknown.
         """
         request = self._build_write(handler, method, reference, body, query, deployment=deployment)
         return await self._send(handler, request, first)
@@ -144,8 +148,8 @@ class Client:
         """Ship an image of these layers, and return its name.  Raises SwarmError, UnansweredError."""
         config = msgspec.json.encode({"rootfs": {"diff_ids": list(map(digest_of, layers))}})
         name = built_name(stack, service, "amd64", digest_of(config))
-        manager = manager or self._anyone()
-        request = _request("POST", stack, b"", {"name": name}, "")
+        manager = manager or self._pick_manager()
+        request = _build_request("POST", stack, b"", {"name": name}, "")
         answer = await self._ask("stack_layers", request, manager)
         assert isinstance(answer.body, bytes)
         known = count_known(layers_of(config), msgspec.json.decode(answer.body)["Chains"])
@@ -169,19 +173,21 @@ class Client:
     ) -> Request:
         self._count += 1
         given = "" if handler in NAMELESS else f"{self._count}"
-        request = _request(method, reference, body, query, given)
+        request = _build_request(method, reference, body, query, given)
         terms = {DEPLOYMENT_HEADER: deployment} if deployment else {}
         return msgspec.structs.replace(request, headers={**request.headers, **terms})
 
     async def _send(self, handler: str, request: Request, first: Machine | None) -> Seconds:
-        answer = await self._insist(handler, request, first)
+        answer = await self._send_with_retries(handler, request, first)
         answered = self._world.loop.now
         self.answered += 1
         if request.header(REQUEST_ID_HEADER) and self._chance.random() < REPEATED:
             await self._repeat(handler, request, answer)
         return answered
 
-    async def _insist(self, handler: str, request: Request, first: Machine | None) -> bytes:
+    async def _send_with_retries(
+        self, handler: str, request: Request, first: Machine | None
+    ) -> bytes:
         for attempt in range(RETRIES + 1):
             try:
                 response = await self._ask(handler, request, None if attempt else first)
@@ -197,7 +203,7 @@ class Client:
         raise UnansweredError(handler)
 
     async def _repeat(self, handler: str, request: Request, first: bytes) -> None:
-        """The answer got lost on its way to the client."""
+        """Repeat an acknowledged write, as if its answer had been lost, and check the second answer."""
         await asyncio.sleep(self._chance.uniform(0.0, PAUSE_S))
         what = f"{handler} {request.params['id']}"
         try:
@@ -208,22 +214,22 @@ class Client:
             self._world.violate(f"a retry of the acknowledged {what} was refused: {error}")
             return
         assert isinstance(again.body, bytes)
-        if _result(again.body) != _result(first):
+        if _strip_warnings(again.body) != _strip_warnings(first):
             self._world.violate(f"a retry of the acknowledged {what} got a different response")
 
     async def _ask(
         self, handler: str, request: Request, manager: Machine | None = None
     ) -> Response:
-        machine = manager or self._anyone()
+        machine = manager or self._pick_manager()
 
         async def ask(daemon: Daemon) -> Response:
-            response = await _handler(daemon, handler)(request)
-            self._note(machine.name, daemon, handler, request)
+            response = await _find_handler(daemon, handler)(request)
+            self._record_acknowledged(machine.name, daemon, handler, request)
             return response
 
         return await at(machine, ask)
 
-    def _anyone(self) -> Machine:
+    def _pick_manager(self) -> Machine:
         managers = [
             machine
             for machine in self._world.live()
@@ -233,8 +239,10 @@ class Client:
             raise UnansweredError("no manager")
         return self._chance.choice(managers)
 
-    def _note(self, name: str, daemon: Daemon, handler: str, request: Request) -> None:
-        """The manager that answers a write has applied it."""
+    def _record_acknowledged(
+        self, name: str, daemon: Daemon, handler: str, request: Request
+    ) -> None:
+        """Record an acknowledged write, and check that the manager that answered has applied it."""
         given = request.header(REQUEST_ID_HEADER)
         if not given or not daemon.standing().is_manager:
             return
@@ -248,13 +256,13 @@ class Client:
         self._world.trace("acknowledged", name, what, index)
 
 
-def _result(body: bytes) -> bytes:
+def _strip_warnings(body: bytes) -> bytes:
     """A response without a service's warnings, which describe the state at the time of the retry."""
     return body.partition(b'"Warnings":')[0]
 
 
 async def at(machine: Machine, ask: Callable[[Daemon], Awaitable[Response | None]]) -> Response:
-    """The answer of one daemon.  Raises as `answer` does."""
+    """Call `ask` on one machine's daemon, and return its response. Raises as `answer` does."""
     daemon = machine.daemon
     if daemon is None:
         raise UnansweredError(f"{machine.name} does not run")
@@ -287,8 +295,11 @@ async def answer(machine: Machine, work: Awaitable[T]) -> T:
     return done[0]
 
 
-def _handler(daemon: Daemon, name: str) -> Handler:
-    """The networks' are behind those that merge them with the engine's."""
+def _find_handler(daemon: Daemon, name: str) -> Handler:
+    """Return the daemon's API handler with this name.
+
+    For networks it is the inner one, without the step that merges them with the engine's networks.
+    """
     networks = daemon.nouns.networks
     match name:
         case "cluster_network_create":
@@ -301,7 +312,7 @@ def _handler(daemon: Daemon, name: str) -> Handler:
             return daemon.nouns.handlers()[name]
 
 
-def _request(
+def _build_request(
     method: str, reference: str, body: bytes, query: dict[str, str], request_id: str
 ) -> Request:
     named = {REQUEST_ID_HEADER: request_id} if request_id else {}

@@ -1,8 +1,9 @@
-"""Moves, backups and restores of the fleet's database, and their invariant.
+"""Moves, backs up and restores the fleet's database, and checks that its data survives.
 
-The invariant: a slot has one writer, and that starts on the newest copy.  A restore gives it a
-backup, or its mirror's recent copy.  The loss of its home lets it start empty, but never on an old copy; if the home was removed
-and a backup exists, only after a user has accepted that.  Until then no new backup is made.
+The invariant is that a slot has one writer, which starts on the newest copy. A restore gives the
+slot a backup, or its mirror's recent copy. After the loss of its home it may start empty, but never
+on an old copy. If the home was removed and a backup exists, it may start empty only after a user
+has accepted the loss, and until then no new backup is made.
 """
 
 import asyncio
@@ -43,7 +44,7 @@ _IMPORTED = "imported"
 
 
 async def set_up_backups(client: Client, manager: Machine) -> None:
-    """`secret create`, and `swarm update --backup-to`.  Raises SwarmError or UnansweredError."""
+    """Run `secret create` and `swarm update --backup-to`. Raises SwarmError or UnansweredError."""
     assert manager.daemon is not None
     if manager.daemon.view().id_by_name("secret", SECRET) is None:
         data = base64.b64encode(b"a password that is long enough").decode()
@@ -120,7 +121,7 @@ class DataClient:
         self._chance = Random(f"data {world.seed}")
 
     async def once(self) -> None:
-        """Raises SwarmError or UnansweredError."""
+        """Send one random request, or inject one fault. Raises SwarmError or UnansweredError."""
         world = self._world
         chance = self._chance
         managers = [
@@ -157,11 +158,11 @@ class DataClient:
             await self._copy_archive(manager)
         else:
             await self._client.write(
-                "operation_create", "POST", "", json.dumps(self._request(view)).encode()
+                "operation_create", "POST", "", json.dumps(self._build_request(view)).encode()
             )
 
     async def _copy_archive(self, manager: Machine) -> None:
-        """An import, of which some break off, or an export."""
+        """Import or export an archive. Some imports break off."""
         action = self._chance.choice((Action.IMPORT, Action.EXPORT))
         slot = f"{self._service}.1"
         request = {"Action": action, "Slot": slot, "Volume": "/d", "Replace": True}
@@ -176,14 +177,14 @@ class DataClient:
             await download_archive(manager, operation.run)
 
     def _list_absent_homes(self, view: View) -> list[tuple[Node, str]]:
-        """Those that no lease releases, each with its label."""
+        """Return the homes that are not ready and that no lease will release, with their labels."""
         if _has_lease(view, self._service):
             return []
         homes = _list_homes(view, self._service)
         return [(node, label) for node, label, _ in homes if not node.is_ready]
 
     async def _release(self, node: Node, label: str) -> None:
-        """`node update --label-rm`.  The operators of nodes run `node rm`."""
+        """Release a home with `node update --label-rm`. `node rm` is left to `operators`."""
         labels = {key: value for key, value in node.spec.labels.items() if key != label}
         spec = {"Labels": labels, "Role": node.spec.role, "Availability": node.spec.availability}
         body = json.dumps(spec).encode()
@@ -206,7 +207,7 @@ class DataClient:
         await self._client.write("operation_create", "POST", "", json.dumps(request).encode())
 
     def _start_foreign_writer(self) -> None:
-        """A container joins a task on its volume, and the task crashes.  The next one has to wait."""
+        """Start a foreign container on a task's volume, and crash the task. The next one must wait."""
         running = [
             (machine.engine, container.id)
             for machine in self._world.machines
@@ -225,7 +226,7 @@ class DataClient:
 
         self._world.loop.call_later(4.0, remove)
 
-    def _request(self, view: View) -> dict[str, object]:
+    def _build_request(self, view: View) -> dict[str, object]:
         slot = f"{self._service}.{self._chance.choice((1, 1, 2))}"
         roll = self._chance.random()
         last = view.operations().get(f"{slot}/{Action.BACKUP}")
@@ -248,30 +249,34 @@ class DataChecks:
         self._world = world
         self._service = service
         self._volume = volume
-        #: slot → the writes that its next task must find, and who made the last
+        #: For each slot, the writes that its next task must find, and the container that made the
+        #: last.
         self._newest: dict[int, tuple[tuple[str, ...], str]] = {}
-        #: slot → the dump that was restored since its last start
+        #: For each slot, the dump that was restored since its last start.
         self._restored: dict[int, str] = {}
         self._view: View | None = None
-        #: (slot, node): the slot was restored elsewhere while that home was down
+        #: The slots and former homes where the slot was restored elsewhere while that home was
+        #: down.
         self._given_up: set[tuple[int, str]] = set()
-        #: slot → whether it may start empty; from the loss of its home until its next start
+        #: For each slot that has lost its home and has not started since, whether it may start
+        #: empty.
         self._lost: dict[int, bool] = {}
-        #: slot → its writes when each of its mirror's last three copies was recorded
+        #: For each slot, its writes at the times when its mirror's last three copies were recorded.
         self._copied: dict[int, list[tuple[str, ...]]] = {}
-        #: slot → the least that it must find, from the restore of its mirror until its next start
+        #: For each slot that was restored from its mirror and has not started since, the writes
+        #: that it must at least find.
         self._mirrored: dict[int, tuple[str, ...]] = {}
         #: the first write of each copy on which a slot has run
         self._origins: set[str] = set()
 
     def forget(self, slot: int) -> None:
-        """A user has chosen the slot's data, so it may start on anything."""
+        """Expect nothing of the slot's next start, because a user has chosen its data."""
         self._newest.pop(slot, None)
         self._restored.pop(slot, None)
         self._mirrored.pop(slot, None)
 
     def follow(self, before: View, view: View) -> list[Operation]:
-        """Note the restores that have ended.  Returns them, with the moves."""
+        """Follow a new state, and return the moves, restores and imports that have just succeeded."""
         self._view = view
         ended = []
         self._follow_homes(before, view)
@@ -301,7 +306,7 @@ class DataChecks:
                     self._lost.pop(operation.slot, None)
                     (saved,) = self._world.storage.contents[operation.backup.id].values()
                     assert isinstance(saved, tuple)
-                    self._newest[operation.slot] = self._own(saved), ""
+                    self._newest[operation.slot] = self._select_own_writes(saved), ""
                     self._restored[operation.slot] = operation.backup.id
                 self._given_up.discard((operation.slot, operation.node_id))
             if is_new and operation.phase is Phase.DONE and operation.action is Action.IMPORT:
@@ -329,7 +334,9 @@ class DataChecks:
                 self._lost[loss.slot] = True
 
     def _follow_mirrors(self, before: View, view: View) -> None:
-        for mirror in (m for m in view.mirrors().values() if m.service == self._service):
+        for mirror in (
+            candidate for candidate in view.mirrors().values() if candidate.service == self._service
+        ):
             old = before.mirrors().get(mirror.id)
             # A slot that has gone on without its data is not mirrored.
             if mirror.copy and (old is None or old.copy != mirror.copy):
@@ -364,8 +371,8 @@ class DataChecks:
         # Its last home may have gone on writing after it was given up.
         return found[: len(newest)] == newest or found[0] not in self._origins
 
-    def _own(self, writes: tuple[str, ...]) -> tuple[str, ...]:
-        """Without those of a scratch service."""
+    def _select_own_writes(self, writes: tuple[str, ...]) -> tuple[str, ...]:
+        """Return the writes without those of a scratch service."""
         return tuple(
             write
             for write in writes
@@ -373,9 +380,9 @@ class DataChecks:
         )
 
     def acted(self, machine: Machine, what: str, container: Container) -> None:
-        """A container of the service was started, or has ended."""
+        """Check the start or the end of one of the service's containers."""
         slot = int(container.name.split(".")[1])
-        writes = self._own(
+        writes = self._select_own_writes(
             machine.engine.directories.get(machine.engine.locate(f"{self._volume}-{slot}"), ())
         )
         if self._is_given_up(container, slot):
@@ -399,7 +406,7 @@ class DataChecks:
             self._newest[slot] = writes, container.id
 
     def _check_uploads(self, machine: Machine, container: Container, slot: int) -> None:
-        """The first task after a restore finds the files that were saved beside the dump."""
+        """Check that the first task after a restore finds the files that were saved beside the dump."""
         name = f"{UPLOADS}-{slot}"
         dump_id = self._restored.pop(slot, "")
         if not dump_id or name not in machine.engine.volumes_of(container.id):
@@ -408,12 +415,14 @@ class DataChecks:
         snapshots = [snapshot for listed in storage.snapshots.values() for snapshot in listed]
         files = index_files_by_dump(snapshots).get(dump_id)
         saved = storage.contents[files.id].get(name) if files else None
-        found = self._own(machine.engine.directories[machine.engine.locate(name)])[:-1]
-        if not isinstance(saved, tuple) or found != self._own(saved):
+        found = self._select_own_writes(machine.engine.directories[machine.engine.locate(name)])[
+            :-1
+        ]
+        if not isinstance(saved, tuple) or found != self._select_own_writes(saved):
             self._world.violate(f"{container.name} starts without the {name} of its backup")
 
     def _should_have_stopped(self, machine: Machine, slot: int) -> bool:
-        """Whether it runs the slot, although its swarmd and its engine could have stopped that."""
+        """Whether the machine runs the slot, although its swarmd and engine could have stopped it."""
         troubled_at = max(machine.started_at, machine.engine.failed_at)
         if machine.daemon is None or self._world.loop.now - troubled_at < _RECENT_S:
             return False
@@ -436,7 +445,7 @@ class DataChecks:
         return is_removed or (slot, node_id) in self._given_up
 
     def unsettled(self, view: View) -> str:
-        """An operation that has not ended, or a volume that one has left; empty if there is none."""
+        """Describe an unfinished operation, or a volume that one has left behind, or return ""."""
         for operation in view.open_operations().values():
             if operation.is_under_way:
                 return f"the {operation.title} is {operation.phase}: {operation.problem}"

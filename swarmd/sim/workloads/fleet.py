@@ -22,7 +22,7 @@ DATABASE = "database"
 PICKY = "picky"
 URGENT = "urgent"
 FILLER = "filler"
-#: They share a volume, and have the home of the first.  Every fourth seed has them.
+#: Two services that share a volume, and the home of the first. Every fourth seed has them.
 SHARERS = ("writer", "reader")
 FLEET = (CRON, ELASTIC, MOBILE, DATABASE, PICKY, URGENT, FILLER)
 #: Virtual seconds of faults: enough for two due times, and for moves to a node that returns.
@@ -82,14 +82,17 @@ class Fleet:
             self._add_mirror()
 
     def _add_mirror(self) -> None:
-        """The database fails over to a mirror.  One host may have no pool."""
+        """Make the database fail over to a mirror. One host may have no pool."""
         self._labels[DATABASE] |= {MIRROR: "5s", FAILOVER_MAX_LOSS: "2m"}
         without_pool = self._chance.choice((*self._world.machines, None))
         for machine in self._world.machines:
             machine.engine.has_pool = machine is not without_pool
 
     async def once(self) -> None:
-        """Change the load, one service or its data, or nothing: moves start only in a settled service."""
+        """Change the load, one service or its data, or do nothing.
+
+        The pauses matter, because rebalancing starts only in a service that has settled.
+        """
         chance = self._chance
         results = self._world.prometheus.results
         roll = chance.random()

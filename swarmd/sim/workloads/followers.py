@@ -96,11 +96,11 @@ class Followers:
 
 
 class FollowerChecks:
-    """The leader gives a service each image at most once, and in the end has tried the newest."""
+    """Checks that the leader gives a service each image at most once, and finally tries the newest."""
 
     def __init__(self, world: World) -> None:
         self._world = world
-        #: (service, digest) of each version so far
+        #: The service name and image digest of each version so far.
         self._deployed: set[tuple[str, str]] = set()
         world.on_newer.append(self._check)
 

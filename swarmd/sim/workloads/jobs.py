@@ -61,7 +61,8 @@ class JobClients:
         if chance.random() < 0.1:
             await self._client.write("service_remove", "DELETE", name)
             return msgspec.structs.replace(wish, is_removed=True)
-        if before is not None and chance.random() < 0.7:  # the run goes on
+        # The same `force` continues the current run.
+        if before is not None and chance.random() < 0.7:
             wish = msgspec.structs.replace(wish, force=before.force)
         version = str(found.version["Index"])
         await self._client.write(
@@ -86,27 +87,27 @@ def _spec(name: str, wish: JobWish) -> bytes:
     ).encode()
 
 
-# ---- what must be in the end
+# ---- the final state
 
 
 def unfinished(view: View, wishes: Wishes) -> str:
-    """The first job that is not as it was acknowledged, or not done; empty if all are."""
+    """Describe the first job that differs from its request or is not done, or return ""."""
     for name, wish in wishes.jobs.items():
         if wish is None:
             continue
         service = view.service_named(name)
         if (service is None) != wish.is_removed:
             return f"{name} was {'removed but exists' if wish.is_removed else 'created but is missing'}"
-        if service is not None and (problem := _lacks(view, service, wish)):
+        if service is not None and (problem := _describe_missing_work(view, service, wish)):
             return f"{name}: {problem}"
     return ""
 
 
-def _lacks(view: View, service: Service, wish: JobWish) -> str:
+def _describe_missing_work(view: View, service: Service, wish: JobWish) -> str:
     done = counted(view, service).completed_tasks
     if view.spec(service).slots is not None:
         return "" if done == wish.total else f"{done} of {wish.total} are done"
-    places = {task.node_id for task in _of_this_run(view, service) if task.has_completed}
+    places = {task.node_id for task in _list_current_run(view, service) if task.has_completed}
     for node in view.nodes().values():
         is_open = node.spec.availability is Availability.ACTIVE
         if is_open and node.status.state is NodeState.READY and node.id not in places:
@@ -114,13 +115,13 @@ def _lacks(view: View, service: Service, wish: JobWish) -> str:
     return ""
 
 
-def _of_this_run(view: View, service: Service) -> Sequence[Task]:
+def _list_current_run(view: View, service: Service) -> Sequence[Task]:
     assert service.job is not None
     tasks = view.tasks_of(service.id).values()
     return [task for task in tasks if task.job_iteration == service.job.iteration]
 
 
-# ---- what must never be
+# ---- the invariants of every state
 
 
 def _is_lost(view: View, task: Task) -> bool:
@@ -133,24 +134,26 @@ class JobChecks:
 
     def __init__(self, world: World) -> None:
         self._world = world
-        #: (service, run) → slots or nodes that have completed, as long as anybody has known it
+        #: For each service and run, the slots or nodes that have completed in any state so far.
         self._done: dict[tuple[str, int], set[int | str]] = {}
-        #: tasks whose nodes were held to be down: nobody waits for their containers
+        #: The tasks whose nodes were marked as down. The swarm does not wait for their containers.
         self._lost: set[str] = set()
-        world.on_newer.append(self._newer)
+        world.on_newer.append(self._on_newer_state)
 
-    def _newer(self, before: View | None, view: View, _touched: Sequence[Touched] | None) -> None:
+    def _on_newer_state(
+        self, before: View | None, view: View, _touched: Sequence[Touched] | None
+    ) -> None:
         for service in view.services().values():
             if service.job is not None:
-                self._look(before, view, service)
+                self._check_job(before, view, service)
 
-    def _look(self, before: View | None, view: View, service: Service) -> None:
+    def _check_job(self, before: View | None, view: View, service: Service) -> None:
         assert service.job is not None
         done = self._done.setdefault((service.id, service.job.iteration), set())
         self._lost.update(
             task.id for task in view.tasks_of(service.id).values() if _is_lost(view, task)
         )
-        tasks = _of_this_run(view, service)
+        tasks = _list_current_run(view, service)
         for task in tasks:
             place = task.slot or task.node_id
             if place in done and before is not None and before.task(task.id) is None:

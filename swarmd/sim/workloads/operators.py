@@ -21,7 +21,7 @@ from swarmd.wire.swarm import JoinRequest
 
 #: The range of the number of managers.
 MANAGERS = range(3, 6)
-#: A node that was killed is DOWN within this, or somebody has started it again.
+#: A node that was killed is marked as down within this time, unless it was started again.
 DOWN_S = 45.0
 AVAILABILITIES = (*(Availability.ACTIVE,) * 3, *(Availability.DRAIN,) * 2, Availability.PAUSE)
 
@@ -43,7 +43,7 @@ class Operator:
         self._wishes = wishes
         self._chance = Random(f"operator {world.seed}")
         self._busy: set[str] = set()
-        #: the newest state that anybody has
+        #: The newest state that any manager has.
         self.newest: View | None = None
 
     def follow(self, _before: View | None, view: View, _touched: object) -> None:
@@ -52,15 +52,24 @@ class Operator:
 
     async def once(self) -> None:
         """Run one random operation on a node that has none in progress."""
-        idle = [m for m in self._world.machines if m.name not in self._busy]
+        idle = [candidate for candidate in self._world.machines if candidate.name not in self._busy]
         if not idle:
             return
         machine = self._chance.choice(idle)
         self._busy.add(machine.name)
-        deeds = (self._availability, self._zone, self._role, self._leave, self._replace)
-        deed = self._chance.choices(deeds, (4, 3, 3, 2, 2))[0]
+        operations = (
+            self._change_availability,
+            self._change_zone,
+            self._change_role,
+            self._leave,
+            self._replace,
+        )
+        operation = self._chance.choices(operations, (4, 3, 3, 2, 2))[0]
         try:
-            await (deed(machine) if self._node(machine) else self._mend(machine))
+            if self._node(machine):
+                await operation(machine)
+            else:
+                await self._mend(machine)
         except (SwarmError, UnansweredError) as error:
             self._world.trace("refused", machine.name, type(error).__name__, str(error))
         finally:
@@ -68,36 +77,36 @@ class Operator:
 
     # ---- a node's spec
 
-    async def _availability(self, machine: Machine) -> None:
+    async def _change_availability(self, machine: Machine) -> None:
         if (node := self._node(machine)) is not None:
             await self._change(node, availability=self._chance.choice(AVAILABILITIES))
 
-    async def _zone(self, machine: Machine) -> None:
+    async def _change_zone(self, machine: Machine) -> None:
         if (node := self._node(machine)) is not None:
             await self._change(node, zone=self._chance.choice(("east", "west")))
 
-    async def _role(self, machine: Machine) -> None:
-        """Only as long as there are neither too few managers nor too many."""
+    async def _change_role(self, machine: Machine) -> None:
+        """Promote or demote the node, if the number of managers then stays within `MANAGERS`."""
         node = self._node(machine)
         if node is None:
             return
         is_manager = node.spec.role is Role.MANAGER
-        if len(self._managers()) + (-1 if is_manager else 1) in MANAGERS:
+        if len(self._list_managers()) + (-1 if is_manager else 1) in MANAGERS:
             await self._change(node, role=Role.WORKER if is_manager else Role.MANAGER)
 
-    def _managers(self) -> list[Node]:
-        """All that are to be, those that are not yet or no more too."""
+    def _list_managers(self) -> list[Node]:
+        """Return the nodes whose desired role is manager, whatever their present role."""
         nodes = self.newest.nodes().values() if self.newest else ()
         return [node for node in nodes if node.spec.role is Role.MANAGER]
 
     def _is_spare(self, node: Node) -> bool:
-        """The managers can do without this one, which is one of them.
+        """Whether the swarm can do without this manager.
 
-        One that leaves still counts among the members until it was demoted.
+        It cannot while another node is leaving, because that one is a member until it is demoted.
         """
         if any(machine.is_leaving for machine in self._world.machines):
             return False
-        managers = self._managers()
+        managers = self._list_managers()
         return len(managers) - 1 in MANAGERS and all(
             _is_ready_voter(member) for member in (*managers, node)
         )
@@ -124,40 +133,39 @@ class Operator:
             raise
         self._wishes.nodes[node.id] = wish
 
-    # ---- nodes that go, and others that come on the same machine
+    # ---- nodes that leave, and join again from the same machine
 
     async def _leave(self, machine: Machine) -> None:
-        """A manager leaves by force, while there are enough others."""
+        """Leave the swarm and join it again. A manager does so only if there are enough others."""
         node = self._node(machine)
         if node is None or not (_is_worker(node) or self._is_spare(node)):
-            await self._role(machine)
+            await self._change_role(machine)
             return
-        await self._depart(machine)
-        if not _is_worker(
-            node
-        ):  # it may have left without a word: nobody else takes its member out
+        await self._force_leave(machine)
+        if not _is_worker(node):
+            # It may have left without telling the others, and nothing else removes its Raft member.
             await self._change(node, role=Role.WORKER)
-        steps = [partial(self._forget, node), partial(self._join, machine)]
+        steps = [partial(self._remove_node, node), partial(self._join, machine)]
         first, then = reversed(steps) if _has_data(node) else steps
         await first()
         await asyncio.sleep(self._chance.uniform(0.0, 3.0))
         await then()
 
     async def _replace(self, machine: Machine) -> None:
-        """It died, is removed from the swarm, and comes back without knowing."""
+        """Kill a worker, remove it from the swarm, and restart it without its knowing of that."""
         node = self._node(machine)
         if node is None or not _is_worker(node):
-            await self._role(machine)
+            await self._change_role(machine)
             return
         self._world.kill(machine)
-        await self._world.until(lambda: self._state(node) is NodeState.DOWN, DOWN_S)
+        await self._world.until(lambda: self._get_node_state(node) is NodeState.DOWN, DOWN_S)
         try:
-            await self._forget(node)
+            await self._remove_node(node)
         finally:
             self._world.revive(machine)
 
-    async def _forget(self, node: Node) -> None:
-        """`node rm`."""
+    async def _remove_node(self, node: Node) -> None:
+        """Remove the node, as `node rm` does."""
         before = self._wishes.nodes.get(node.id)
         self._wishes.nodes[node.id] = None
         try:
@@ -168,7 +176,7 @@ class Operator:
             raise
         del self._wishes.nodes[node.id]
 
-    async def _depart(self, machine: Machine) -> None:
+    async def _force_leave(self, machine: Machine) -> None:
         self._world.trace("leaves", machine.name)
         request = Request(method="POST", target="/swarm/leave", version=API, query={"force": "1"})
         machine.undisturbed_since = self._world.loop.now
@@ -179,7 +187,9 @@ class Operator:
         if self.newest is None or (cluster := self.newest.cluster) is None:
             return
         self._world.trace("joins", machine.name)
-        managers = [n.member.address for n in self.newest.nodes().values() if n.member is not None]
+        managers = [
+            node.member.address for node in self.newest.nodes().values() if node.member is not None
+        ]
         request = JoinRequest(
             remote_addrs=tuple(self._chance.sample(managers, len(managers))),
             join_token=join_token(cluster.root_certificate, cluster.join_secrets.worker),
@@ -189,7 +199,7 @@ class Operator:
         if machine.node_id:
             self._wishes.nodes[machine.node_id] = NodeWish(role=Role.WORKER)
 
-    # ---- in the end
+    # ---- healing at the end of a run
 
     async def mend(self) -> None:
         """Keep bringing machines back into the swarm, until cancelled."""
@@ -205,23 +215,23 @@ class Operator:
         if machine.daemon is None or not machine.is_up or self.newest is None:
             return
         if machine.node_id and self.newest.node(machine.node_id) is None:
-            await self._depart(machine)
+            await self._force_leave(machine)
         if not machine.node_id:
             await self._join(machine)
 
     def _node(self, machine: Machine) -> Node | None:
-        """Its record, as far as anybody knows."""
+        """Return the machine's node record in the newest state, or None."""
         if self.newest is None or not machine.node_id:
             return None
         return self.newest.node(machine.node_id)
 
-    def _state(self, node: Node) -> NodeState | None:
+    def _get_node_state(self, node: Node) -> NodeState | None:
         record = self.newest.node(node.id) if self.newest else None
         return record.status.state if record else None
 
 
 def _is_worker(node: Node) -> bool:
-    """Neither a manager nor about to be one, nor still one."""
+    """Whether the node is no manager, and is neither being promoted nor being demoted."""
     return Role.MANAGER not in (node.spec.role, node.role) and node.member is None
 
 

@@ -1,4 +1,4 @@
-"""The workload `--ledger`: a site meets lasting faults and planned work, one after the other.
+"""The workload `--ledger`, in which a site meets lasting faults and planned work, one at a time.
 
 Its invariant is the rule of `checks.ledger`.
 """
@@ -24,8 +24,9 @@ from swarmd.sim.workloads.visitors import FAILING, RECEIVER, SITE, Visitors
 from swarmd.sim.world import Machine, World
 
 _EPISODES = 3
-#: Virtual seconds: of a lasting fault, and for tasks to start after a change.
+#: How many virtual seconds a lasting fault lasts.
 _FAULT_S = 100.0
+#: How long tasks get to start after a change.
 _SETTLE_S = 20.0
 _MAINTENANCE = ("restart", "reboot", "engine-upgraded")
 
@@ -35,7 +36,10 @@ def _build_template(image: str) -> dict[str, Any]:
 
 
 class Outages:
-    """Deploys the site, and runs a few episodes.  `names` limits them, and the brief faults."""
+    """Deploys the site, and runs a few episodes of faults or planned work.
+
+    `names` limits the kinds of episodes, and the kinds of brief faults.
+    """
 
     def __init__(self, world: World, client: Client, names: Sequence[str] = ()) -> None:
         self._world = world
@@ -176,13 +180,13 @@ class Outages:
             await self._update("busybox")
 
     async def _inject_brief_faults(self) -> None:
-        """Those of the other workloads.  They may put anything at risk."""
+        """Inject the brief faults of the other workloads. They may cause any problem."""
         with self._record_fault(""):
             for _ in range(3):
                 await self._brief_faults.once()
                 await asyncio.sleep(_SETTLE_S)
 
-    # ---- no reasons for an alarm
+    # ---- episodes that must cause no alarm
 
     async def _release(self) -> None:
         with self._announce():

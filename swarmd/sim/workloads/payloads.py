@@ -1,6 +1,6 @@
 """Clients that create, change and remove secrets and configs, and their invariants.
 
-The data of a secret is marked, so that it is found wherever it lies.
+The data of each secret begins with `MARK`, so that a check can find it wherever it is stored.
 """
 
 import base64
@@ -21,12 +21,12 @@ from swarmd.store.find import find_newest
 from swarmd.store.view import View
 from swarmd.wire.payload_files import payload_files
 
-#: Name → what it is.
+#: The kind of each object, by its name.
 PAYLOADS = {"site": "config", "pw": "secret"}
 MARK = b"top-secret-"
 #: Stands for data that the swarm has made, which no client knows.
 _GENERATED = b"generated"
-#: Only to open seals.
+#: This instance is used only to decrypt secrets.
 _CRYPTO = SimCrypto(bytes)
 
 
@@ -38,7 +38,7 @@ class PayloadClients:
         self._wishes = wishes
         self._chance = Random(f"payloads {world.seed}")
         self._number = 0
-        #: what the secret's requests add to their body, in the runs that generate it
+        #: The fields that the secret's requests add to their body, in the runs that generate it.
         self._generator = {"Generator": "password:32"} if world.seed % 5 == 4 else {}
 
     async def once(self, name: str) -> None:
@@ -89,14 +89,14 @@ class PayloadClients:
 
 
 def differs(view: View, wishes: Wishes) -> str:
-    """The first secret or config that is not as it was acknowledged; empty if all are."""
+    """Describe the first secret or config that is not as it was acknowledged, or return ""."""
     for name, data in wishes.payloads.items():
         newest = _newest(view, name)
-        has = b"" if newest is None else data_of(newest)
+        actual = b"" if newest is None else data_of(newest)
         if isinstance(newest, Secret) and newest.is_generated:
-            has = _GENERATED
-        if data is not None and has != data:
-            return f"{PAYLOADS[name]} {name} was acknowledged as {data!r} and is {has!r}"
+            actual = _GENERATED
+        if data is not None and actual != data:
+            return f"{PAYLOADS[name]} {name} was acknowledged as {data!r} and is {actual!r}"
     return ""
 
 
@@ -106,7 +106,7 @@ def names_newest(view: View, container: ContainerSpec) -> tuple[str, ...]:
         *(secret.secret_id for secret in container.secrets),
         *(config.config_id for config in container.configs),
     }
-    return tuple(n for n in PAYLOADS if (found := _newest(view, n)) and found.id in ids)
+    return tuple(name for name in PAYLOADS if (found := _newest(view, name)) and found.id in ids)
 
 
 def _newest(view: View, name: str) -> Payload | None:
@@ -123,7 +123,7 @@ class PayloadChecks:
 
     def __init__(self, world: World) -> None:
         self._world = world
-        #: revision → its data, also of those that are gone
+        #: The data of each revision by its id, including removed revisions.
         self._data: dict[str, bytes] = {}
 
     def learn(self, view: View) -> None:
@@ -138,27 +138,27 @@ class PayloadChecks:
 
     def started(self, machine: Machine, container: Container, view: View) -> None:
         """Check that the task has the data its spec names, and that only Raft's files hold secrets."""
-        self._has_what_it_names(machine, container, view)
+        self._check_task_files(machine, container, view)
         for name, content in machine.host.disk.files.items():
             if not name.startswith("raft/") and MARK in content.seen:
                 self._world.violate(f"{machine.name} has a secret's data on its disk, in {name}")
 
-    def _has_what_it_names(self, machine: Machine, container: Container, view: View) -> None:
+    def _check_task_files(self, machine: Machine, container: Container, view: View) -> None:
         task = view.task(container.labels.get(TASK_ID_LABEL, ""))
         spec = view.spec_of(task).task_template.container_spec if task else None
         files = machine.host.memory.folders.get(task.id, {}) if task else {}
         for file in payload_files(spec or ContainerSpec()):
-            has = files[file.stored_as].data if file.stored_as in files else None
-            if has != self._data.get(file.id):
+            actual = files[file.stored_as].data if file.stored_as in files else None
+            if actual != self._data.get(file.id):
                 self._world.violate(
-                    f"{machine.name} started {container.name} with {has!r} as {file.name}, where "
+                    f"{machine.name} started {container.name} with {actual!r} as {file.name}, where "
                     f"its spec names {self._data.get(file.id)!r}"
                 )
 
 
 def changed(wish_files: tuple[str, ...], chance: Random, wishes: Wishes) -> tuple[str, ...]:
-    """Which secrets and configs a service is to have next."""
-    there = [name for name in PAYLOADS if wishes.payloads.get(name)]
+    """Choose the secrets and configs that a service gets next."""
+    existing = [name for name in PAYLOADS if wishes.payloads.get(name)]
     if chance.random() < 0.5:
-        return tuple(name for name in wish_files if name in there)
-    return tuple(name for name in there if chance.random() < 0.6)
+        return tuple(name for name in wish_files if name in existing)
+    return tuple(name for name in existing if chance.random() < 0.6)

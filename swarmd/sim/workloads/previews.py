@@ -27,9 +27,9 @@ class _Stack:
     """What the clients were promised about one stack."""
 
     name: str
-    #: the loop's time before which its volumes must stay
+    #: The loop's time until which its volumes must stay.
     safe_until: float = math.inf
-    #: a request to keep its data was sent, with whatever outcome
+    #: Whether a request to keep its data was sent, whatever its outcome.
     may_stay: bool = False
     #: the hosts on which its volume was seen
     hosts: set[str] = field(default_factory=set)
@@ -55,7 +55,7 @@ class Previews:
         world.on_newer.append(self._check)
 
     async def once(self) -> None:
-        """Create a stack, or ask something of a recent one."""
+        """Create a stack, or renew or keep a recent one."""
         roll = self._chance.random()
         try:
             if roll < 0.2 or not self._stacks:
@@ -83,14 +83,17 @@ class Previews:
     async def _keep(self, stack: _Stack, *, by_mount: bool) -> None:
         stack.may_stay = True
         borrower = f"user-of-{stack.name}"
-        await (self._deploy(borrower, stack.volume, 0, "") if by_mount else self._set_ttl(stack, 0))
+        if by_mount:
+            await self._deploy(borrower, stack.volume, 0, "")
+        else:
+            await self._set_ttl(stack, 0)
         if not stack.has_expired:
             stack.safe_until = math.inf
         if by_mount:
             await self._client.write("service_remove", "DELETE", f"{borrower}_db")
 
     async def _set_ttl(self, stack: _Stack, ttl_s: int) -> float:
-        """Return the earliest time at which that TTL may end."""
+        """Set the stack's TTL, and return the earliest time at which it may end."""
         sent_at = self._world.loop.now
         body = json.dumps({"TTL": ttl_s * SECOND}).encode()
         await self._client.write("stack_expiry_update", "POST", stack.name, body)
@@ -121,7 +124,7 @@ class Previews:
             stack.hosts = hosts
 
     def unsettled(self, view: View) -> str:
-        """The first problem in the final state; empty if there is none."""
+        """Return the first problem in the final state, or "" if there is none."""
         if view.expiries():
             return f"stack {min(view.expiries())} still has a TTL"
         for stack in self._stacks:

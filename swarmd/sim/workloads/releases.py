@@ -1,6 +1,7 @@
-"""Deploys broken versions of a service, which must roll back to the last working one; and canaries.
+"""Deploys broken versions of a service, which must roll back to the last working one.
 
-The containers of a broken version fail at once (`engine_state.BROKEN`).
+The containers of a broken version fail at once (`engine_state.BROKEN`). The second half of this
+module is the workload `--canaries`.
 """
 
 import json
@@ -36,13 +37,13 @@ class _ContainerSpec(msgspec.Struct, rename="pascal"):
 
 
 class _Template(msgspec.Struct, rename="pascal"):
-    """Of its tasks."""
+    """The task template of the service."""
 
     container_spec: _ContainerSpec
 
 
 class _Spec(msgspec.Struct, rename="pascal"):
-    """Of the service."""
+    """The spec of the service."""
 
     task_template: _Template
 
@@ -73,14 +74,14 @@ class ReleaseClients:
             raise
 
     async def _ask(self, before: int | None) -> int:
-        """Returns the version that has to run in the end."""
+        """Create or update the service, and return the version that must run in the end."""
         self._number += 1
         try:
             found = await self._client.read_as(_Found, "service_inspect", RELEASED)
         except NotFoundError:
             await self._client.write("service_create", "POST", "", _spec(self._number))
             return self._number
-        # What follows a version that does not work could only go back to that.
+        # A broken version never follows another one, because it could only roll back to that.
         works = found.spec.task_template.container_spec.image != BROKEN
         is_broken = before is not None and works and self._chance.random() < 0.7
         await self._client.write(
@@ -94,7 +95,7 @@ class ReleaseClients:
 
 
 def _spec(number: int, *, is_broken: bool = False) -> bytes:
-    """Hosts that die fail no version that works."""
+    """Build a spec. A working version continues after failures, which dying hosts may cause."""
     policy = {"Parallelism": 1, "Monitor": 500_000_000}
     return json.dumps(
         {
@@ -113,27 +114,31 @@ def _spec(number: int, *, is_broken: bool = False) -> bytes:
     ).encode()
 
 
-def _image(spec: ServiceSpec) -> str:
+def _get_image(spec: ServiceSpec) -> str:
     container = spec.task_template.container_spec
     return container.image if container else ""
 
 
-def _mark(spec: ServiceSpec) -> int:
+def _read_mark(spec: ServiceSpec) -> int:
     container = spec.task_template.container_spec
     return int(container.env[0].removeprefix("MARK=")) if container else 0
 
 
 def unreleased(view: View, wishes: Wishes) -> str:
-    """Why the last version that works is not the one that runs; empty if it is."""
+    """Explain why the last working version is not the one that runs, or return "" if it is."""
     if wishes.release is None:
         return ""
     service = view.service_named(RELEASED)
     if service is None:
         return f"{RELEASED} was acknowledged, and is not there"
     status = service.update_status
-    if _image(view.spec(service)) == BROKEN and status and status.state is UpdateState.COMPLETED:
+    if (
+        _get_image(view.spec(service)) == BROKEN
+        and status
+        and status.state is UpdateState.COMPLETED
+    ):
         return ""  # `ReleaseChecks` has judged that
-    mark = _mark(view.spec(service))
+    mark = _read_mark(view.spec(service))
     # A broken version may have replaced the wished one before that had worked.
     is_passed_over = status and status.state.is_rollback and view.current(service).proven_at
     if mark != wishes.release and not (is_passed_over and mark < wishes.release):
@@ -142,12 +147,12 @@ def unreleased(view: View, wishes: Wishes) -> str:
         node.spec.availability is Availability.ACTIVE and node.status.state is NodeState.READY
         for node in view.nodes().values()
     )
-    return _lacks(view, service) if has_nodes else ""
+    return _describe_missing_tasks(view, service) if has_nodes else ""
 
 
-def _lacks(view: View, service: Service) -> str:
+def _describe_missing_tasks(view: View, service: Service) -> str:
     tasks = [task for task in view.tasks_of(service.id).values() if task.is_wanted]
-    works = sum(task.is_running and _image(view.spec_of(task)) != BROKEN for task in tasks)
+    works = sum(task.is_running and _get_image(view.spec_of(task)) != BROKEN for task in tasks)
     if (works, len(tasks)) != (REPLICAS, REPLICAS):
         return f"{RELEASED} has {[task.status for task in tasks]}"
     status = service.update_status
@@ -160,9 +165,9 @@ class ReleaseChecks:
 
     def __init__(self, world: World) -> None:
         self._world = world
-        world.on_newer.append(self._newer)
+        world.on_newer.append(self._on_newer_state)
 
-    def _newer(self, before: View | None, view: View, _touched: object) -> None:
+    def _on_newer_state(self, before: View | None, view: View, _touched: object) -> None:
         service = view.service_named(RELEASED)
         if service is None or service.update_status is None:
             return
@@ -177,11 +182,13 @@ class ReleaseChecks:
         ):
             self._world.violate(f"the rollback of {RELEASED} became an update")
         worked = (
-            _mark(stored.spec) for stored in view.specs_of(service.id).values() if stored.proven_at
+            _read_mark(stored.spec)
+            for stored in view.specs_of(service.id).values()
+            if stored.proven_at
         )
-        if state.is_rollback and max(worked, default=0) > _mark(view.spec(service)):
+        if state.is_rollback and max(worked, default=0) > _read_mark(view.spec(service)):
             self._world.violate(f"the rollback of {RELEASED} passed over a version that worked")
-        if _image(view.spec(service)) != BROKEN:
+        if _get_image(view.spec(service)) != BROKEN:
             return
         if state in (UpdateState.ROLLBACK_STARTED, UpdateState.ROLLBACK_COMPLETED):
             self._world.violate(f"{RELEASED} was rolled back to a version that does not work")
@@ -205,20 +212,20 @@ def _knew_of_a_crash(view: View, service: Service) -> bool:
 
 # ---- the workload `--canaries`: one service whose updates users steer at random
 
-_TRIED = "web"
+_CANARY_SERVICE = "web"
 _VERBS = ("promote", "promote", "abort", "pause", "resume")
-#: Of a route's requests, for each task at each node and turn.
+#: The requests that each task gets through each node, in each turn.
 _REQUESTS = 10
 
 
-def _release_of(spec: ServiceSpec) -> int:
+def _read_release(spec: ServiceSpec) -> int:
     container = spec.task_template.container_spec
     return int(container.args[0]) if container else 0
 
 
 def _is_bad(spec: ServiceSpec) -> bool:
     """Whether its tasks run, but fail all requests."""
-    return _release_of(spec) % 2 == 1
+    return _read_release(spec) % 2 == 1
 
 
 class Canaries:
@@ -232,16 +239,16 @@ class Canaries:
         self._release = 0
         self._bad_releases = BadReleases(world, client) if has_route else None
         self._view: View | None = None
-        world.on_newer.append(self._newer)
+        world.on_newer.append(self._on_newer_state)
 
-    def _newer(self, _before: View | None, view: View, _touched: object) -> None:
+    def _on_newer_state(self, _before: View | None, view: View, _touched: object) -> None:
         self._view = view
 
-    def _ask_route(self, view: View) -> None:
+    def _send_requests(self, view: View) -> None:
         """Send requests through each proxy to each task that it knows."""
         for proxy in (machine.host.proxy for machine in self._world.machines):
             for service_id, addresses in proxy.servers.items():
-                if service_id != view.id_by_name("service", _TRIED):
+                if service_id != view.id_by_name("service", _CANARY_SERVICE):
                     continue
                 for task in view.tasks_of(ServiceID(service_id)).values():
                     held = (address for part in task.attachments for address in part.addresses)
@@ -255,7 +262,7 @@ class Canaries:
     async def once(self) -> None:
         """Send one request, or let the swarm work."""
         if self._view is not None:
-            self._ask_route(self._view)
+            self._send_requests(self._view)
         try:
             if self._bad_releases:
                 await self._bad_releases.once()
@@ -271,7 +278,7 @@ class Canaries:
     async def _change(self, roll: float) -> None:
         write = self._client.write
         try:
-            found = await self._client.read("service_inspect", _TRIED)
+            found = await self._client.read("service_inspect", _CANARY_SERVICE)
         except NotFoundError:
             await write("service_create", "POST", "", self._spec())
             return
@@ -293,7 +300,7 @@ class Canaries:
             routes.CANARY_VERDICT: "6s",
         }
         spec = {
-            "Name": _TRIED,
+            "Name": _CANARY_SERVICE,
             "Labels": {settings.CANARY: chance.choice(("0%", "10%", "50%"))}
             | (routed if self._has_route else {}),
             "TaskTemplate": {
@@ -313,26 +320,28 @@ class Canaries:
 
 
 class CanaryChecks:
-    """Only a promoted release takes a slot for itself, and no update hangs without saying why."""
+    """Checks that only a promoted release has a slot to itself, and that no update hangs silently."""
 
     def __init__(self, world: World) -> None:
         self._world = world
         #: the promoted releases, and those that came before any had worked
         self._admitted: set[tuple[str, ...]] = set()
-        world.on_newer.append(self._newer)
+        world.on_newer.append(self._on_newer_state)
 
     def _check_verdict(self, before: View, service: Service) -> None:
-        """A verdict follows from how the releases answer, and no leader loses the figures."""
+        """Check that a verdict follows from how the releases answer, and that no figures are lost."""
         old = before.service(service.id)
         status = service.update_status
-        was = old.update_status if old else None
-        if not (old and was and status and status.trial and was.trial):
+        old_status = old.update_status if old else None
+        if not (old and old_status and status and status.trial and old_status.trial):
             return
-        if was.trial.began_at == status.trial.began_at and (
-            status.trial.new.requests < was.trial.new.requests
+        if old_status.trial.began_at == status.trial.began_at and (
+            status.trial.new.requests < old_status.trial.new.requests
         ):
-            self._world.violate(f"the figures of {_TRIED} went from {was.trial} to {status.trial}")
-        if was.message == status.message or not was.awaits:
+            self._world.violate(
+                f"the figures of {_CANARY_SERVICE} went from {old_status.trial} to {status.trial}"
+            )
+        if old_status.message == status.message or not old_status.awaits:
             return
         is_bad = _is_bad(before.spec(old))
         if status.message.startswith("canary aborted, because") and not is_bad:
@@ -341,10 +350,10 @@ class CanaryChecks:
         if is_promoted and is_bad and not status.trial.old.errors:
             self._world.violate(f"a bad release replaced a good one: {status.message}")
 
-    def _newer(self, before: View | None, view: View, _touched: object) -> None:
+    def _on_newer_state(self, before: View | None, view: View, _touched: object) -> None:
         if before is not None and (wrong := find_wrong_verdict(before, view)):
             self._world.violate(wrong)
-        if (service := view.service_named(_TRIED)) is None:
+        if (service := view.service_named(_CANARY_SERVICE)) is None:
             return
         if before is not None:
             self._check_verdict(before, service)
@@ -369,16 +378,20 @@ class CanaryChecks:
                 self._world.violate(f"slot {slot} has only {sorted(found)}, which nobody promoted")
 
     def unsettled(self, view: View) -> str:
-        """The first problem in the final state; empty if there is none."""
-        service = view.service_named(_TRIED)
+        """Return the first problem in the final state, or "" if there is none."""
+        service = view.service_named(_CANARY_SERVICE)
         if service is None or not any(node.is_ready for node in view.nodes().values()):
             return ""
         status = service.update_status
         replicas = view.spec(service).replicas
-        running = [t for t in view.tasks_of(service.id).values() if t.is_wanted and t.is_running]
+        running = [
+            candidate
+            for candidate in view.tasks_of(service.id).values()
+            if candidate.is_wanted and candidate.is_running
+        ]
         if len({task.slot for task in running}) != replicas:
-            return f"{_TRIED} runs {len(running)} tasks for {replicas} replicas"
+            return f"{_CANARY_SERVICE} runs {len(running)} tasks for {replicas} replicas"
         if status and status.awaits is Awaited.PROMOTION and len(running) == replicas:
-            return f"{_TRIED} awaits a promotion without a canary"
+            return f"{_CANARY_SERVICE} awaits a promotion without a canary"
         is_hung = status and status.state.is_under_way and status.awaits in (None, Awaited.VERDICT)
-        return f"the update of {_TRIED} hangs" if is_hung else find_open_verdict(view)
+        return f"the update of {_CANARY_SERVICE} hangs" if is_hung else find_open_verdict(view)

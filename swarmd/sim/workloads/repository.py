@@ -1,4 +1,4 @@
-"""A followed git branch.  It stands in for the follower process; a commit consists of an image."""
+"""Simulates a followed git branch, and the follower process. Each commit consists of one image."""
 
 import asyncio
 import json
@@ -45,7 +45,11 @@ class Repository:
         return FollowerResult(commit=job.commit or self._head)
 
     async def _send(self, commit: str, digest: str) -> None:
-        leaders = [m.daemon for m in self._world.live() if m.manager and m.manager.is_leader()]
+        leaders = [
+            machine.daemon
+            for machine in self._world.live()
+            if machine.manager and machine.manager.is_leader()
+        ]
         if self._world.registry.lookup_error or not (leader := next(iter(leaders), None)):
             raise UnansweredError("no image, or no leader")
         caller = Credentials().find(leader.view().cluster, digest, leader.now())[1]
@@ -67,7 +71,7 @@ class Repository:
             await asyncio.sleep(1)
 
     def unsettled(self, view: View) -> str:
-        """The newest commit must have a verdict, and run if that is good."""
+        """Check that the newest commit has a verdict, and that it runs if it has not failed."""
         for _, branch in list_followed(view.cluster):
             commit = branch.commit
             image = self._images[self._head]

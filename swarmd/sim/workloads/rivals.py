@@ -1,7 +1,7 @@
-"""Rivals: clients that compete for the same services, and keep the histories of what they were told.
+"""Clients that compete for the same services, and record the histories of what they were told.
 
-Each reads, and changes what it has read; nobody waits for the others.  The services have no tasks:
-only the records are fought over.
+Each client reads a service and changes what it has read, without waiting for the others. The
+services have no tasks, because only their records matter.
 """
 
 import asyncio
@@ -20,12 +20,12 @@ CONTESTED = ("ledger", "register")
 #: Clients per contested service.
 RIVALS = 2
 PAUSE_S = 1.5
-#: Interval of checks for the leader.
+#: How often the rivals check whether two managers believe that they lead.
 DOUBT_S = 0.05
 
 
 class _Spec(msgspec.Struct, rename="pascal"):
-    """Of a service: its labels alone."""
+    """The labels of a service's spec."""
 
     labels: dict[str, str]
 
@@ -55,15 +55,15 @@ class Rivals:
         async with asyncio.TaskGroup() as group:
             for name in CONTESTED * RIVALS:
                 group.create_task(self._compete(end, name))
-            group.create_task(self._doubt(end, group))
+            group.create_task(self._probe_stale_leaders(end, group))
 
     async def _compete(self, end: Seconds, name: str) -> None:
         while self._world.loop.now < end and not self._world.violations:
             await asyncio.sleep(self._chance.uniform(0.0, PAUSE_S))
             await self._once(name)
 
-    async def _doubt(self, end: Seconds, group: asyncio.TaskGroup) -> None:
-        """Where two take themselves for the leader, the old one is asked for what the new one wrote."""
+    async def _probe_stale_leaders(self, end: Seconds, group: asyncio.TaskGroup) -> None:
+        """Whenever two managers believe that they lead, ask the old one for what the new one wrote."""
         while self._world.loop.now < end and not self._world.violations:
             leaders = {
                 term: machine
@@ -73,17 +73,17 @@ class Rivals:
             }
             if len(leaders) > 1:
                 old, *_, new = (leaders[term] for term in sorted(leaders))
-                group.create_task(self._compare(old, new))
+                group.create_task(self._write_new_read_old(old, new))
                 await asyncio.sleep(PAUSE_S)
             await asyncio.sleep(DOUBT_S)
 
-    async def _compare(self, old: Machine, new: Machine) -> None:
+    async def _write_new_read_old(self, old: Machine, new: Machine) -> None:
         name = self._chance.choice(CONTESTED)
         await self._once(name, new)
         await self._read(name, old)
 
     async def _once(self, name: str, at: Machine | None = None) -> None:
-        """Read it, and change what was read."""
+        """Read the service, and change what was read."""
         mark, version = await self._read(name, at)
         if mark is None:
             return
@@ -100,7 +100,7 @@ class Rivals:
         await self._histories.change(name, mark, after, request)
 
     async def _read(self, name: str, at: Machine | None = None) -> tuple[str | None, str]:
-        """(mark, version); no mark if nobody answered."""
+        """Return the service's mark and version. The mark is None if no manager answered."""
         called = self._world.loop.now
         mark = ABSENT
         version = ""

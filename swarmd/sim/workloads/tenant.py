@@ -1,10 +1,10 @@
 """The tenant workload: services of all modes that together want more than their stack's quota.
 
-A token that is limited to the stack makes all changes.  It also asks for a bind mount, and goes on
-asking after its revocation.  Every service has a secret in a variable, and one mounts the
-engine's socket.
+A token that is limited to the stack makes all changes. It also asks for a bind mount, and goes on
+asking after its revocation. Every service has a secret in a variable, and one mounts the engine's
+socket.
 
-The checks count for themselves: the product's bookings are what is checked.
+The checks count the used resources themselves, because the product's accounting is what they check.
 """
 
 import base64
@@ -50,9 +50,9 @@ BATCH = "batch"
 TENANT = (STEADY, SURGING, EVERYWHERE, GREEDY, BATCH)
 _QUERY = "demand"
 _MIB = 1 << 20
-_MEMORY = 2000 * _MIB
-_TASKS = 10
-_DEFAULT = 100 * _MIB
+_MEMORY_QUOTA = 2000 * _MIB
+_TASK_QUOTA = 10
+_DEFAULT_MEMORY = 100 * _MIB
 _RIGHTS = Rights(
     role=UserRole.DEPLOY,
     stacks=(STACK,),
@@ -75,7 +75,11 @@ class Tenant:
 
     async def begin(self) -> None:
         """Set the quota and make a token, before the stack exists."""
-        quota = {"MemoryBytes": _MEMORY, "Tasks": _TASKS, "DefaultMemoryBytes": _DEFAULT}
+        quota = {
+            "MemoryBytes": _MEMORY_QUOTA,
+            "Tasks": _TASK_QUOTA,
+            "DefaultMemoryBytes": _DEFAULT_MEMORY,
+        }
         await self._client.write("stack_quota_update", "POST", STACK, json.dumps(quota).encode())
         data = base64.b64encode(MARK).decode()
         secret = {"Name": _SECRET, "Labels": {NAMESPACE_LABEL: STACK}, "Data": data}
@@ -130,7 +134,7 @@ class Tenant:
                 self._world.violate(f"a valid spec was refused: {error}")
 
     async def _log_in(self) -> None:
-        """A login and a receiver.  Their password must reach no disk in plain text."""
+        """Create a login and a receiver. Their password must not reach any disk in plain text."""
         login = {"Registry": "docker.io", "Username": STACK, "Password": MARK.decode()}
         receiver = {"Name": STACK, "Address": f"json://{STACK}:{MARK.decode()}@hooks.test"}
         with contextlib.suppress(UnansweredError, UnavailableError, PreconditionError):
@@ -199,34 +203,38 @@ def _caller(number: int) -> Caller:
 
 
 class TenantChecks:
-    """No placement takes the stack beyond its quota, and all that was accepted runs in the end."""
+    """Checks that no placement exceeds the stack's quota, and that all accepted services run."""
 
     def __init__(self, world: World) -> None:
         self._world = world
-        world.on_newer.append(self._newer)
+        world.on_newer.append(self._on_newer_state)
 
-    def _newer(self, before: View | None, view: View, _touched: object) -> None:
+    def _on_newer_state(self, before: View | None, view: View, _touched: object) -> None:
         if before is None:
             return
-        placed = [t for t in view.tasks() if t.takes_room and not _had_room(before, t)]
+        placed = [
+            candidate
+            for candidate in view.tasks()
+            if candidate.takes_room and not _had_room(before, candidate)
+        ]
         for task in placed:
-            if not _memory(view.spec_of(task)):
+            if not _get_memory_limit(view.spec_of(task)):
                 self._world.violate(f"task {task.id} was placed without a memory limit")
             if view.spec_of(task).docker_socket == SWARM:
                 self._world.violate(f"task {task.id} has swarmd's socket without its grant")
         # A node that returns may still run tasks which have been replaced meanwhile.
-        nodes = {i for state in (before, view) for i in _down(state)}
-        had, has = (_taken(state, nodes) for state in (before, view))
-        for was, is_, most in zip(had, has, (_MEMORY, _TASKS), strict=True):
-            if placed and is_ > max(was, most):
-                self._world.violate(f"task {placed[0].id} takes its stack to {is_}, over {most}")
+        down_nodes = {node_id for state in (before, view) for node_id in _list_down_nodes(state)}
+        old_usage, new_usage = (_count_usage(state, down_nodes) for state in (before, view))
+        for old, new, limit in zip(old_usage, new_usage, (_MEMORY_QUOTA, _TASK_QUOTA), strict=True):
+            if placed and new > max(old, limit):
+                self._world.violate(f"task {placed[0].id} takes its stack to {new}, over {limit}")
 
     def unsettled(self, view: View) -> str:
-        """The first problem in the final state; empty if there is none."""
-        return next(_unsettled(view), "")
+        """Return the first problem in the final state, or "" if there is none."""
+        return next(_find_final_problems(view), "")
 
 
-def _unsettled(view: View) -> Iterator[str]:
+def _find_final_problems(view: View) -> Iterator[str]:
     if not any(node.is_ready for node in view.nodes().values()):
         return
     for service in view.services().values():
@@ -249,20 +257,23 @@ def _had_room(view: View, task: Task) -> bool:
     return (old := view.task(task.id)) is not None and old.takes_room
 
 
-def _down(view: View) -> Iterator[str]:
+def _list_down_nodes(view: View) -> Iterator[str]:
     return (node.id for node in view.nodes().values() if node.status.state is NodeState.DOWN)
 
 
-def _memory(spec: ServiceSpec) -> int:
+def _get_memory_limit(spec: ServiceSpec) -> int:
     resources = spec.task_template.resources
     return resources.limits.memory_bytes if resources and resources.limits else 0
 
 
-def _taken(view: View, down: set[str]) -> tuple[int, int]:
-    """The memory and the tasks on nodes that are up.  A slot counts with its largest task."""
+def _count_usage(view: View, down: set[str]) -> tuple[int, int]:
+    """Return the memory and the number of tasks on nodes that are up.
+
+    A slot counts once, with its largest task.
+    """
     slots: defaultdict[object, int] = defaultdict(int)
     for task in view.tasks():
         if task.takes_room and view.node(task.node_id) and task.node_id not in down:
             key = (task.service_id, task.slot_key, task.job_iteration)
-            slots[key] = max(slots[key], _memory(view.spec_of(task)))
+            slots[key] = max(slots[key], _get_memory_limit(view.spec_of(task)))
     return sum(slots.values()), len(slots)

@@ -1,4 +1,4 @@
-"""Visitors of a site, and its operator, who write what they see into a ledger.
+"""Simulates the visitors of a site and its operator, who write what they see into a ledger.
 
 A request passes a node's proxy, reaches a container through the kernels' tables, and needs the
 database.  Its outcome follows from the hosts' state, never from the swarm's records.
@@ -26,7 +26,8 @@ SITE = "shop.test"
 RECEIVER = "json://hooks.test/ledger"
 #: The image of containers that run, and answer all requests with 500.
 FAILING = "failing"
-#: Between two requests.  The longest is the least traffic for which the rule holds.
+#: The possible intervals between two requests. The longest is the least traffic for which the
+#: ledger's rule holds.
 _INTERVALS_S = (0.25, 1.0, 2.0, 6.0)
 _STATUS_INTERVAL_S = 2.0
 _SCANNER = "198.51.100.1"
@@ -45,7 +46,8 @@ class Visitors:
         self._wire = Wire(world.machines)
         self.ledger = Ledger()
         self.uses_floating_address = False
-        #: by container id, its answer to all requests; None if it hangs
+        #: The answer that each failing container gives to all requests, by its id. None means that
+        #: it hangs.
         self.failing: dict[str, int | Ending | None] = {}
         #: ids of containers whose worker processes run out of memory
         self.leaking: set[str] = set()
@@ -78,7 +80,7 @@ class Visitors:
                     yield machine, container
 
     def _visit(self, ingress: Network) -> bool:
-        """As a load balancer would, leave out the hosts that are off."""
+        """Send one request, and return whether it was served. Like a load balancer, skip dead hosts."""
         machines = [machine for machine in self._world.machines if machine.host.has_power]
         if self.uses_floating_address:
             holders = self._world.segment.list_holders()
@@ -93,7 +95,11 @@ class Visitors:
         container = self._wire.routed(entry, ingress, address)
         if container is None:
             return Ending.UNREACHABLE
-        machine = next(m for m in self._world.machines if container.id in m.engine.containers)
+        machine = next(
+            candidate
+            for candidate in self._world.machines
+            if container.id in candidate.engine.containers
+        )
         if not self._is_connected(entry, machine):
             return Ending.UNREACHABLE
         if container.id in self.leaking and self._chance.random() < _OOM_SHARE:

@@ -12,20 +12,20 @@ from swarmd.model.node import Availability, Role
 class ServiceWish(msgspec.Struct, frozen=True, kw_only=True):
     """The expected state of a service."""
 
-    #: None = a global service
+    #: The number of replicas, or None for a global service.
     replicas: int | None
     #: the value of MARK in its containers' environment
     mark: int
     constraint: str = ""
     memory_bytes: int = 0
     nano_cpus: int = 0
-    #: bound on the nodes of its tasks; 0 = none
+    #: The port that its tasks bind on their nodes, or 0 for none.
     host_port: int = 0
-    #: answered by every node; 0 = none
+    #: The port that every node answers on, or 0 for none.
     published_port: int = 0
-    #: name of a network of the user's
+    #: The name of its user-defined network, if it has one.
     network: str = ""
-    #: names resolve to the tasks themselves
+    #: Whether its name resolves to its tasks, and not to a virtual IP.
     is_dnsrr: bool = False
     #: names of its secrets and configs
     files: tuple[str, ...] = ()
@@ -33,7 +33,7 @@ class ServiceWish(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def publish_on(self) -> str:
-        """The label that limits the published port to an address; empty = it answers on all."""
+        """The value of the label that limits the published port to an address, or "" for no limit."""
         address = ("", "127.0.0.1", "", "192.0.2.0/24")[self.mark % 4]
         return f"{address}:{self.published_port}" if address and self.published_port else ""
 
@@ -41,9 +41,9 @@ class ServiceWish(msgspec.Struct, frozen=True, kw_only=True):
 class JobWish(msgspec.Struct, frozen=True, kw_only=True):
     """The expected state of a job."""
 
-    #: completions; one on every node has as many as there are nodes
+    #: The number of completions. A global job has one for each node instead.
     total: int
-    #: a change starts a new run
+    #: The value of ForceUpdate. Changing it starts a new run.
     force: int
     is_removed: bool = False
 
@@ -58,20 +58,23 @@ class NodeWish(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Wishes:
-    """The expected state of all objects in one world, by kind."""
+    """The expected state of all objects in one world, by kind.
+
+    A value of None means that the state is unknown, because a request got no answer.
+    """
 
     def __init__(self) -> None:
-        #: by name; None = nobody knows
+        #: The services, by name.
         self.services: dict[str, ServiceWish | None] = {}
-        #: what a rollback of a service brings back; None = nobody knows, or nothing
+        #: What a rollback of each service restores. It is also None if there is nothing to restore.
         self.previous: dict[str, ServiceWish | None] = {}
-        #: by name; None = nobody knows
+        #: The jobs, by name.
         self.jobs: dict[str, JobWish | None] = {}
-        #: the newest version of the released service that works; None = nobody knows
+        #: The newest working version of the released service.
         self.release: int | None = None
-        #: by id; None = nobody knows
+        #: The nodes, by id.
         self.nodes: dict[str, NodeWish | None] = {}
-        #: by name: whether it is there; None = nobody knows
+        #: Whether each network exists, by name.
         self.networks: dict[str, bool | None] = {}
-        #: secrets and configs by name: their data, empty if removed; None = nobody knows
+        #: The data of each secret and config, by name. It is empty if the object was removed.
         self.payloads: dict[str, bytes | None] = {}

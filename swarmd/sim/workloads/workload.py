@@ -70,10 +70,10 @@ class Workload:
         self._client = client
         self._wishes = wishes
         self._chance = Random(f"workload {world.seed}")
-        #: objects about which a request is under way: one client each
+        #: The objects that have a request in progress. Each has only one at a time.
         self._busy: set[str] = set()
         self._number = 0
-        #: container labels.  Probes slow every start down, so most runs do without
+        #: The container labels for probes. Probes slow every start down, so most runs have none.
         self._probes = PROBED if world.seed % 4 == 3 else {}
         self._payloads = PayloadClients(world, client, wishes)
         self._jobs = JobClients(world, client, wishes)
@@ -96,11 +96,13 @@ class Workload:
             elif name in JOBS:
                 await self._jobs.once(name)
             elif name == TRAEFIK_LABELS:
-                await self._switch()
+                await self._switch_traefik_labels()
             elif name == RELEASED:
                 await self._releases.once()
+            elif name in NETWORKS:
+                await self._network(name)
             else:
-                await (self._network(name) if name in NETWORKS else self._service(name))
+                await self._change_service(name)
         except (SwarmError, UnansweredError) as error:
             self._world.trace("refused", name, type(error).__name__, str(error))
         finally:
@@ -112,10 +114,10 @@ class Workload:
             data = base64.b64encode(b"LEXICON_SIM_AUTH_TOKEN=" + MARK).decode()
             body = json.dumps({"Name": _ACME_DNS[ACME_DNS_SECRET], "Data": data}).encode()
             await self._client.write("secret_create", "POST", "", body)
-            await self._switch()
+            await self._switch_traefik_labels()
 
-    async def _switch(self) -> None:
-        """Turn Traefik's labels on, or now and then off.  That gives services another previous spec."""
+    async def _switch_traefik_labels(self) -> None:
+        """Turn Traefik's labels on, or sometimes off. That changes the previous spec of services."""
         names = [name for name in NAMES[2:] if name not in self._busy]
         if len(names) < len(NAMES[2:]):
             return
@@ -132,7 +134,7 @@ class Workload:
 
     # ---- services
 
-    async def _service(self, name: str) -> None:
+    async def _change_service(self, name: str) -> None:
         wishes = self._wishes.services
         if name not in wishes:
             wishes[name] = None
@@ -140,27 +142,27 @@ class Workload:
             return
         match wishes[name]:
             case None:
-                await self._settle(name)
+                await self._recreate(name)
             case ServiceWish(is_removed=True):
                 await self._create(name)
             case ServiceWish() as wish if self._chance.random() < 0.2:
                 gone = msgspec.structs.replace(wish, is_removed=True)
                 await self._wish(name, gone, "service_remove", "DELETE")
             case ServiceWish() if self._world.seed % 15 == 4 and self._chance.random() < 0.4:
-                await self._cycle(name)
+                await self._restart_service(name)
             case ServiceWish() as wish:
                 await self._update(name, wish)
 
-    async def _cycle(self, name: str) -> None:
-        """Restart the service, or stop and start it.  Afterwards it owes what it did before."""
+    async def _restart_service(self, name: str) -> None:
+        """Restart the service, or stop and start it. Its expected state is the same afterwards."""
         wish = self._wishes.services[name]
         self._wishes.services[name] = None
         for verb in self._chance.choice((("restart",), ("stop", "start"))):
             await self._client.write(f"service_{verb}", "POST", name)
         self._wishes.services[name] = wish
 
-    async def _settle(self, name: str) -> None:
-        """Nobody knows whether the service is there: remove it if it is, and begin anew."""
+    async def _recreate(self, name: str) -> None:
+        """Remove a service whose state is unknown, if it exists, and create it again."""
         try:
             await self._client.write("service_remove", "DELETE", name)
         except NotFoundError:
@@ -169,10 +171,10 @@ class Workload:
 
     async def _create(self, name: str) -> None:
         wish = ServiceWish(replicas=self._chance.choice(REPLICAS), mark=0)
-        await self._wish(name, self._shaped(name, wish), "service_create", "POST")
+        await self._wish(name, self._randomize(name, wish), "service_create", "POST")
 
     async def _update(self, name: str, wish: ServiceWish) -> None:
-        """Now and then the same as before: an update that only scales; or back to what was."""
+        """Update the service: change its tasks, only scale it, or roll it back."""
         version = await self._client.version("service_inspect", name)
         previous = self._wishes.previous.get(name)
         # The leader's own updates, which bring new files, leave another previous spec.
@@ -180,24 +182,24 @@ class Workload:
             await self._wish(
                 name, previous, "service_update", "POST", version=version, rollback="previous"
             )
-            await self._look_back(name, previous)
+            await self._check_rollback(name, previous)
             return
         if wish.replicas is not None:
             replicas = self._chance.choice(REPLICAS) or 4
             wish = msgspec.structs.replace(wish, replicas=replicas)
         if self._chance.random() < 0.6:
-            wish = self._shaped(name, wish)
+            wish = self._randomize(name, wish)
         await self._wish(name, wish, "service_update", "POST", version=version)
 
-    async def _look_back(self, name: str, previous: ServiceWish) -> None:
-        """Nobody else changes it: a rollback that was acknowledged is there."""
+    async def _check_rollback(self, name: str, previous: ServiceWish) -> None:
+        """Check that an acknowledged rollback has taken effect. No other client changes the service."""
         found = await self._client.read_as(_Found, "service_inspect", name)
         env = found.spec.task_template.container_spec.env
         if env != [f"MARK={previous.mark}"]:
             self._world.violate(f"{name} was rolled back to mark {previous.mark}, and has {env}")
 
-    def _shaped(self, name: str, wish: ServiceWish) -> ServiceWish:
-        """What else its tasks are to be, drawn anew."""
+    def _randomize(self, name: str, wish: ServiceWish) -> ServiceWish:
+        """Return the wish with new random settings for the service's tasks."""
         chance = self._chance
         position = NAMES.index(name)
         self._number += 1
@@ -208,10 +210,12 @@ class Workload:
             constraint=chance.choice(("", "", "", *CONSTRAINTS)),
             memory_bytes=chance.choice(MEMORY_BYTES),
             nano_cpus=chance.choice(NANO_CPUS),
-            # Two services may want the same one, but not one that a third publishes everywhere.
+            # Two services may want the same host port, but never one that a third publishes.
             host_port=9000 + position // 2 if chance.random() < 0.25 else 0,
             published_port=0 if is_dnsrr else 8000 + position,
-            network=chance.choice(("", *(n for n in NETWORKS if self._wishes.networks.get(n)))),
+            network=chance.choice(
+                ("", *(network for network in NETWORKS if self._wishes.networks.get(network)))
+            ),
             is_dnsrr=is_dnsrr,
             files=changed(wish.files, chance, self._wishes),
         )
@@ -219,14 +223,14 @@ class Workload:
     async def _wish(
         self, name: str, wish: ServiceWish, handler: str, method: str, **query: str
     ) -> None:
-        """Ask for it, and be owed it from the acknowledgement on."""
+        """Send the request for a wish, and expect that state once it is acknowledged."""
         before = self._wishes.services[name]
         reference = "" if handler == "service_create" else name
         body = b""
         if not wish.is_removed:
             files = await self._payloads.references(wish.files)
             has_route = self._has_routes and wish.mark % 4
-            route = _route(name, wish.mark) if has_route else {}
+            route = _build_route_labels(name, wish.mark) if has_route else {}
             image = "busybox"
             if self._world.seed % 4 == 2 and name in NAMES[:2]:
                 image = await self._client.ship("made", name, b"base", b"%d" % wish.mark)
@@ -263,8 +267,12 @@ class Workload:
         self._wishes.networks[name] = not before
 
 
-def _route(name: str, mark: int) -> dict[str, str]:
-    """Half of the names have Traefik's labels, but for every third version.  Those guard themselves."""
+def _build_route_labels(name: str, mark: int) -> dict[str, str]:
+    """Return the labels for a service's route.
+
+    Half of the services use Traefik's labels, except in every third version. Such a service is also
+    its own forward-auth server.
+    """
     if name in NAMES[:2] or mark % 3 == 0:
         return {ROUTE: f"{name}.test/{mark % 2}:80"}
     return {
@@ -290,17 +298,22 @@ def _spec(
         ports.append({"TargetPort": 80, "PublishedPort": wish.published_port})
     if wish.host_port:
         ports.append({"TargetPort": 90, "PublishedPort": wish.host_port, "PublishMode": "host"})
-    own = {**probes, API: "discover"} if wish.mark % 3 == 1 else probes if wish.mark % 3 else {}
-    labels = {"Labels": own} if own else {}
+    if wish.mark % 3 == 1:
+        container_labels: Mapping[str, str] = {**probes, API: "discover"}
+    elif wish.mark % 3 == 2:
+        container_labels = probes
+    else:
+        container_labels = {}
+    labels = {"Labels": container_labels} if container_labels else {}
     container = {**content, "Env": [f"MARK={wish.mark}"], **labels}
     early = {EARLY_NAMES: "yes"} if probes and wish.mark % 2 else {}
-    of_up = {COMPOSE: "yes"} if probes and wish.mark % 4 < 2 else {}
+    compose = {COMPOSE: "yes"} if probes and wish.mark % 4 < 2 else {}
     return json.dumps(
         {
             "Name": name,
             "Labels": route
             | early
-            | of_up
+            | compose
             | ({PUBLISH_ON: wish.publish_on} if wish.publish_on else {}),
             "TaskTemplate": {
                 "ContainerSpec": container,
