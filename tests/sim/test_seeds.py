@@ -35,6 +35,7 @@ RUNS = {
     **{f"tenant {seed}": partial(run, seed, mix=Mix(tenant=True)) for seed in range(2)},
     "logins 0": partial(run, 0, mix=Mix(tenant=True, logins=True)),
     "previews 0": partial(run, 0, mix=Mix(previews=True)),
+    "previews 1": partial(run, 1, mix=Mix(previews=True)),  # the leader stalls during a TTL
     **{f"canaries {seed}": partial(run, seed, mix=Mix(canaries=True)) for seed in range(2)},
     **{f"verdicts {n}": partial(run, n, mix=Mix(canaries=True, routes=True)) for n in range(2)},
     **{f"followers {n}": partial(run, n, mix=Mix(followers=True, workers=0)) for n in (1, 2)},

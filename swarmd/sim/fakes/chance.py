@@ -28,6 +28,8 @@ class SimClock:
         self.boots = 0
         #: The offset by which somebody has set the wall clock wrong.
         self._wall_offset_s = 0.0
+        #: The sum of all jumps.
+        self.jumped_s = 0.0
 
     def monotonic(self) -> Seconds:
         """Return the virtual seconds at this host's rate, plus the seconds that it has jumped."""
@@ -54,6 +56,7 @@ class SimClock:
     def jump(self, by_s: Seconds) -> None:
         """Advance the clock as if the host had stalled for `by_s`; incoming messages stay queued."""
         self._base_s += by_s
+        self.jumped_s += by_s
 
 
 class SimRandom:

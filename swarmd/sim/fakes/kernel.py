@@ -107,7 +107,7 @@ class KernelState:
             case "rule", "del":
                 self.rules.pop(str(_parse_rule(words)), None)
             case _:
-                raise OSError(f"{line}: not simulated; add it to sim/kernel.py")
+                raise OSError(f"{line}: not simulated; add it to sim/fakes/kernel.py")
 
     def _add_vxlan(self, name: str, words: Sequence[str]) -> None:
         if name in self.links:
@@ -137,7 +137,7 @@ class KernelState:
                 self.link(bridge)
                 self._put(replace(link, master=bridge, is_up=True))
             case _:
-                raise OSError(f"link set {' '.join(words)}: not simulated; add it to sim/kernel.py")
+                raise OSError(f"link set {' '.join(words)}: not simulated; add it to sim/fakes/kernel.py")
 
     def _change_entry(self, words: Sequence[str]) -> None:
         table = self.neighbours if words[0] == "neigh" else self.forwarding

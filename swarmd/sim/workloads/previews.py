@@ -27,7 +27,7 @@ class _Stack:
     """What the clients were promised about one stack."""
 
     name: str
-    #: The loop's time until which its volumes must stay.
+    #: The time until which its volumes must stay, as `Previews._measure_time` tells it.
     safe_until: float = math.inf
     #: Whether a request to keep its data was sent, whatever its outcome.
     may_stay: bool = False
@@ -94,10 +94,15 @@ class Previews:
 
     async def _set_ttl(self, stack: _Stack, ttl_s: int) -> float:
         """Set the stack's TTL, and return the earliest time at which it may end."""
-        sent_at = self._world.loop.now
+        sent_at = self._measure_time()
         body = json.dumps({"TTL": ttl_s * SECOND}).encode()
         await self._client.write("stack_expiry_update", "POST", stack.name, body)
         return sent_at + ttl_s * (1 - SLEW) - _CLOCK_ERROR_S
+
+    def _measure_time(self) -> float:
+        """Return the loop's time plus all stalls, since a stalled leader has seen that time pass."""
+        stalled_s = sum(machine.host.clock.jumped_s for machine in self._world.machines)
+        return self._world.loop.now + stalled_s
 
     async def _deploy(self, stack: str, volume: str, replicas: int, deployment: str) -> None:
         labels = {"Labels": {NAMESPACE_LABEL: stack}}
@@ -119,7 +124,7 @@ class Previews:
                 stack.has_expired = True
                 stack.clean_nodes = expiry.clean_nodes
             hosts = {host.name for host in world.machines if stack.volume in host.engine.volumes}
-            if (lost := stack.hosts - hosts) and world.loop.now < stack.safe_until:
+            if (lost := stack.hosts - hosts) and self._measure_time() < stack.safe_until:
                 world.violate(f"volume {stack.volume} had to stay, and is gone from {min(lost)}")
             stack.hosts = hosts
 
