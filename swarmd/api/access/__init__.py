@@ -1,5 +1,11 @@
 """Who may do what through the API, and what they see.
 
+A limited caller can neither see nor change the objects of other stacks, unless a grant allows it.
+Each request passes several checks that keep this invariant: `gate` identifies the caller, `roles`
+checks the route, `ownership` hides the objects of other stacks, and `writes` checks the changes
+themselves before they are committed.  `redaction` and `known_fields` are allowlists, so a new field
+is closed until somebody lists it.
+
 gate credentials   who makes a request
 listener_settings  where the remote API listens
 roles              which routes a role may use

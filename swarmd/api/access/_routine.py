@@ -1,4 +1,4 @@
-"""Tells the updates that the role `operate` may make: scaling and restarts.  Pure."""
+"""Recognizes the updates that the role `operate` may make: scaling and restarts.  Pure."""
 
 import msgspec
 from msgspec.structs import replace

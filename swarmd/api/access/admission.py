@@ -1,6 +1,7 @@
-"""What a spec needs beyond the caller's own stacks: each such field, with its grant.  Pure.
+"""Lists the fields of a spec that reach beyond the caller's stacks, each with the grant it needs.
 
-`writes` compares these with the grants that the caller has.
+Such a pair is a `Need`.  `writes` compares the needs with the grants that the caller has.  This
+module is pure.
 """
 
 import re
@@ -78,7 +79,7 @@ OWN_SETTINGS = frozenset(
     """.split()  # noqa: SIM905
 )
 _NODE_LABEL = re.compile(r"node\.labels\.([\w.-]+)", re.IGNORECASE)
-#: `_options` judges these by their values.
+#: `_option_needs` judges these by their values.
 _JUDGED_OPTIONS = frozenset(
     f"swarmd.{name}"
     for name in """
@@ -86,50 +87,55 @@ _JUDGED_OPTIONS = frozenset(
         privileged
     """.split()  # noqa: SIM905
 )
-#: Each allows its field in place of `privileged`.  A pattern such as `label=*` does not: whoever grants
-#: that may not mean to give away the host.
+#: Each of these grants allows its field without `privileged`.  It must be given exactly: whoever
+#: grants a pattern such as `label=*` may not mean to give away the host.
 _NARROWER_GRANTS = {
     f"{_CONTAINER}.Labels.{label}": f"label={label}" for label in (options.PID, options.IPC)
 }
 #: A probe stays in the task's network, and the host's network needs a grant of its own.
 _FREE_OPTIONS = frozenset((options.READY, options.LIVE, options.SHM_SIZE, options.COMMAND_SECRETS))
-#: `_routes` judges their hosts and secrets.
+#: `_route_needs` judges their hosts and secrets.
 _ROUTING = frozenset(label for label, setting in routes.SETTINGS.items() if setting.of == "service")
-_SLOT = "-{{.Task.Slot}}"
-#: Without it, a pattern would lift the limits on the objects of a stack.
-_MAX_MATCHES = 100
+_SLOT_SUFFIX = "-{{.Task.Slot}}"
+#: The maximum number of stacks that match one pattern.  Otherwise a caller could evade the limits
+#: on a stack's objects by creating more stacks.
+_MAX_STACKS_PER_PATTERN = 100
 
 
 class Need(NamedTuple):
     """A field of a spec that a limited caller may not set by itself."""
 
-    #: its path in Docker's JSON
+    #: The field's path in Docker's JSON.
     field: str
-    #: empty if no grant allows it
+    #: The grant that allows the field, or empty if none does.
     grant: str
-    #: it names what does not exist, so a spec that is stored already gets nothing by it
+    #: Whether the field names an object that does not exist.  In a spec that is already stored,
+    #: such a field gives no access.
     is_dangling: bool = False
 
 
 def object_needs(view: View, rights: Rights, kind: Kind, spec: Spec) -> Iterator[Need]:
-    """What the name of a new object needs: it must begin with its stack's."""
+    """Yield the needs of a new object, whose name must begin with the name of its stack."""
     if not _is_own(view, rights, spec, spec.name):
         yield Need(f"Name (it does not begin with {stack_of(spec)}_)", f"{kind}={spec.name}")
     scope = match_stack(rights.stacks, stack_of(spec))
     if is_stack_pattern(scope) and not view.services_in(stack_of(spec)):
         others = {member.stack for _, member in everything(view)} - {stack_of(spec)}
-        if sum(bool(match_stack([scope], other)) for other in others) >= _MAX_MATCHES:
-            yield Need(f"having over {_MAX_MATCHES} stacks that match {scope}", "")
+        if sum(bool(match_stack([scope], other)) for other in others) >= _MAX_STACKS_PER_PATTERN:
+            yield Need(f"having over {_MAX_STACKS_PER_PATTERN} stacks that match {scope}", "")
 
 
 def payload_needs(spec: Spec) -> Iterator[Need]:
-    """What a secret or config needs."""
+    """Yield the needs of a secret or config."""
     yield from (Need(field, "") for field in unknown_fields(spec))
-    yield from _labels("Labels", spec.labels, stack_of(spec))
+    yield from _label_needs("Labels", spec.labels, stack_of(spec))
 
 
 def network_needs(spec: NetworkSpec) -> Iterator[Need]:
-    """What a network needs.  A chosen subnet could cover the addresses of the hosts' own network."""
+    """Yield the needs of a network.
+
+    Choosing a subnet needs a grant, because it could cover the hosts' own addresses.
+    """
     yield from payload_needs(spec)
     if spec.ingress:
         yield Need("Ingress", "")
@@ -145,7 +151,7 @@ def network_needs(spec: NetworkSpec) -> Iterator[Need]:
 
 
 def service_needs(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[Need]:
-    """What a stored spec needs, but for its names and its nodes."""
+    """Yield the needs of a stored spec, except those of `name_needs` and `placement_needs`."""
     for need in _host_needs(spec):
         narrower = _NARROWER_GRANTS.get(need.field, "")
         yield need._replace(grant=narrower) if narrower in rights.grants else need
@@ -158,8 +164,8 @@ def service_needs(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[Nee
         yield Need(f"{_CONTAINER}.Image", grant)
     if not docker_socket.may_mount_swarmd(rights):
         yield from _find_socket_needs(view, spec)
-    yield from _references(view, rights, spec)
-    yield from _routes(view, rights, spec)
+    yield from _reference_needs(view, rights, spec)
+    yield from _route_needs(view, rights, spec)
     for index, config in enumerate(spec.task_template.networks):
         field = f"TaskTemplate.Networks[{index}]"
         network = view.network(config.target)
@@ -171,7 +177,7 @@ def service_needs(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[Nee
 
 
 def _find_socket_needs(view: View, spec: ServiceSpec) -> Iterator[Need]:
-    """What would give a task swarmd's socket: its own mount of Docker's, or that of a partner."""
+    """Yield the needs of a spec that gets swarmd's socket, by its own mount or a partner's."""
     found = options.options_of(spec)
     if SWARM in (spec.docker_socket, found.docker_socket):
         yield Need(f"{_CONTAINER}.Mounts (Docker's socket shows the swarm)", docker_socket.GRANT)
@@ -185,22 +191,25 @@ def _find_socket_needs(view: View, spec: ServiceSpec) -> Iterator[Need]:
 
 @Memo
 def _host_needs(spec: ServiceSpec) -> tuple[Need, ...]:
-    """Those that follow from the spec alone.  Each write to a stack asks for all its specs."""
-    return tuple(_of_host(spec))
+    """Return the needs that follow from the spec alone.
+
+    They are cached, because each write to a stack checks all of its specs.
+    """
+    return tuple(_find_host_needs(spec))
 
 
-def _of_host(spec: ServiceSpec) -> Iterator[Need]:
+def _find_host_needs(spec: ServiceSpec) -> Iterator[Need]:
     template = spec.task_template
     container = template.container_spec or ContainerSpec()
     yield from (Need(field, "") for field in unknown_fields(spec))
     if template.runtime not in ("", "container"):
         yield Need("TaskTemplate.Runtime", "")
-    yield from _image(spec)
-    yield from _labels("Labels", spec.labels, stack_of(spec), OWN_SETTINGS | _ROUTING)
+    yield from _image_needs(spec)
+    yield from _label_needs("Labels", spec.labels, stack_of(spec), OWN_SETTINGS | _ROUTING)
     known = _JUDGED_OPTIONS | _FREE_OPTIONS | frozenset(options.PARTNER_LABELS)
-    yield from _labels(f"{_CONTAINER}.Labels", container.labels, stack_of(spec), known)
-    yield from _options(spec)
-    yield from _kernel(container)
+    yield from _label_needs(f"{_CONTAINER}.Labels", container.labels, stack_of(spec), known)
+    yield from _option_needs(spec)
+    yield from _kernel_needs(container)
     if template.log_driver and template.log_driver.name not in _LOCAL_LOGS:
         yield Need("TaskTemplate.LogDriver", f"log-driver={template.log_driver.name}")
     if template.log_driver and not template.log_driver.name and template.log_driver.options:
@@ -213,7 +222,7 @@ def _of_host(spec: ServiceSpec) -> Iterator[Need]:
         if port.published_port:
             yield Need(f"EndpointSpec.Ports[{index}]", f"port={port.published_port}")
     for index, mount in enumerate(container.mounts):
-        yield from _mount(spec, mount, f"{_CONTAINER}.Mounts[{index}]")
+        yield from _mount_needs(spec, mount, f"{_CONTAINER}.Mounts[{index}]")
 
 
 def _has_extra_swap(resources: ResourceRequirements) -> bool:
@@ -222,8 +231,11 @@ def _has_extra_swap(resources: ResourceRequirements) -> bool:
     return not 0 <= (resources.swap_bytes or 0) <= memory_bytes
 
 
-def _image(spec: ServiceSpec) -> Iterator[Need]:
-    """A task runs the image that its engine has, if none can be pulled."""
+def _image_needs(spec: ServiceSpec) -> Iterator[Need]:
+    """Yield the needs of an image reference that could name an image of somebody else.
+
+    If the image cannot be pulled, a task runs the one that its engine already has.
+    """
     image = spec.image
     field = f"{_CONTAINER}.Image"
     if image.startswith(BUILT) and not image.startswith(built_prefix(stack_of(spec))):
@@ -234,7 +246,7 @@ def _image(spec: ServiceSpec) -> Iterator[Need]:
         yield Need(f"{field} (it may be the id of any image: add a tag)", f"image={image}")
 
 
-def _labels(
+def _label_needs(
     field: str, labels: Mapping[str, str], stack: str, free: frozenset[str] = frozenset()
 ) -> Iterator[Need]:
     if labels.get(NAMESPACE_LABEL, stack) != stack:
@@ -244,7 +256,7 @@ def _labels(
             yield Need(f"{field}.{label}", f"label={label}")
 
 
-def _routes(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[Need]:
+def _route_needs(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[Need]:
     # Traefik's labels count also while they are not read: the operator may turn that on later.
     source = "traefik.http.routers" if routes.has_traefik_routers(spec) else routes.ROUTE
     for host in dict.fromkeys(route.host for route in routes.claimed_routes(spec)):
@@ -253,15 +265,18 @@ def _routes(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[Need]:
 
 
 def route_secret_needs(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[Need]:
-    """What the secrets need that a spec's routes name.  They are found by name, at each use."""
+    """Yield the needs of the secrets that a spec's routes name.
+
+    Those secrets are looked up by name at each use.
+    """
     for label, name in named_secrets(spec):
-        # One that does not exist yet could become another stack's.
+        # A secret that does not exist yet could later be created by another stack.
         found = find_secret(view, stack_of(spec), name)
         if not (found and rights.owns(stack_of(found.spec))):
             yield Need(f"Labels.{label}", f"secret={found.spec.name if found else name}", not found)
 
 
-def _options(spec: ServiceSpec) -> Iterator[Need]:
+def _option_needs(spec: ServiceSpec) -> Iterator[Need]:
     found = options.options_of(spec)
     field = f"{_CONTAINER}.Labels."
     if found.privileged:
@@ -283,7 +298,7 @@ def _options(spec: ServiceSpec) -> Iterator[Need]:
         yield Need(field + options.DEVICES, f"device={device.source}")
 
 
-def _kernel(container: ContainerSpec) -> Iterator[Need]:
+def _kernel_needs(container: ContainerSpec) -> Iterator[Need]:
     for name in capabilities(container.capability_add):
         if name not in _USUAL_CAPABILITIES:
             yield Need(f"{_CONTAINER}.CapabilityAdd", f"capability={name}")
@@ -308,9 +323,9 @@ def _kernel(container: ContainerSpec) -> Iterator[Need]:
 
 
 def with_safe_binds(spec: ServiceSpec, rights: Rights) -> ServiceSpec:
-    """The spec without the mounts below a path that the caller may only read.
+    """Return the spec with non-recursive binds of the paths that the caller may only read.
 
-    Engines before 25, and kernels before 5.12, leave those writable.
+    Engines before 25, and kernels before 5.12, leave the mounts below such a path writable.
     """
 
     def safe(mount: Mount) -> Mount:
@@ -332,7 +347,7 @@ def with_safe_binds(spec: ServiceSpec, rights: Rights) -> ServiceSpec:
     return replace(spec, task_template=template)
 
 
-def _mount(spec: ServiceSpec, mount: Mount, field: str) -> Iterator[Need]:
+def _mount_needs(spec: ServiceSpec, mount: Mount, field: str) -> Iterator[Need]:
     if mount.type == "bind":
         given = mount.bind_options or BindOptions()
         is_read_only = mount.read_only and (given.non_recursive or given.read_only_force_recursive)
@@ -347,7 +362,7 @@ def _mount(spec: ServiceSpec, mount: Mount, field: str) -> Iterator[Need]:
         if driver and (driver.options or driver.name not in ("", "local")):
             name = driver.name or "local"
             yield Need(f"{field}.VolumeOptions.DriverConfig", f"volume-driver={name}")
-        yield from _labels(f"{field}.VolumeOptions.Labels", volume.labels, stack_of(spec))
+        yield from _label_needs(f"{field}.VolumeOptions.Labels", volume.labels, stack_of(spec))
     elif mount.type != "tmpfs":
         yield Need(f"{field}.Type", "")
 
@@ -363,7 +378,11 @@ def _is_own(view: View, rights: Rights, spec: Spec, name: str) -> bool:
 
 
 def _is_own_volume(view: View, rights: Rights, spec: ServiceSpec, source: str) -> bool:
-    """The volume `eu_data` of the stack `shop` has a name that the stack `shop_eu` could use, too."""
+    """Whether the volume belongs to the caller's stacks, and to no stack with a shorter name.
+
+    For example, the volume `eu_data` of the stack `shop` has a name that the stack `shop_eu` could
+    use too.
+    """
     if not _is_own(view, rights, spec, source):
         return False
     stack = stack_of_name(view, source.replace("{{.Service.Name}}", spec.name), (stack_of(spec),))
@@ -378,7 +397,7 @@ def _is_own_volume(view: View, rights: Rights, spec: ServiceSpec, source: str) -
     return not any(name.startswith(f"{stack}_") for name in theirs)
 
 
-def _references(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[Need]:
+def _reference_needs(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[Need]:
     for reference in payload_references(spec.task_template.container_spec):
         found = live(view, (reference.kind, reference.name))
         if not (found and rights.owns(found.stack)):
@@ -392,9 +411,8 @@ def _references(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[Need]
     for name in options.options_of(spec).shared:
         # `service=` may have been granted for less, such as a dependency.
         found = live(view, (Kind.SERVICE, name))
-        if (found.stack if found else stack_of_name(view, name, (stack_of(spec),))) != stack_of(
-            spec
-        ):
+        partner_stack = found.stack if found else stack_of_name(view, name, (stack_of(spec),))
+        if partner_stack != stack_of(spec):
             yield from (Need(f"{_CONTAINER}.Labels.{label}", f"label={label}") for label in sharing)
     named = {
         f"Labels.{settings.DEPENDS_ON}": dependencies(spec),
@@ -411,7 +429,7 @@ def _references(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[Need]
 
 
 def find_constraint_needs(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[Need]:
-    """What a placement needs that refers to the tasks or the data of another stack."""
+    """Yield the needs of a placement that refers to the tasks or the data of another stack."""
     yield from _neighbour_needs(view, rights, spec)
     yield from _node_label_needs(view, rights, spec)
 
@@ -422,7 +440,10 @@ def _is_own_service(view: View, rights: Rights, spec: ServiceSpec, name: str) ->
 
 
 def _neighbour_needs(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[Need]:
-    """NEAR and APART mean the service of that name, or else the one in the spec's stack."""
+    """Yield the needs of NEAR and APART constraints.
+
+    They refer to the service with exactly that name, or else to the one in the spec's stack.
+    """
     for name in (term.value for term in topology_terms(spec) if term.operator in OF_ANOTHER):
         full_name = f"{stack_of(spec)}_{name}"
         found = live(view, (Kind.SERVICE, name)) or live(view, (Kind.SERVICE, full_name))
@@ -432,7 +453,10 @@ def _neighbour_needs(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[
 
 
 def _node_label_needs(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[Need]:
-    """The label of a home or of an old copy leads to another stack's data, as NEAR does."""
+    """Yield the needs of placing by the node label of a home or of an old copy.
+
+    Like NEAR, such a label can lead to another stack's data.
+    """
     texts = (*spec.constraints, *spread_keys(spec), spec.labels.get(settings.PREFER, ""))
     for label in _NODE_LABEL.findall(" ".join(texts)):
         service = settings.home_service(label)
@@ -444,7 +468,7 @@ def _node_label_needs(view: View, rights: Rights, spec: ServiceSpec) -> Iterator
 
 
 def name_needs(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[Need]:
-    """What the aliases and the hostname of a stored spec need."""
+    """Yield the needs of the aliases and the hostname of a stored spec."""
     hostname = (spec.task_template.container_spec or ContainerSpec()).hostname
     for index, config in enumerate(spec.task_template.networks):
         field = f"TaskTemplate.Networks[{index}]"
@@ -458,7 +482,7 @@ def name_needs(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[Need]:
             names[replica] = "Name"
         if hostname and (taken or not is_own):
             names[hostname] = f"{_CONTAINER}.Hostname"
-            if settings.is_stateful(spec.labels) and not hostname.endswith(_SLOT):
+            if settings.is_stateful(spec.labels) and not hostname.endswith(_SLOT_SUFFIX):
                 names |= {f"{hostname}.{alias}": names[hostname] for alias in config.aliases}
         for name, where in names.items():
             if not _may_answer_to(
@@ -497,7 +521,10 @@ def _names_of_others(view: View, rights: Rights, network_id: str) -> set[str]:
 def _may_answer_to(
     view: View, rights: Rights, spec: ServiceSpec, name: str, taken: set[str] | None
 ) -> bool:
-    """`taken` are the names of others in a shared network, and None in the stack's own.
+    """Whether the service may use `name` in a network's DNS.
+
+    `taken` holds the names of other stacks in a shared network, and is None in a network that the
+    stack has to itself.
 
     In a shared network, a name with a dot would catch the others' calls to the internet.
     """
@@ -508,5 +535,5 @@ def _may_answer_to(
         return lowered not in (taken or ())
     if any(lowered.startswith(f"{other.lower()}_") for other in others):
         return False
-    plain = lowered.removesuffix(_SLOT.lower())
+    plain = lowered.removesuffix(_SLOT_SUFFIX.lower())
     return taken is None or not (lowered in taken or "." in plain or "{{" in plain)

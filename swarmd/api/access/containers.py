@@ -1,7 +1,8 @@
-"""Calls of the engine by callers who are not root: they reach tasks only, and only on their nodes.
+"""Serves engine calls for callers who are not root, and confines them to the containers of tasks.
 
-Nothing of the client's path goes on.  The task is looked up in the records, and the path is built
-from what they say.  So no name, link or node's lie leads to another container.
+The client's path is never passed on.  The task is looked up in the cluster's state, and a new path
+is built from its record.  Therefore neither a name, nor a link, nor a false report of a node can
+lead to another container.
 """
 
 from http import HTTPStatus
@@ -63,12 +64,13 @@ class _Exec(msgspec.Struct, rename="pascal", forbid_unknown_fields=True, omit_de
     attach_stderr: bool = False
     detach: bool = False
     detach_keys: str | None = None
-    #: docker-py sends these: the engine ignores the first, and the case of the second
+    #: docker-py sends this field, which the engine ignores.
     container: str | None = None
+    #: docker-py spells `DetachKeys` like this.  The engine ignores the case.
     detach_keys_of_py: str | None = msgspec.field(default=None, name="detachKeys")
 
 
-class _Made(msgspec.Struct):
+class _CreatedExec(msgspec.Struct):
     id: str = msgspec.field(name="Id")
 
 
@@ -96,17 +98,20 @@ class CallerContainers:
         self._elsewhere = elsewhere
         self._front = front
         self._trace = trace
-        #: caller and exec id → the node, oldest first
+        #: The node of each exec instance, by caller and exec id, oldest first.
         self._commands: dict[tuple[Caller, str], NodeID] = {}
 
     async def destination(self, route: str, request: Request) -> Destination:
-        """Where the request goes.  Raises EngineError with status 404 for what the caller cannot see."""
+        """Return where to send the request.
+
+        Raises EngineError with status 404 for an object that the caller cannot see.
+        """
         assert request.caller is not None
         row = BY_NAME[route]
         reference = request.params["id"]
         task = None
         if row.scope is Scope.CONTAINER:
-            task = self._task(request.caller, reference)
+            task = self._find_visible_task(request.caller, reference)
             assert task.status.container is not None
             node_id = task.node_id
             name = quote(task.status.container.container_id, safe="")
@@ -126,10 +131,10 @@ class CallerContainers:
         return Destination(upstream, f"/v{upstream.facts.nearest(request.version)}{path}", task)
 
     async def enter_task(self, route: str, request: Request) -> tuple[Upstream | None, str]:
-        """The API and the path for one of TASK_STREAMS, which need the rights of `exec`.
+        """Return the API and the path for a route in TASK_STREAMS, which need the rights of `exec`.
 
-        For a port of a task on this node, they are None and the container's name.  That name is
-        known before the task has started, and its id is not.
+        For a port of a task on this node, return None and the container's name.  Unlike the
+        container's id, its name is known before the task has started.
         """
         view = self._records.view()
         task_id = request.params["id"]
@@ -153,7 +158,7 @@ class CallerContainers:
             )
         return upstream, f"/swarmd{path}"
 
-    def _task(self, caller: Caller, reference: str) -> Task:
+    def _find_visible_task(self, caller: Caller, reference: str) -> Task:
         view = self._records.view()
         task = find_container(view, reference)
         if not (task and task.status.container and sees_task(view, caller.rights, task)):
@@ -166,15 +171,18 @@ class CallerContainers:
         if route == "container_inspect" and self._is_standalone(request):
             target = f"/containers/{request.params['id']}/json"
             return await self._front.answer(route, replace(request, target=target))
-        there = await self.destination(route, request)
+        destination = await self.destination(route, request)
         if route == "exec_create":
-            return await self._create(request, request.caller, there)
+            return await self._create_exec(request, request.caller, destination)
         login = [(key, value) for key, value in request.headers.items() if key == "x-registry-auth"]
-        answer = await there.upstream.ask(request.method, there.path, headers=login)
+        answer = await destination.upstream.ask(request.method, destination.path, headers=login)
         return await shown(route, request, answer)
 
     async def look_up(self, request: Request) -> Response | None:
-        """Answer `/distribution` with the swarm's or a project's login.  None: go on without it."""
+        """Answer `/distribution` with the swarm's or a project's registry login.
+
+        Return None if the request should go to the engine without such a login.
+        """
         image = request.params["id"]
         try:
             view = self._records.view()
@@ -183,20 +191,25 @@ class CallerContainers:
         if not is_image(image):
             return None
         login = usable_login(view, request.rights, image)
-        own = request.header("x-registry-auth")
-        stored = "" if login or own else find_project_auth(view, request.rights, image)
-        if not (login or stored):
+        client_auth = request.header("x-registry-auth")
+        project_auth = (
+            "" if login or client_auth else find_project_auth(view, request.rights, image)
+        )
+        if not (login or project_auth):
             return None
         upstream = await self._elsewhere.api_of(None)
         path = (
             f"/v{upstream.facts.nearest(request.version)}/distribution/{quote(image, '/:@')}/json"
         )
-        shown_login = [("x-registry-auth", header(self._crypto, login, stored))]
-        answer = await upstream.ask("GET", path, headers=shown_login)
-        return None if answer.status != HTTPStatus.OK and (own or stored) else answer
+        auth_headers = [("x-registry-auth", header(self._crypto, login, project_auth))]
+        answer = await upstream.ask("GET", path, headers=auth_headers)
+        return None if answer.status != HTTPStatus.OK and (client_auth or project_auth) else answer
 
     def _is_standalone(self, request: Request) -> bool:
-        """A caller that sees all stacks may inspect what `docker ps` lists on this node."""
+        """Whether the request names a container that is no task, and the caller may inspect it.
+
+        A caller that sees all stacks may inspect what `docker ps` lists on this node.
+        """
         reference = request.params["id"]
         is_name = reference.replace("_", "").replace("-", "").replace(".", "").isalnum()
         if request.rights.stacks or not (is_name and reference.isascii()):
@@ -209,7 +222,7 @@ class CallerContainers:
 
         check_exec(self._records.view(), task, caller)
 
-    async def _create(self, request: Request, caller: Caller, there: Destination) -> Response:
+    async def _create_exec(self, request: Request, caller: Caller, there: Destination) -> Response:
         assert there.task is not None
         asked = read_json(request, msgspec.json.Decoder(_Exec).decode, _Exec())
         if asked.privileged and "privileged" not in caller.rights.grants:
@@ -221,7 +234,9 @@ class CallerContainers:
         body = msgspec.json.encode(asked)
         answer = await there.upstream.ask("POST", there.path, headers=[_JSON], body=body)
         if answer.status == HTTPStatus.CREATED:
-            self._commands.setdefault((caller, answered(answer, _Made).id), there.task.node_id)
+            self._commands.setdefault(
+                (caller, answered(answer, _CreatedExec).id), there.task.node_id
+            )
             if len(self._commands) > _MAX_COMMANDS:
                 del self._commands[next(iter(self._commands))]
         return answer

@@ -1,4 +1,4 @@
-"""Who a token or a user's name stands for, by the cluster's record.  Pure."""
+"""Finds the caller for a token or a user's name in the cluster's record.  Pure."""
 
 from collections.abc import Mapping
 
@@ -12,25 +12,24 @@ _UNKNOWN = "the token or certificate is not known to this swarm, or was revoked:
 
 
 class Credentials:
-    """An index of the tokens in the record that it was last asked about."""
+    """Looks tokens up by digest.  The index is rebuilt whenever the cluster's record changes."""
 
     def __init__(self) -> None:
         self._cluster: Cluster | None = None
         self._by_digest: Mapping[str, tuple[Token, Caller]] = {}
 
     def find(self, cluster: Cluster | None, digest: str, now: Timestamp) -> tuple[Token, Caller]:
-        """A valid token and its caller.  Raises NotAuthenticatedError."""
+        """Return a valid token and its caller.  Raises NotAuthenticatedError."""
         if cluster is not self._cluster:
             self._cluster = cluster
-            self._by_digest = _indexed(cluster)
+            self._by_digest = _index_tokens(cluster)
         found = self._by_digest.get(digest)
         if found is None:
             raise NotAuthenticatedError(_UNKNOWN)
-        if found[0].expires_at <= now:
-            when = rfc3339(found[0].expires_at)[:19]
-            raise NotAuthenticatedError(
-                f"token {found[0].name} expired at {when}Z: ask for a new one"
-            )
+        token, _ = found
+        if token.expires_at <= now:
+            when = rfc3339(token.expires_at)[:19]
+            raise NotAuthenticatedError(f"token {token.name} expired at {when}Z: ask for a new one")
         return found
 
     def verify(self, cluster: Cluster | None, caller: Caller, now: Timestamp) -> None:
@@ -40,7 +39,7 @@ class Credentials:
 
 
 def as_user(cluster: Cluster | None, name: str) -> Caller:
-    """A user in whose name the owner of the socket asks.  Raises NotAuthenticatedError."""
+    """Return the user on whose behalf the socket's owner asks.  Raises NotAuthenticatedError."""
     if cluster:
         for user in cluster.users:
             if user.name == name:
@@ -48,7 +47,7 @@ def as_user(cluster: Cluster | None, name: str) -> Caller:
     raise NotAuthenticatedError(f"there is no user {name}: see `swarmd user ls`")
 
 
-def _indexed(cluster: Cluster | None) -> Mapping[str, tuple[Token, Caller]]:
+def _index_tokens(cluster: Cluster | None) -> Mapping[str, tuple[Token, Caller]]:
     if cluster is None:
         return {}
     users = {user.name: user.rights for user in cluster.users}

@@ -42,21 +42,22 @@ from swarmd.wire.packed import pack, unpack
 from swarmd.wire.swarm import Standing
 
 #: The routes that only a manager can answer.
-_OF_CLUSTER = frozenset(
+_CLUSTER_ROUTES = frozenset(
     f"{noun}_{verb}" for noun in ("service", "task", "node") for verb in ("list", "inspect")
 )
-_OF_NODE = ("ping", "version", "info", "container_list", "container_inspect")
-ROUTES = frozenset({*_OF_CLUSTER, *_OF_NODE, "network_list", "network_inspect", "events"})
+_NODE_ROUTES = ("ping", "version", "info", "container_list", "container_inspect")
+ROUTES = frozenset({*_CLUSTER_ROUTES, *_NODE_ROUTES, "network_list", "network_inspect", "events"})
 _PATTERNS = {route.name: route.pattern for route in routes.ROUTES if route.name in ROUTES}
-#: Other keys are dropped, such as `size`, for which the engine reads all files of a container.
-_KEYS = ("filters", "all", "limit", "since", "until", "status", "scope", "insertDefaults")
-#: Nothing in it can lead the engine to another path.
+#: The query parameters that are kept.  Others are dropped, such as `size`, for which the engine
+#: reads all files of a container.
+_QUERY_KEYS = ("filters", "all", "limit", "since", "until", "status", "scope", "insertDefaults")
+#: A name that matches this cannot lead the engine to another path.
 _NAME = re.compile(r"\w[\w.-]*", re.ASCII)
 _CALLER = Caller(name="task", rights=Rights(role=UserRole.DISCOVER))
-#: Of one node, streams included.
+#: The maximum number of open calls from one node, including streams.
 _MAX_CALLS = 64
-#: Longer than a manager waits for its leader.
-_MANAGER_S = REQUEST_S + 5
+#: The timeout for asking a manager, which is longer than the manager waits for its leader.
+_MANAGER_TIMEOUT_S = REQUEST_S + 5
 
 
 class Question(msgspec.Struct, frozen=True, kw_only=True):
@@ -72,7 +73,7 @@ class Question(msgspec.Struct, frozen=True, kw_only=True):
         pattern = _PATTERNS[self.route]
         if "{id}" in pattern and not _NAME.fullmatch(self.id):
             raise BadRequestError(f"invalid name or id {self.id!r}")
-        query = {key: self.query[key] for key in _KEYS if key in self.query}
+        query = {key: self.query[key] for key in _QUERY_KEYS if key in self.query}
         return Request(
             method="GET",
             target=pattern.replace("{id}", self.id) + (f"?{urlencode(query)}" if query else ""),
@@ -101,7 +102,7 @@ class Swarm(Protocol):
 
 
 class Discovery:
-    """Both ends: `answer` is for this node's tasks, `serve` for other nodes."""
+    """Answers this node's tasks with `answer`, and other nodes with `serve`."""
 
     def __init__(
         self, front: RequestRouter, swarm: Swarm, upstream: Upstream, networks: Handler
@@ -109,9 +110,9 @@ class Discovery:
         self._front = front
         self._swarm = swarm
         self._upstream = upstream
-        #: lists the cluster's networks, or raises
+        #: The handler that lists the cluster's networks, and raises if it cannot.
         self._networks = networks
-        #: by the id of the node that asks
+        #: The rate limiter for each node that asks, by node id.
         self._pacers: dict[str, Pacer] = {}
 
     async def answer(self, question: Question) -> Response:
@@ -125,8 +126,8 @@ class Discovery:
                 return await self._network(question)
             case "events" if not self._swarm.standing().is_manager:
                 return await self._events(question)
-            case route if route in _OF_CLUSTER:
-                return await self._of_cluster(question)
+            case route if route in _CLUSTER_ROUTES:
+                return await self._ask_cluster(question)
             case _:
                 return await self._answer_locally(question)
 
@@ -138,8 +139,16 @@ class Discovery:
         here = await self._answer_locally(question)
         if here.status != HTTPStatus.OK:
             return here
-        local = [n for n in listed(answered(here, list[msgspec.Raw])) if n.seen.scope != "swarm"]
-        shared = [n for n in await self._cluster_networks(question) if matches(n.seen, filters)]
+        local = [
+            network
+            for network in listed(answered(here, list[msgspec.Raw]))
+            if network.seen.scope != "swarm"
+        ]
+        shared = [
+            network
+            for network in await self._cluster_networks(question)
+            if matches(network.seen, filters)
+        ]
         return respond.json([network.document for network in (*shared, *local)])
 
     async def _network(self, question: Question) -> Response:
@@ -152,7 +161,7 @@ class Discovery:
         return respond.json(found.document)
 
     async def _cluster_networks(self, question: Question) -> list[Listed]:
-        answer = await self._of_cluster(Question(route="network_list", version=question.version))
+        answer = await self._ask_cluster(Question(route="network_list", version=question.version))
         return listed(answered(answer, list[msgspec.Raw]))
 
     async def _events(self, question: Question) -> Response:
@@ -160,20 +169,20 @@ class Discovery:
         here = await self._answer_locally(question)
         if isinstance(here.body, bytes) or not _wants_cluster_events(question):
             return here
-        there = await self._of_cluster(question)
+        there = await self._ask_cluster(question)
         if isinstance(there.body, bytes):
             return there
-        both = _interleaved(here.body, there.body, is_endless=not question.query.get("until"))
+        both = _interleave(here.body, there.body, is_endless=not question.query.get("until"))
         return msgspec.structs.replace(here, body=both)
 
-    async def _of_cluster(self, question: Question) -> Response:
+    async def _ask_cluster(self, question: Question) -> Response:
         if self._swarm.standing().is_manager:
-            return await self._as_manager(question)
+            return await self._answer_as_manager(question)
         async with contextlib.AsyncExitStack() as stack:
             items = self._swarm.discover(pack(question))
             stack.push_async_callback(items.aclose)
             try:
-                async with asyncio.timeout(_MANAGER_S):
+                async with asyncio.timeout(_MANAGER_TIMEOUT_S):
                     status = unpack(await anext(items, b""), int)
                     if status != HTTPStatus.OK or question.route != "events":
                         body = b"".join([piece async for piece in items])
@@ -183,7 +192,7 @@ class Discovery:
             stack.pop_all()
             return respond.stream(items, "application/json")
 
-    async def _as_manager(self, question: Question) -> Response:
+    async def _answer_as_manager(self, question: Question) -> Response:
         """The cluster's part of an answer, and nothing of this manager's engine."""
         if question.route == "network_list":
             networks = await self._networks(question.request())
@@ -195,17 +204,20 @@ class Discovery:
                 query={**question.query, "filters": filters_text(filters)},
                 version=self._upstream.facts.default,
             )
-        elif question.route not in _OF_CLUSTER:
+        elif question.route not in _CLUSTER_ROUTES:
             raise NotPermittedError(f"a node may not ask a manager for {question.route}")
         return await self._answer_locally(question)
 
     async def serve(self, peer: Peer, payload: bytes) -> AsyncGenerator[bytes, None]:
-        """Question → the status, then the body in pieces.  Raises SwarmError."""
-        self._check(peer)
+        """Answer another node's `Question`: yield the status, then the body in chunks.
+
+        Raises SwarmError.
+        """
+        self._check_peer(peer)
         pacer = self._pacers.setdefault(peer.node_id, Pacer())
         question = unpack(payload, Question)
         with pacer.holding(_MAX_CALLS):
-            response = await pacer.answer(lambda: self._as_manager(question))
+            response = await pacer.answer(lambda: self._answer_as_manager(question))
             yield pack(int(response.status))
             if isinstance(body := response.body, bytes):
                 for at in range(0, len(body), PIECE_BYTES):
@@ -213,10 +225,10 @@ class Discovery:
                 return
             async with contextlib.aclosing(body):
                 async for lines in body:
-                    self._check(peer)
+                    self._check_peer(peer)
                     yield lines
 
-    def _check(self, peer: Peer) -> None:
+    def _check_peer(self, peer: Peer) -> None:
         view = self._swarm.view()
         tasks = view.tasks_on(peer.node_id).values()
         if not any(task.is_wanted and options_of(view.spec_of(task)).api for task in tasks):
@@ -224,7 +236,10 @@ class Discovery:
 
 
 def _as_active(info: Response) -> Response:
-    """Caddy drops all services for a minute if it sees `pending`, as after a restart of swarmd."""
+    """Report the node state `pending`, which follows a restart of swarmd, as `active`.
+
+    Caddy drops all services for a minute if it sees `pending`.
+    """
     document = answered(info, Document)
     swarm = read(document.get("Swarm"), Document) or {}
     if read(swarm.get("LocalNodeState"), str) != "pending":
@@ -238,7 +253,7 @@ def _wants_cluster_events(question: Question) -> bool:
     return "swarm" in (filters.get("scope") or ("swarm",)) and types != {"container"}
 
 
-async def _interleaved(
+async def _interleave(
     *streams: AsyncGenerator[bytes, None], is_endless: bool
 ) -> AsyncGenerator[bytes, None]:
     """The chunks of all streams as they come.  If one breaks off, the client has to ask again."""

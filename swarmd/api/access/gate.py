@@ -25,7 +25,7 @@ log = logging.getLogger(__name__)
 
 #: The last use of a token is stored at most once in this time.
 USE_NOTED_EVERY = 600 * SECOND
-#: They tell nothing of the swarm, so they need no leader.
+#: These routes reveal nothing about the swarm, so they work without a leader.
 _HARMLESS = ("ping", "version")
 _NO_CREDENTIAL = "this API needs a token (set SWARMD_TOKEN) or a client certificate"
 _TOO_MANY = respond.error(429, "too many failed logins from this address: wait a minute")
@@ -60,7 +60,7 @@ class Gate:
         self.unnoted: set[str] = set()
 
     def remote(self, authorization: str, certificate: bytes | None, host: str) -> Caller | Response:
-        """The caller with this header or else this certificate, or the refusal."""
+        """Return the caller for the Authorization header, or else the certificate, or a refusal."""
         cluster = self._records.view().cluster
         now = self._records.now()
         if authorization:
@@ -82,7 +82,7 @@ class Gate:
         return caller
 
     def failed(self, host: str, reason: str) -> bool:
-        """Log a failed login; False if the address has had too many.
+        """Log a failed login.  Return False, and log nothing, if the address has had too many.
 
         A valid token still gets in from that address, so that nobody can lock others out.
         """
@@ -92,7 +92,7 @@ class Gate:
         return is_counted
 
     def user(self, name: str) -> Caller:
-        """The user whose rights a client of the socket asks with.  Raises SwarmError."""
+        """Return the user on whose behalf a client of the socket asks.  Raises SwarmError."""
         return as_user(self._records.view().cluster, name)
 
     def find_caller(self, digest: str) -> Caller:
@@ -108,7 +108,10 @@ class Gate:
         return True
 
     async def refusal_of_leader(self, route: str, request: Request) -> Response | None:
-        """Let the leader verify a token: this manager may not know yet that it was revoked."""
+        """Let the leader verify the caller's token, and return its refusal, if any.
+
+        This manager may not know yet that the token was revoked.
+        """
         is_token = request.caller is not None and request.caller.digest
         if not is_token or route in self._forwarded or route in _HARMLESS:
             return None

@@ -15,7 +15,7 @@ from swarmd.model.containers.capabilities import capabilities
 BUILD = "build"
 MANAGERS = "managers"
 _PLAIN = (BUILD, "discover", "gpus", MANAGERS, "network-options", "privileged", "unconfined")
-#: A final `*` in their values stands for any text.
+#: The grants that take a name.  A final `*` in the name stands for any text.
 _NAMED = (
     *("alias", "capability", "config", "device", "label", "log-driver", "network", "secret"),
     *("image", "service", "sysctl", "ulimit", "volume", "volume-driver"),
@@ -62,7 +62,10 @@ def parse_grant(text: str) -> str:
 
 
 def bind(path: str, *, is_read_only: bool) -> str:
-    """The grant for a bind mount.  A path with `..` stays as it is: a link may precede that."""
+    """Return the grant for a bind mount.
+
+    A path with `..` is not normalized, because the part before it may be a symbolic link.
+    """
     clean = path if ".." in path.split("/") else posixpath.normpath(path)
     return f"bind={clean}{_READ_ONLY}" if is_read_only else f"bind={clean}"
 
@@ -81,7 +84,8 @@ def _covers(grant: str, needed: str) -> bool:
         first, last = _range(granted)
         return first <= int(value) <= last
     if kind == "bind":
-        # Not the paths below it: a task could put a link to anywhere there, and mount that.
+        # Paths below the granted one are not covered: a task could create a link to anywhere there,
+        # and mount that link.
         return value in (granted, granted + _READ_ONLY)
     if kind == "host":  # `*.example.com` covers names at any depth, and wildcards
         return value.endswith(granted[1:]) if granted.startswith("*") else value == granted

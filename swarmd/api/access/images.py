@@ -21,17 +21,20 @@ _MAX_NAMED = 12
 
 
 def may_be_id(image: str) -> bool:
-    """Whether an engine may take it for an image's id.  One digit of that can be enough."""
+    """Whether an engine may read the reference as an image id.  One hex digit can be enough."""
     return re.fullmatch("(sha256:)?[0-9a-f]+", image) is not None
 
 
 def is_alias(image: str) -> bool:
-    """Whether it is as `docker.io/r.example/app`, for which the classic store runs `r.example/app`."""
+    """Whether the reference names two registries, as `docker.io/r.example/app` does.
+
+    For that reference, the classic image store runs `r.example/app`.
+    """
     return registry_of(familiar_image(image)) != registry_of(image)
 
 
 def image_grant(view: View, image: str) -> str:
-    """The grant that an image needs; empty if it needs none."""
+    """Return the grant that an image needs, or an empty string if it needs none."""
     return _grant(image) if login_of(view, image) else ""
 
 

@@ -1,4 +1,4 @@
-"""Where the remote API listens and what it shows in a handshake, by the swarm's settings.  Pure."""
+"""Derives the remote API's address and certificate from the swarm's settings.  Pure."""
 
 from typing import NamedTuple
 
@@ -15,7 +15,7 @@ from swarmd.store.view import View
 class Wanted(NamedTuple):
     """The listener that the settings ask for."""
 
-    #: the host is empty for all addresses
+    #: The host and the port.  An empty host stands for all addresses.
     address: tuple[str, int]
     names: tuple[str, ...]
     #: the operator's certificate and key
@@ -23,7 +23,10 @@ class Wanted(NamedTuple):
 
 
 def wanted(view: View, cluster: Cluster) -> Wanted | None:
-    """None if the remote API is off.  Raises PreconditionError if it would have no certificate."""
+    """Return the listener that the settings ask for, or None if the remote API is off.
+
+    Raises PreconditionError if the listener would have no certificate.
+    """
     labels = cluster.spec.labels
     if not (address := value(labels, API_LISTEN)):
         return None
@@ -41,7 +44,7 @@ def wanted(view: View, cluster: Cluster) -> Wanted | None:
 
 
 def operators_certificate(crypto: Crypto, secret: Secret) -> tuple[str, str]:
-    """(chain, key).  Raises SwarmError."""
+    """Return the certificate chain and the key in the operator's secret.  Raises SwarmError."""
     from swarmd.ca.api_certificates import own_certificate  # noqa: PLC0415 - manager code
 
     return own_certificate(unseal(crypto, secret), f"secret {secret.spec.name}")

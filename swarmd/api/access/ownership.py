@@ -32,12 +32,16 @@ Spec = ServiceSpec | NetworkSpec | PayloadSpec
 
 
 def stack_of(spec: Spec) -> str:
-    """Empty if it belongs to none."""
+    """Return the spec's stack, or an empty string if it belongs to none."""
     return spec.labels.get(NAMESPACE_LABEL, "")
 
 
 def stack_of_name(view: View, name: str, own: tuple[str, ...] = ()) -> str:
-    """Of the stacks `shop` and `shop_eu`, `shop_eu_data` is the latter's.  `own` count as known."""
+    """Return the stack that a name belongs to, or an empty string.
+
+    The longest known prefix wins: of the stacks `shop` and `shop_eu`, `shop_eu_data` belongs to the
+    latter.  The stacks in `own` count as known.
+    """
     prefixes = (name[:at] for at in range(min(len(name), 256) - 1, 0, -1) if name[at] == "_")
     known = known_stacks(view).union(own)
     lowered = {stack.lower(): stack for stack in sorted(known)}  # names conflict in any case
@@ -49,7 +53,7 @@ def stack_of_name(view: View, name: str, own: tuple[str, ...] = ()) -> str:
 
 
 def known_stacks(view: View) -> set[str]:
-    """Those that have revisions, and the names and patterns that somebody is limited to."""
+    """Return the stacks with revisions or services, and those that limit a user or token."""
     users, tokens = (view.cluster.users, view.cluster.tokens) if view.cluster else ((), ())
     return {
         *view.stacks(),
@@ -132,7 +136,7 @@ def scoped(view: View, route: str, request: Request) -> Request:
 def visible_id(view: View, rights: Rights, scope: Scope, reference: str) -> str:
     """The id of a stack, service, task, secret or config.  Raises NotFoundError."""
     try:
-        identity, is_seen = _found(view, rights, scope, reference)
+        identity, is_seen = _look_up(view, rights, scope, reference)
     except (NotFoundError, AmbiguousError):
         if not rights.stacks:
             raise
@@ -144,7 +148,8 @@ def visible_id(view: View, rights: Rights, scope: Scope, reference: str) -> str:
     return identity
 
 
-def _found(view: View, rights: Rights, scope: Scope, reference: str) -> tuple[str, bool]:
+def _look_up(view: View, rights: Rights, scope: Scope, reference: str) -> tuple[str, bool]:
+    """Return the object's id, and whether the caller may see the object."""
     if scope is Scope.STACK:
         return reference, rights.sees(reference)
     if scope is Scope.SERVICE:

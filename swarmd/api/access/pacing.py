@@ -14,8 +14,9 @@ from swarmd.errors import UnavailableError
 REQUESTS_PER_S = 200
 #: A client that has been quiet for this long may use up that time's requests at once.
 BURST_S = 10.0
-#: So much of an answer counts as one more request.
+#: Each such number of bytes in a response counts as one more request.
 REQUEST_BYTES = 16 * 1024
+#: How many requests of one client are answered concurrently.
 AT_ONCE = 4
 
 
@@ -23,7 +24,7 @@ class Pacer:
     """One client's allowance."""
 
     def __init__(self) -> None:
-        #: the loop's time up to which the allowance is used
+        #: The time on the event loop's clock up to which the allowance is used.
         self._used_until = float("-inf")
         self._turns = asyncio.Semaphore(AT_ONCE)
         self._open = 0
@@ -45,7 +46,7 @@ class Pacer:
 
     @contextlib.contextmanager
     def holding(self, most: int) -> Iterator[None]:
-        """Count an answer that stays open.  Raises UnavailableError if `most` are."""
+        """Count an open response during the block.  Raises UnavailableError if `most` are open."""
         if self._open >= most:
             raise UnavailableError(f"{most} requests are open: close one, then try again")
         self._open += 1

@@ -20,7 +20,7 @@ _FIELD = "TaskTemplate.Placement.Constraints"
 
 def is_confined(spec: ServiceSpec) -> bool:
     """Whether no task of the spec can run on a manager."""
-    return bool(spec.constraints) and not _terms(spec).isdisjoint(
+    return bool(spec.constraints) and not _required_terms(spec).isdisjoint(
         {("node.role", "!=", "manager"), ("node.role", "==", "worker")}
     )
 
@@ -35,21 +35,21 @@ def confined(spec: ServiceSpec) -> ServiceSpec:
 
 
 def placement_needs(view: View, spec: ServiceSpec) -> Iterator[Need]:
-    """The grant `managers`, if the spec allows them, or if its tasks could run nowhere else."""
+    """Yield a need for the grant `managers` if the spec allows managers, or only managers."""
     managers = [node for node in view.nodes().values() if node.spec.role is Role.MANAGER]
     chosen = {("node.role", "==", "manager"), ("node.role", "!=", "worker")}
     for node in managers:
         chosen |= {("node.id", "==", node.id), ("node.hostname", "==", node.hostname.lower())}
     if not is_confined(spec):
         yield Need(f"{_FIELD} (it lacks {ON_WORKERS})", MANAGERS)
-    elif not chosen.isdisjoint(_terms(spec)):
+    elif not chosen.isdisjoint(_required_terms(spec)):
         yield Need(_FIELD, MANAGERS)
     elif len(managers) == len(view.nodes()):
         yield Need(f"{_FIELD} (the swarm has no workers)", MANAGERS)
 
 
-def _terms(spec: ServiceSpec) -> set[tuple[str, str, str]]:
-    """Those that must hold; not the alternatives of `||`."""
+def _required_terms(spec: ServiceSpec) -> set[tuple[str, str, str]]:
+    """Return the constraints' terms that must hold, which excludes the alternatives of `||`."""
     alone = (
         terms[0] for constraint in spec.constraints if len(terms := parse(constraint).terms) == 1
     )

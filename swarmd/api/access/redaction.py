@@ -1,4 +1,4 @@
-"""Keeps of an answer only the fields that are listed here, for callers who may only look.
+"""Filters responses for read-only callers, keeping only the fields that are listed here.
 
 No list has a command, a mount, an option of a driver, or a previous spec.  A field that a later
 engine or swarmd adds stays hidden until it is listed.
@@ -49,7 +49,11 @@ class _Variables(list[str]):
 
 
 def _define_subset(whole: str, **parts: Any) -> Any:
-    """The type of a JSON object with the fields in `whole` as they are, and `parts` by their types."""
+    """Define the type of a JSON object that keeps only some fields.
+
+    The fields named in `whole` are kept unchanged, and those in `parts` are filtered by their
+    types.
+    """
     fields = dict.fromkeys(whole.split(), msgspec.Raw) | {n: t | None for n, t in parts.items()}
     return TypedDict("Only", fields, total=False)  # type: ignore[operator]
 
@@ -138,7 +142,7 @@ _EVENT = _define_subset(
 
 
 def _shapes(*, with_reasons: bool) -> dict[str, Any]:
-    """By route, the type of its answer, or of each item of a list."""
+    """Return the type of each route's response, or of one item if the response is a list."""
 
     def reasons(names: str) -> str:
         return names if with_reasons else ""
@@ -179,8 +183,8 @@ def _shapes(*, with_reasons: bool) -> dict[str, Any]:
     }
 
 
-def _shown(kind: type, found: Any, *, with_labels: bool) -> Any:
-    """What the caller may see of labels, attributes or variables."""
+def _filter_entries(kind: type, found: Any, *, with_labels: bool) -> Any:
+    """Return the labels, attributes or variables that the caller may see."""
     if kind is _Variables:
         return kind(entry for entry in found if with_labels and entry.partition("=")[0] in _ROUTING)
     if with_labels:
@@ -195,7 +199,7 @@ def _shown(kind: type, found: Any, *, with_labels: bool) -> Any:
 
 @functools.cache
 def _decoders(*, with_labels: bool) -> Mapping[str, "msgspec.json.Decoder[Any]"]:
-    hook = functools.partial(_shown, with_labels=with_labels)
+    hook = functools.partial(_filter_entries, with_labels=with_labels)
     return {
         route: msgspec.json.Decoder(shape, dec_hook=hook)
         for route, shape in _shapes(with_reasons=not with_labels).items()
@@ -216,9 +220,9 @@ async def redacted(route: str, response: Response, *, with_labels: bool) -> Resp
         return response
     body = response.body
     if not isinstance(body, bytes):
-        body = _event_stream(decoder, body)
+        body = _redact_event_stream(decoder, body)
     elif route == "events":
-        body = _events(decoder, body)
+        body = _redact_events(decoder, body)
     elif route.endswith("_list"):
         items = (msgspec.json.encode(_read(decoder, item)) for item in _read(_ITEMS, body))
         body = await encoded_array(items) + b"\n"
@@ -234,8 +238,12 @@ def _read(decoder: "msgspec.json.Decoder[T]", data: bytes | msgspec.Raw) -> T:
         raise EngineError(502, "the engine's answer cannot be read") from error
 
 
-def _events(decoder: "msgspec.json.Decoder[Any]", lines: bytes) -> bytes:
-    """Events of `exec` are left out whole: a filter by prefix would spell out their commands."""
+def _redact_events(decoder: "msgspec.json.Decoder[Any]", lines: bytes) -> bytes:
+    """Redact the events in complete lines of JSON.
+
+    Events of `exec` are dropped entirely, because a filter by prefix could spell out their
+    commands.
+    """
     shown = []
     for line in filter(bytes.strip, lines.split(b"\n")):
         event = _read(decoder, line)
@@ -248,12 +256,12 @@ def _events(decoder: "msgspec.json.Decoder[Any]", lines: bytes) -> bytes:
     return b"".join(shown)
 
 
-async def _event_stream(
+async def _redact_event_stream(
     decoder: "msgspec.json.Decoder[Any]", chunks: AsyncGenerator[bytes, None]
 ) -> AsyncGenerator[bytes, None]:
     rest = b""
     async with contextlib.aclosing(chunks):
         async for chunk in chunks:
             whole, _, rest = (rest + chunk).rpartition(b"\n")
-            if shown := _events(decoder, whole):
+            if shown := _redact_events(decoder, whole):
                 yield shown

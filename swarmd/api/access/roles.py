@@ -11,7 +11,10 @@ _OF_THE_HOST = frozenset({"info", "events", "container_list", "container_inspect
 
 
 def check_role(name: str, request: Request) -> None:
-    """Raises NotPermittedError unless the caller may use the route.  An unlisted one has no name."""
+    """Raise NotPermittedError unless the caller may use the route.
+
+    `name` is empty for a route that the table does not list.
+    """
     caller = request.caller
     if caller is None or caller.rights.is_root:
         return

@@ -21,7 +21,7 @@ from swarmd.store.view import View
 class StackNeed(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     """An `admission.Need` of one object."""
 
-    #: its kind and name
+    #: The object's kind and name.
     object: str
     field: str
     grant: str

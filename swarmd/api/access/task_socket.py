@@ -31,8 +31,8 @@ MOST_STREAMS = 32
 MOST_HEAD_BYTES = 16 * 1024
 #: How long a client may take to send its request, or to read a part of the answer.
 PATIENCE_S = 10.0
-_GLANCE_S = 1.0
-_LINE = re.compile(rb"([A-Z]+) (/[!-~]*) HTTP/1\.([01])\r\n")
+_VERSION_TIMEOUT_S = 1.0
+_REQUEST_LINE = re.compile(rb"([A-Z]+) (/[!-~]*) HTTP/1\.([01])\r\n")
 
 
 def bind(folder: Path) -> socket.socket:
@@ -56,21 +56,21 @@ class TaskSocket:
         self, answer: Callable[[Question], Awaitable[Response]], upstream: Upstream
     ) -> None:
         self._answer = answer
-        #: only for the engine's API versions
+        #: Used only to learn the engine's API versions.
         self._upstream = upstream
-        self._requests = Pacer()
-        self._connects = Pacer()
+        self._request_pacer = Pacer()
+        self._connection_pacer = Pacer()
 
     async def run(self, listener: socket.socket) -> None:
         """Serve until cancelled."""
-        room = asyncio.Semaphore(MOST_CONNECTIONS)
+        free_slots = asyncio.Semaphore(MOST_CONNECTIONS)
         async with asyncio.TaskGroup() as group:
             while True:
-                await room.acquire()
-                await self._connects.take()
+                await free_slots.acquire()
+                await self._connection_pacer.take()
                 connection, _ = await asyncio.get_running_loop().sock_accept(listener)
                 serving = group.create_task(self._serve(connection))
-                serving.add_done_callback(lambda _: room.release())
+                serving.add_done_callback(lambda _: free_slots.release())
 
     async def _serve(self, connection: socket.socket) -> None:
         reader, writer = await asyncio.open_unix_connection(sock=connection, limit=MOST_HEAD_BYTES)
@@ -91,23 +91,23 @@ class TaskSocket:
         is_chunked = False
         with contextlib.ExitStack() as stack:
             try:
-                method, target, is_chunked = await _request_line(reader)
-                question = await self._question(method, target)
+                method, target, is_chunked = await _read_request_line(reader)
+                question = await self._parse_question(method, target)
                 if question.route == "events":
-                    stack.enter_context(self._requests.holding(MOST_STREAMS))
-                response = await self._requests.answer(lambda: self._answer(question))
+                    stack.enter_context(self._request_pacer.holding(MOST_STREAMS))
+                response = await self._request_pacer.answer(lambda: self._answer(question))
             except SwarmError as error:
                 response = respond.refusal(error)
             if isinstance(body := response.body, bytes):
-                head = self._head(response, {"Content-Length": str(len(body))})
+                head = self._encode_head(response, {"Content-Length": str(len(body))})
                 await _write(writer, head if method == "HEAD" else head + body)
                 return
             async with contextlib.aclosing(body):
                 framing = {"Transfer-Encoding": "chunked"} if is_chunked else {}
-                await _write(writer, self._head(response, framing))
+                await _write(writer, self._encode_head(response, framing))
                 await _until_hang_up(reader, _stream(writer, body, is_chunked=is_chunked))
 
-    async def _question(self, method: str, target: str) -> Question:
+    async def _parse_question(self, method: str, target: str) -> Question:
         raw_path, _, query = target.partition("?")
         asked, path = split_version(raw_path)
         match = routes.find(method, path)
@@ -118,7 +118,7 @@ class TaskSocket:
             )
         facts = self._upstream.facts
         if not facts.server or (asked is not None and not facts.accepts(asked)):
-            await self._upstream.refresh(_GLANCE_S)
+            await self._upstream.refresh(_VERSION_TIMEOUT_S)
         return Question(
             route=match.name,
             version=agreed(asked, self._upstream.facts),
@@ -126,7 +126,7 @@ class TaskSocket:
             query=dict(reversed(parse_qsl(query))),
         )
 
-    def _head(self, response: Response, framing: dict[str, str]) -> bytes:
+    def _encode_head(self, response: Response, framing: dict[str, str]) -> bytes:
         given = {**self._upstream.facts.headers, **response.headers, **framing}
         headers = {name.title(): value for name, value in given.items()}
         # nginx-proxy's client takes this header on a stream of events for a failure.
@@ -137,14 +137,14 @@ class TaskSocket:
         return f"HTTP/1.1 {response.status:d} {reason}\r\n{lines}\r\n".encode()
 
 
-async def _request_line(reader: asyncio.StreamReader) -> tuple[str, str, bool]:
+async def _read_request_line(reader: asyncio.StreamReader) -> tuple[str, str, bool]:
     """The method, the target, and whether the client speaks HTTP/1.1."""
     try:
         async with asyncio.timeout(PATIENCE_S):
             head = await reader.readuntil(b"\r\n\r\n")
     except asyncio.LimitOverrunError:
         raise BadRequestError(f"the request is longer than {MOST_HEAD_BYTES} bytes") from None
-    if (line := _LINE.match(head)) is None:
+    if (line := _REQUEST_LINE.match(head)) is None:
         raise BadRequestError("the request is not HTTP/1.1")
     return line[1].decode(), line[2].decode(), line[3] == b"1"
 

@@ -1,4 +1,4 @@
-"""Checks the changes of a caller's write, whichever request has decided them.  Pure.
+"""Checks that a caller may make the changes of a write, whichever request produced them.  Pure.
 
 Updates, rollbacks, runs, plans and restores all end as changes, so none of them can miss the check.
 A kind of change that is not known here is refused.
@@ -61,20 +61,24 @@ from swarmd.store.volume_records import list_kept_names
 from swarmd.volumes.lookups import homes_of
 from swarmd.volumes.scratch import scratch_id
 
-#: A longer refusal names each grant once.  The command line makes its advice of those lines.
+#: A refusal with more fields than this names each grant only once.  The command line builds its
+#: advice from the refusal's lines.
 _MAX_FIELDS = 12
 _MAX_GRANTS = 200
-#: What a limited caller may bring a stack to.  All stacks share the ports, subnets and memory.
+#: The most objects that a limited caller may have in one stack.  All stacks share the swarm's
+#: ports, subnets and memory.
 MOST_OBJECTS = {Kind.SERVICE: 500, Kind.NETWORK: 50, Kind.SECRET: 200, Kind.CONFIG: 200}
+#: The most ports of one stack whose numbers the swarm chooses.
 MOST_CHOSEN_PORTS = 100
-#: Of each kind, beside those.  The kept versions of a service may each have other files.
+#: The most uploaded files of each kind, in addition to MOST_OBJECTS.  Each kept version of a
+#: service may have different files.
 MAX_UPLOADS = 1000
 
 
 def check_changes(
     view: View, changes: Sequence[Change], now: Timestamp, caller: Caller | None
 ) -> Sequence[Change]:
-    """The changes, if the caller may make them all.  Raises NotPermittedError."""
+    """Return the changes if the caller may make them all.  Raises NotPermittedError."""
     if caller is not None and not caller.rights.is_root and changes:
         _Check(view, forked(view, changes, now), caller).changes(changes)
     return changes
@@ -83,7 +87,10 @@ def check_changes(
 def check_own_needs(
     view: View, changes: Sequence[Change], now: Timestamp, caller: Caller | None
 ) -> Sequence[Change]:
-    """As `check_changes`, whatever the stack's deployed services need.  Never for a real write."""
+    """Check as `check_changes` does, but ignore what the stack's deployed services need.
+
+    Never use this for a real write.
+    """
     if caller is not None and not caller.rights.is_root and changes:
         _Check(view, forked(view, changes, now), caller, checks_deployed=False).changes(changes)
     return changes
@@ -113,7 +120,10 @@ def check_constraints(
 
 
 def as_written(view: View, spec: ServiceSpec, caller: Caller) -> ServiceSpec:
-    """The spec that a caller's request stores: within its grants, unless it only scales or restarts."""
+    """Return the spec to store for a caller's request.
+
+    It is restricted to the caller's grants, unless the request only scales or restarts.
+    """
     rights = caller.rights
     service = view.service_named(spec.name)
     if rights.role is not UserRole.DEPLOY or (service and is_routine(view.spec(service), spec)):
@@ -123,12 +133,15 @@ def as_written(view: View, spec: ServiceSpec, caller: Caller) -> ServiceSpec:
 
 
 def lock_out_warnings(view: View, old: ServiceSpec, new: ServiceSpec) -> list[str]:
-    """For an administrator whose update drops the constraint that the stack's deployers need."""
+    """Warn an administrator whose update drops the constraint that the stack's deployers need."""
     if not placement.is_confined(old) or placement.is_confined(new) or view.cluster is None:
         return []
     users = view.cluster.users
     tokens = view.cluster.tokens
-    everybody = [*((u.name, u.rights) for u in users), *((t.name, t.rights) for t in tokens)]
+    everybody = [
+        *((user.name, user.rights) for user in users),
+        *((token.name, token.rights) for token in tokens),
+    ]
     names = [
         name
         for name, rights in everybody
@@ -162,7 +175,7 @@ def has_repository(view: View, service: Service, image: str) -> bool:
 
 
 class _Check:
-    """One caller's write, between the state before it and the state after it."""
+    """Checks one caller's write, given the states before and after it."""
 
     def __init__(
         self, before: View, after: View, caller: Caller, *, checks_deployed: bool = True
@@ -172,8 +185,8 @@ class _Check:
         self._checks_deployed = checks_deployed
         self._name = caller.name
         self._rights = caller.rights
-        #: the stacks for which the caller was found to have all grants
-        self._open: set[str] = set()
+        #: The stacks for which the caller was already found to have all grants.
+        self._cleared_stacks: set[str] = set()
 
     def changes(self, changes: Sequence[Change]) -> None:
         """Check each change."""
@@ -184,33 +197,33 @@ class _Check:
         }
         for change in changes:
             if not isinstance(change, entry.Delete):
-                self._put(change)
+                self._check_put(change)
             elif change.kind in KINDS:
                 if change.id not in scratch and (
                     old := by_id(self._before, change.kind, change.id)
                 ):
-                    self._deploys(change.kind, old.spec)
+                    self._require_deploy(change.kind, old.spec)
                     self._check_removal(change.kind, old.spec)
-                    self._others_secret(change.kind, old.spec)
+                    self._check_secret_users(change.kind, old.spec)
             elif change.kind is Kind.LOSS:
-                self._loss(self._before.losses()[change.id])
+                self._check_loss(self._before.losses()[change.id])
             elif change.kind not in (Kind.SPEC, Kind.PLAN):  # these only follow from other changes
                 self._refuse(f"remove a {change.kind}", UserRole.ADMINISTER)
 
-    def _put(self, change: Change) -> None:
+    def _check_put(self, change: Change) -> None:
         match change:
             case entry.PutSpec():
-                self._spec(change.record)
+                self._check_spec(change.record)
             case entry.PutService():
-                self._service(change.record)
+                self._check_service(change.record)
             case entry.PutNetwork():
-                self._network(change.record)
+                self._check_network(change.record)
             case entry.PutSecret() | entry.PutConfig():
-                self._payload(ROW_OF_PUT[type(change)].kind, change.record)
+                self._check_payload(ROW_OF_PUT[type(change)].kind, change.record)
             case entry.PutNode():
-                self._node(change.record)
+                self._check_node(change.record)
             case entry.PutOperation():
-                self._operation(change.record)
+                self._check_operation(change.record)
             case (
                 entry.PutLoss()
                 | entry.PutFailover()
@@ -218,7 +231,7 @@ class _Check:
                 | entry.PutVolume()
                 | entry.PutSlotVolumes()
             ):
-                self._loss(change.record)
+                self._check_loss(change.record)
             case entry.PutStackRevision() | entry.PutPlan() if self._rights.owns(
                 change.record.stack
             ):
@@ -230,8 +243,8 @@ class _Check:
 
     # ---- services
 
-    def _spec(self, stored: StoredSpec) -> None:
-        """A version that is written: a new one, or a known one with other replicas."""
+    def _check_spec(self, stored: StoredSpec) -> None:
+        """Check a written spec version, which is either new or a known one with other replicas."""
         spec = stored.spec
         service = self._before.service(stored.service_id)
         if service is not None:
@@ -239,12 +252,12 @@ class _Check:
             old = known.spec if known else self._before.spec(service)
             if is_routine(old, spec) or self._is_restored(service, stored):
                 return
-            self._deploys(Kind.SERVICE, old)
-        self._deploys(Kind.SERVICE, spec)
+            self._require_deploy(Kind.SERVICE, old)
+        self._require_deploy(Kind.SERVICE, spec)
         view = self._after
         rights = self._rights
         needs = [
-            *self._new_object(Kind.SERVICE, spec),
+            *self._new_object_needs(Kind.SERVICE, spec),
             *admission.service_needs(view, rights, spec),
             *admission.name_needs(view, rights, spec),
             *placement.placement_needs(view, spec),
@@ -253,18 +266,20 @@ class _Check:
         if spec.labels.get(BACKUP) or spec.labels.get(MIRROR):
             for node_id in self._list_data_nodes(spec):
                 needs += self._node_needs(node_id)
-        specs = map(view.spec, view.services_in(stack_of(spec)) if spec.ports else ())
-        if (
-            sum(not port.published_port for spec in specs for port in spec.ports)
-            > MOST_CHOSEN_PORTS
-        ):
+        stack_specs = map(view.spec, view.services_in(stack_of(spec)) if spec.ports else ())
+        ports = (port for stack_spec in stack_specs for port in stack_spec.ports)
+        if sum(not port.published_port for port in ports) > MOST_CHOSEN_PORTS:
             needs.append(
                 Need(f"EndpointSpec.Ports (over {MOST_CHOSEN_PORTS} without a number)", "")
             )
         self._require(f"service {spec.name}", needs)
 
     def _list_data_nodes(self, spec: ServiceSpec) -> list[NodeID]:
-        """The service's homes.  Under a new name it gets them only after this check."""
+        """Return the nodes that have the service's data.
+
+        A service under a new name gets its homes only after this check, so the ones that it will
+        inherit are included.
+        """
         view = self._after
         node_ids = [
             node.id for node in view.nodes().values() if spec.name in map(home_service, node.homes)
@@ -293,8 +308,11 @@ class _Check:
             for to in filter(None, targets)
         )
 
-    def _service(self, service: Service) -> None:
-        """A rollback may not bring back what the current spec has given up, nor end a protection."""
+    def _check_service(self, service: Service) -> None:
+        """Check a change of a service's record, such as a rollback.
+
+        A rollback may not bring back what the current spec has given up, nor end a protection.
+        """
         old = self._before.service(service.id)
         if old is None:
             return
@@ -319,21 +337,28 @@ class _Check:
             self._refuse_stack(Kind.SERVICE, earlier.spec)
         view = self._after
         rights = self._rights
-        has = {need.grant for need in admission.service_needs(view, rights, current)} - {""}
+        current_grants = {need.grant for need in admission.service_needs(view, rights, current)} - {
+            ""
+        }
         needs = [
-            n for n in admission.service_needs(view, rights, earlier.spec) if n.grant not in has
+            need
+            for need in admission.service_needs(view, rights, earlier.spec)
+            if need.grant not in current_grants
         ]
         if placement.is_confined(current) and not placement.is_confined(earlier.spec):
             needs += placement.placement_needs(view, earlier.spec)
         self._require(f"the earlier spec of service {service.name}", needs)
 
     def _stack_needs(self, stack: str) -> Iterator[Need]:
-        """What the specs need that the stack runs now, or that a failed update would return to."""
+        """Yield the needs of the specs that the stack runs, or that a failed update returns to."""
         view = self._before
         for service in view.services_in(stack):
             tasks = view.tasks_of(service.id).values()
             good = last_good(view, service)
-            versions = {service.spec_version, *(t.spec_version for t in tasks if not t.is_terminal)}
+            versions = {
+                service.spec_version,
+                *(task.spec_version for task in tasks if not task.is_terminal),
+            }
             versions.update(stored.version for stored in list_failed_releases(view, service))
             for version in sorted(versions | ({good.version} if good else set())):
                 spec = view.specs_of(service.id)[version].spec
@@ -345,9 +370,9 @@ class _Check:
                         yield Need(f"{service.name}: {field}", grant)
 
     def task(self, task: Task) -> None:
-        """Check a command in a task."""
+        """Check that the caller may run a command in the task."""
         spec = self._before.spec_of(task)
-        self._deploys(Kind.SERVICE, spec)
+        self._require_deploy(Kind.SERVICE, spec)
         needs = admission.service_needs(self._before, self._rights, spec)
         self._require(f"a command in {spec.name}", [*needs, *self._node_needs(task.node_id)])
 
@@ -358,7 +383,7 @@ class _Check:
 
     # ---- other objects
 
-    def _new_object(self, kind: Kind, spec: Spec) -> Iterator[Need]:
+    def _new_object_needs(self, kind: Kind, spec: Spec) -> Iterator[Need]:
         if live(self._before, (kind, spec.name)) is not None:
             return
         yield from admission.object_needs(self._before, self._rights, kind, spec)
@@ -373,33 +398,40 @@ class _Check:
         if count > most:
             yield Need(f"a stack with over {most} {kind}s", "")
 
-    def _network(self, network: Network) -> None:
+    def _check_network(self, network: Network) -> None:
         old = self._before.network(network.id)
         if old is not None and old.spec == network.spec:
             return  # the ingress network notes what was allocated last
-        self._deploys(Kind.NETWORK, network.spec)
-        named = self._new_object(Kind.NETWORK, network.spec)
+        self._require_deploy(Kind.NETWORK, network.spec)
+        named = self._new_object_needs(Kind.NETWORK, network.spec)
         self._require(
             f"network {network.spec.name}", [*named, *admission.network_needs(network.spec)]
         )
 
-    def _payload(self, kind: Kind, payload: Payload) -> None:
-        """New data reaches the tasks of all services that use it, and may be a program."""
+    def _check_payload(self, kind: Kind, payload: Payload) -> None:
+        """Check a written secret or config.
+
+        New data reaches the tasks of all services that use it, and may be a program.  So the caller
+        must be able to deploy those services.
+        """
         spec = payload.spec
         view = self._after
         if old := live(self._before, (kind, spec.name)):
-            self._deploys(kind, old.spec)
+            self._require_deploy(kind, old.spec)
             self._check_removal(kind, old.spec)
-        self._deploys(kind, spec)
+        self._require_deploy(kind, spec)
         users = {key[0] for identity in view.revisions(payload) for key in view.users(identity)}
         for service in filter(None, map(view.service, sorted(users))):
-            self._deploys(Kind.SERVICE, view.spec(service))
-        self._others_secret(kind, spec)
-        needs = [*self._new_object(kind, spec), *admission.payload_needs(spec)]
+            self._require_deploy(Kind.SERVICE, view.spec(service))
+        self._check_secret_users(kind, spec)
+        needs = [*self._new_object_needs(kind, spec), *admission.payload_needs(spec)]
         self._require(f"{kind} {spec.name}", needs)
 
-    def _others_secret(self, kind: Kind, spec: Spec) -> None:
-        """A secret is also that of the settings and routes that find it, before the write or after."""
+    def _check_secret_users(self, kind: Kind, spec: Spec) -> None:
+        """Check a change of a secret against the settings and routes that find it by name.
+
+        This covers those that find it before the write, and those that find it afterwards.
+        """
         after = self._after
         if kind is not Kind.SECRET:
             return
@@ -414,10 +446,13 @@ class _Check:
                 for view in (self._before, after)
             )
             if any(member and member.spec.name == spec.name for member in found):
-                self._deploys(Kind.SERVICE, after.spec(service))
+                self._require_deploy(Kind.SERVICE, after.spec(service))
 
     def _check_removal(self, kind: Kind, spec: Spec) -> None:
-        """Without the secret `shop_tls`, the routes of `shop` would get anybody's secret `tls`."""
+        """Check the needs that a stack's routes would gain without this secret.
+
+        Without the secret `shop_tls`, the routes of `shop` would get anybody's secret `tls`.
+        """
         before = self._before
         after = self._after
         needs_of = admission.route_secret_needs
@@ -434,16 +469,16 @@ class _Check:
                 what = f"service {service.name} without secret {spec.name}"
                 self._require(what, needs, "Remove that label first, or ask")
 
-    def _node(self, node: Node) -> None:
+    def _check_node(self, node: Node) -> None:
         old = self._before.node(node.id)
         if old is None or replace(node.spec, availability=old.spec.availability) != old.spec:
             self._refuse("change more of a node than its availability", UserRole.ADMINISTER)
 
-    def _operation(self, operation: Operation) -> None:
+    def _check_operation(self, operation: Operation) -> None:
         view = self._after if operation.is_undo else self._before  # it may bring the service back
         service = view.service_named(operation.service)
         if service is not None:
-            self._deploys(Kind.SERVICE, view.spec(service))
+            self._require_deploy(Kind.SERVICE, view.spec(service))
         if operation.is_unmounted:
             volume = operation.volumes[0].name
             self._check_unmounted_volume(f"the {operation.title}", operation.service, volume)
@@ -454,7 +489,7 @@ class _Check:
             # The data of a manager may be moved away, but nothing may run there.
             nodes = [
                 operation.node_id,
-                *(n.id for n in homes if operation.action is not Action.MOVE),
+                *(home.id for home in homes if operation.action is not Action.MOVE),
             ]
             needs = [need for node_id in nodes for need in self._node_needs(node_id)]
             self._require(f"the {operation.title}", needs)
@@ -463,12 +498,12 @@ class _Check:
         """The caller must be able to deploy a service of that name which mounts the volume."""
         mount = Mount(type="volume", source=volume, target="/data")
         spec = self._make_stand_in(service, mounts=(mount,))
-        self._deploys(Kind.SERVICE, spec)
+        self._require_deploy(Kind.SERVICE, spec)
         needs = admission.service_needs(self._before, self._rights, spec)
         self._require(what, (Need(f"volume {volume}", need.grant) for need in needs))
 
     def check_volume(self, volume: str, node: Node) -> None:
-        """Check a look at the files of a stack's volume."""
+        """Check that the caller may read the files of a stack's volume."""
         what = f"the files of volume {volume}"
         self._check_unmounted_volume(what, volume, volume)
         self._require(what, self._node_needs(node.id))
@@ -482,6 +517,7 @@ class _Check:
     def _make_stand_in(
         self, name: str, *, mounts: tuple[Mount, ...] = (), constraints: tuple[str, ...] = ()
     ) -> ServiceSpec:
+        """Make a minimal spec, so that mounts or constraints can be checked as a service's."""
         stack = stack_of_name(self._before, name, self._rights.stacks) or name.rpartition("_")[0]
         return ServiceSpec(
             name=name,
@@ -494,8 +530,11 @@ class _Check:
             ),
         )
 
-    def _loss(self, record: SlotRecord | VolumeRecord) -> None:
-        """Whoever gives data up must be able to deploy its services, in the stack that owns it."""
+    def _check_loss(self, record: SlotRecord | VolumeRecord) -> None:
+        """Check that the caller may give data up.
+
+        It must be able to deploy the data's services, in the stack that owns the data.
+        """
         if isinstance(record, VolumeRecord):
             subject = record.name
             owner = record.stack
@@ -508,19 +547,20 @@ class _Check:
         if not (owned := [spec for spec in specs if owner in ("", stack_of(spec))]):
             self._refuse(f"give up the data of {subject}", UserRole.ADMINISTER)
         for spec in owned:
-            self._deploys(Kind.SERVICE, spec)
+            self._require_deploy(Kind.SERVICE, spec)
 
     # ---- refusals
 
-    def _deploys(self, kind: Kind, spec: Spec) -> None:
+    def _require_deploy(self, kind: Kind, spec: Spec) -> None:
+        """Raise NotPermittedError unless the caller may deploy the object's stack."""
         if not self._rights.role.includes(UserRole.DEPLOY):
             self._refuse(f"do more than scale, restart or roll back {spec.name}", UserRole.DEPLOY)
         if not self._rights.owns(stack := stack_of(spec)):
             self._refuse_stack(kind, spec)
-        if self._checks_deployed and stack not in self._open:
+        if self._checks_deployed and stack not in self._cleared_stacks:
             remedy = "Ask an administrator to change those services, in their file too, or"
             self._require(f"what is deployed in stack {stack}", self._stack_needs(stack), remedy)
-            self._open.add(stack)
+            self._cleared_stacks.add(stack)
 
     def _refuse_stack(self, kind: Kind, spec: Spec) -> NoReturn:
         stacks = self._rights.stacks
@@ -540,6 +580,7 @@ class _Check:
     def _require(
         self, what: str, needs: Iterable[Need], remedy: str = "Do without it, or ask"
     ) -> None:
+        """Raise NotPermittedError, naming the missing grants, unless all needs are covered."""
         lacking = [need for need in needs if not covers(self._rights.grants, need.grant)]
         if len(set(lacking)) > _MAX_FIELDS:
             lacking = list({need.grant: need for need in lacking}.values())

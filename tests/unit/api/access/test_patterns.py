@@ -78,7 +78,7 @@ async def test_the_names_of_future_matches_are_reserved(root: Client) -> None:
 
 
 async def test_the_number_of_matches_is_limited(root: Client, monkeypatch) -> None:
-    monkeypatch.setattr(admission, "_MAX_MATCHES", 2)
+    monkeypatch.setattr(admission, "_MAX_STACKS_PER_PATTERN", 2)
     ci = root.of(stacks="pr-*")
     for name in ("pr-1_web", "pr-2_web", "pr-2_db"):
         await ci.ok(CREATE, spec(name))
