@@ -1,5 +1,9 @@
 """Docker's endpoints for the objects of a swarm.  `api.writes` decides what they change.
 
+Clients written for Docker must work unchanged, so these handlers keep Docker's status codes, bodies
+and messages.  A handler on the leader parses the request and builds the response.  It changes the
+state only through `Call.write`, which checks the caller's rights.
+
 swarm              init, join, unlock and leave, which the local node answers
 swarm_settings     settings, join tokens, the unlock key, the root certificate
 external_ca        checks external CAs before a change of settings

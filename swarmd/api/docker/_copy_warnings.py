@@ -44,7 +44,7 @@ def _list_sharers_gaps(view: View, spec: ServiceSpec) -> list[str]:
     """What the backups of a shared home leave out, for whichever service is deployed later."""
     if not (owner := spec.labels.get(SHARED_HOME)):
         return []
-    # Only of its stack: the caller may see no other.
+    # Consider only the services of the same stack, because the caller may see no other.
     stored = map(view.spec, filter(None, (view.service_named(owner), *view.sharers(owner))))
     stack = spec.labels.get(NAMESPACE_LABEL)
     specs = {

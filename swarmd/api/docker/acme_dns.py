@@ -1,4 +1,4 @@
-"""Tries new settings for DNS-01 before they are stored."""
+"""Tests new settings for the DNS-01 challenge before they are stored."""
 
 import asyncio
 from collections.abc import Collection, Mapping
@@ -21,7 +21,7 @@ from swarmd.routes.dns_settings import (
 )
 from swarmd.routes.secrets import find_secret
 
-#: Less than the time of a request.
+#: This is shorter than the timeout of the request itself.
 _TIMEOUT_S: Seconds = 17.0
 _MAX_TRIED_DOMAINS = 4
 
@@ -29,7 +29,11 @@ _MAX_TRIED_DOMAINS = 4
 async def check_dns_settings(
     call: Call, old: Mapping[str, str], new: Mapping[str, str], crypto: Crypto
 ) -> None:
-    """Raises SwarmError.  A provider that fails holds up no change of the swarm's other labels."""
+    """Raise SwarmError if the DNS settings have changed and do not work.
+
+    Unchanged settings are not tested, so a failing provider does not block changes to the swarm's
+    other labels.
+    """
     labels = (ACME_DNS, ACME_DNS_SECRET, ACME_DNS_RESOLVER)
     if not new.get(ACME_DNS) or all(old.get(label) == new.get(label) for label in labels):
         return
@@ -64,7 +68,10 @@ async def check_dns_settings(
 
 
 async def _try_logins(zones: DnsZones, settings: DnsSettings, known: Collection[str]) -> set[str]:
-    """Returns the providers that it has tried.  Domains that are not `known` yet come first."""
+    """Test the logins for the first few domains, and return the providers that were tested.
+
+    Domains that are not `known` yet come first.
+    """
     tried = set[str]()
     if settings.problem:
         return tried

@@ -1,6 +1,6 @@
 """The cluster's recent events on this manager, and their subscribers.
 
-A core.  It follows the store's changes and keeps each object's event attributes, so that an update
+`EventLog` follows the store's changes and keeps each object's event attributes, so that an update
 can report the old values.  Each manager sees all changes in log order.  Changes from before it
 subscribed, replayed at start or while catching up, produce no events.
 
@@ -27,7 +27,7 @@ from swarmd.wire.events import Event
 if TYPE_CHECKING:
     from swarmd.api.docker.task_events import TaskEvents
 
-#: Events that are remembered for `since`.
+#: How many past events are kept for clients that pass `since`.
 REMEMBERED = 256
 
 Listener: TypeAlias = Callable[[Event], None]
@@ -41,7 +41,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     changing: Labels = NO_LABELS
     #: the part that users can inspect; a write that leaves it unchanged makes no event
     seen: object
-    #: of a secret or config, from 1 on: a later one is an update of the name
+    #: The revision of a secret or config, from 1 on.  A later revision is reported as an update.
     revision: int = 0
     #: ids of the revisions that this one supersedes
     older: tuple[str, ...] = ()
@@ -70,11 +70,11 @@ class EventLog:
     def __init__(self) -> None:
         #: oldest first, at most REMEMBERED
         self._past: deque[Event] = deque(maxlen=REMEMBERED)
-        #: called with each event; a dict, for its order
+        #: The functions to call with each event.  The dict serves as an ordered set.
         self._listeners: dict[Listener, None] = {}
-        #: (kind, id) → its facts as last seen, of the store that is followed
+        #: The last seen facts of each object in the followed store, by kind and id.
         self._facts: dict[tuple[Kind, str], Facts] = {}
-        self._stop: Callable[[], None] = _no_op
+        self._stop_following: Callable[[], None] = _no_op
         self._store: Followed | None = None
         self._task_listeners: dict[Listener, None] = {}
         #: None while nobody listens to tasks
@@ -84,31 +84,33 @@ class EventLog:
 
     def follow(self, store: Followed) -> None:
         """Take events from this store from now on, instead of the previous one."""
-        self._stop()
+        self._stop_following()
         self._store = store
         self._tasks = None
         self._track_tasks()
-        began = store.now()
+        started_at = store.now()
         self._facts = dict(_all_facts(store.glance()))
 
         def changed(touched: Sequence[Touched] | None) -> None:
-            nonlocal began
-            if store.now() < began:  # this manager's time was corrected
-                began = store.now() - FAR_OFF_NS
+            nonlocal started_at
+            if store.now() < started_at:  # this manager's time was corrected
+                started_at = store.now() - FAR_OFF_NS
             if self._tasks is not None:
                 events = self._tasks.advance(store.glance(), touched)
-                self._publish_tasks(event for event in events if event.time >= began)
+                self._publish_tasks(event for event in events if event.time >= started_at)
             if touched is None:
                 self._facts = dict(_all_facts(store.glance()))
                 return
-            of_note = dict.fromkeys((t.kind, t.id) for t in touched if t.kind in _FACTS)
-            if not of_note:
+            object_keys = dict.fromkeys(
+                (change.kind, change.id) for change in touched if change.kind in _FACT_READERS
+            )
+            if not object_keys:
                 return
             view = store.glance()
-            for kind, identity in of_note:
-                self._note(view, kind, identity, is_news=view.time >= began)
+            for kind, identity in object_keys:
+                self._compare_object(view, kind, identity, is_news=view.time >= started_at)
 
-        self._stop = store.watch(changed)
+        self._stop_following = store.watch(changed)
 
     def _track_tasks(self) -> None:
         """Start with the first listener, and stop with the last."""
@@ -120,15 +122,18 @@ class EventLog:
             self._tasks = TaskEvents(self._store.glance())
 
     def _publish_tasks(self, events: Iterable[Event]) -> None:
-        """They are not recorded: one update would push all other events out of the past."""
+        """Pass task events to their listeners.
+
+        They are not recorded, because one update would evict all other past events.
+        """
         for event in events:
             for listener in tuple(self._task_listeners):
                 listener(event)
 
-    def _note(self, view: View, kind: Kind, identity: str, *, is_news: bool) -> None:
-        """Compare one object with what was known of it; tell the difference if it is news."""
+    def _compare_object(self, view: View, kind: Kind, identity: str, *, is_news: bool) -> None:
+        """Compare an object with its last known facts, and publish the difference if `is_news`."""
         before = self._facts.get((kind, identity))
-        after = _FACTS[kind](view, identity)
+        after = _FACT_READERS[kind](view, identity)
         if after is None:
             self._facts.pop((kind, identity), None)
             is_news = is_news and not (before and _has_successor(view, kind, before))
@@ -136,7 +141,7 @@ class EventLog:
             self._facts[kind, identity] = after
             for older in after.older:
                 self._facts.pop((kind, older), None)
-        event = _event(kind, identity, before, after, view.time)
+        event = _make_event(kind, identity, before, after, view.time)
         if is_news and event is not None:
             self.tell(event)
 
@@ -174,10 +179,13 @@ def _no_op() -> None:
     """There is no store yet to stop following."""
 
 
-def _event(
+def _make_event(
     kind: Kind, identity: str, before: Facts | None, after: Facts | None, now: Timestamp
 ) -> Event | None:
-    """None for an object that came and went in one batch, and for a change that nobody sees."""
+    """Return the event for a change, or None if the change is not visible to users.
+
+    An object that was created and removed in one batch has no event either.
+    """
     facts = before if after is None else after
     if facts is None:
         return None
@@ -202,8 +210,8 @@ def _event(
 
 
 def _has_successor(view: View, kind: Kind, gone: Facts) -> bool:
-    """Whether a later revision has the name of what is gone."""
-    now = _FACTS[kind](view, view.id_by_name(kind, gone.name) or "")
+    """Whether a later revision has the name of the removed object."""
+    now = _FACT_READERS[kind](view, view.id_by_name(kind, gone.name) or "")
     return now is not None and now.revision > gone.revision
 
 
@@ -216,10 +224,10 @@ def _differences(before: Labels, after: Labels) -> Iterator[tuple[str, str]]:
                 yield f"{what}.old", old
 
 
-# ---- what events tell of objects
+# ---- the facts of each kind of object
 
 
-def _of_node(view: View, identity: str) -> Facts | None:
+def _node_facts(view: View, identity: str) -> Facts | None:
     node = view.node(identity)
     if node is None:
         return None
@@ -232,7 +240,7 @@ def _of_node(view: View, identity: str) -> Facts | None:
     return Facts(name=node.spec.name or node.hostname, changing=changing, seen=node.meta)
 
 
-def _of_service(view: View, identity: str) -> Facts | None:
+def _service_facts(view: View, identity: str) -> Facts | None:
     service = view.service(identity)
     if service is None:
         return None
@@ -246,8 +254,8 @@ def _of_service(view: View, identity: str) -> Facts | None:
     return Facts(name=service.name, changing=changing, seen=service.meta, stack=stack_of(spec))
 
 
-def _of_network(view: View, identity: str) -> Facts | None:
-    """The addresses that are given in it are not a network's news."""
+def _network_facts(view: View, identity: str) -> Facts | None:
+    """Return a network's facts.  Allocating an address in it does not count as a change."""
     network = view.network(identity)
     if network is None:
         return None
@@ -255,8 +263,8 @@ def _of_network(view: View, identity: str) -> Facts | None:
     return Facts(name=network.spec.name, seen=seen, stack=stack_of(network.spec))
 
 
-def _of_payload(view: View, payload: Payload | None) -> Facts | None:
-    """Users see the newest revision."""
+def _payload_facts(view: View, payload: Payload | None) -> Facts | None:
+    """Return the facts of a secret or config, or None unless it is the newest revision."""
     if payload is None or view.newest(payload).id != payload.id:
         return None
     older = tuple(identity for identity in view.revisions(payload) if identity != payload.id)
@@ -269,12 +277,12 @@ def _of_payload(view: View, payload: Payload | None) -> Facts | None:
     )
 
 
-_FACTS: Mapping[Kind, Callable[[View, str], Facts | None]] = {
-    Kind.NODE: _of_node,
-    Kind.SERVICE: _of_service,
-    Kind.NETWORK: _of_network,
-    Kind.SECRET: lambda view, identity: _of_payload(view, view.secret(identity)),
-    Kind.CONFIG: lambda view, identity: _of_payload(view, view.config(identity)),
+_FACT_READERS: Mapping[Kind, Callable[[View, str], Facts | None]] = {
+    Kind.NODE: _node_facts,
+    Kind.SERVICE: _service_facts,
+    Kind.NETWORK: _network_facts,
+    Kind.SECRET: lambda view, identity: _payload_facts(view, view.secret(identity)),
+    Kind.CONFIG: lambda view, identity: _payload_facts(view, view.config(identity)),
 }
 
 
@@ -288,6 +296,6 @@ def _all_facts(view: View) -> Iterator[tuple[tuple[Kind, str], Facts]]:
     }
     for kind, found in ids.items():
         for identity in found:
-            facts = _FACTS[kind](view, identity)
+            facts = _FACT_READERS[kind](view, identity)
             if facts is not None:
                 yield (kind, identity), facts

@@ -27,32 +27,33 @@ async def prepared(call: Call, cluster: Cluster, wish: Wish, crypto: Crypto) -> 
     if not cluster.root_key:
         if root[1] and is_same(root[0], cluster.root_certificate):
             return wish  # the CA's key is the swarm's from now on
-        await _require(call, cluster, cluster.root_certificate, "current")
-    elif _are_new(call, cluster):
-        # Docker takes any, and asks it for all certificates from then on: nobody can join.
-        await _require(call, cluster, cluster.root_certificate, "current")
+        await _require_reachable_ca(call, cluster, cluster.root_certificate, "current")
+    elif _has_new_external_cas(call, cluster):
+        # Docker accepts an unreachable CA here, and then asks it for all certificates, so that no
+        # node can join.
+        await _require_reachable_ca(call, cluster, cluster.root_certificate, "current")
     if wish.certificate and not wish.key:
-        await _require(call, cluster, root[0], "desired")
+        await _require_reachable_ca(call, cluster, root[0], "desired")
     elif not wish.certificate and cluster.rotation is not None and not cluster.rotation.key:
-        await _require(call, cluster, cluster.rotation.certificate, "next")
-    if cluster.root_key or not _is_another(cluster, wish, root[0]):
+        await _require_reachable_ca(call, cluster, cluster.rotation.certificate, "next")
+    if cluster.root_key or not _starts_rotation(cluster, wish, root[0]):
         return wish
     if wish.certificate and not wish.key:
         raise InvalidArgumentError(_ONE_TO_ANOTHER)
     root = root if wish.certificate else crypto.new_root(cluster.id, now)
-    cross_signed = await _cross_signed(call, cluster, root, crypto)
+    cross_signed = await _request_cross_signature(call, cluster, root, crypto)
     return Wish(certificate=root[0], key=root[1], cross_signed=cross_signed)
 
 
-def _are_new(call: Call, cluster: Cluster) -> bool:
-    """Whether the present root gets external CAs that it had not."""
+def _has_new_external_cas(call: Call, cluster: Cluster) -> bool:
+    """Whether the change adds external CAs for the current root."""
     before = call.view.cluster
     assert before is not None
     urls = external_urls(cluster, cluster.root_certificate)
     return bool(set(urls) - set(external_urls(before, before.root_certificate)))
 
 
-def _is_another(cluster: Cluster, wish: Wish, certificate: str) -> bool:
+def _starts_rotation(cluster: Cluster, wish: Wish, certificate: str) -> bool:
     """Whether the wish begins a rotation."""
     if not wish.certificate:
         return wish.is_forced
@@ -62,7 +63,7 @@ def _is_another(cluster: Cluster, wish: Wish, certificate: str) -> bool:
     return not any(is_same(certificate, authority) for authority in known)
 
 
-async def _require(call: Call, cluster: Cluster, root: str, which: str) -> None:
+async def _require_reachable_ca(call: Call, cluster: Cluster, root: str, which: str) -> None:
     """Raise unless one of the CAs with this root answers."""
     reasons = []
     for url in external_urls(cluster, root):
@@ -78,7 +79,9 @@ async def _require(call: Call, cluster: Cluster, root: str, which: str) -> None:
     )
 
 
-async def _cross_signed(call: Call, cluster: Cluster, root: tuple[str, str], crypto: Crypto) -> str:
+async def _request_cross_signature(
+    call: Call, cluster: Cluster, root: tuple[str, str], crypto: Crypto
+) -> str:
     body = cross_sign_request(crypto.root_request(root), *crypto.root_name(root[0]))
     reason = ""
     for url in external_urls(cluster, cluster.root_certificate):

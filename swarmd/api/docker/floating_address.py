@@ -20,7 +20,10 @@ from swarmd.wire.packed import pack
 async def check_floating_address(
     view: View, labels: Mapping[str, str], get_calls: Callable[[], ProxyCalls] | None
 ) -> None:
-    """Raises PreconditionError.  A node that does not answer makes its checks when it is back."""
+    """Raise PreconditionError if the labels set a new floating address that could not work.
+
+    A node that does not answer makes its checks when it is back.
+    """
     nodes = view.nodes()
     before = view.cluster.spec.labels if view.cluster else {}
     plan = plan_floating(labels, nodes.values())
@@ -38,7 +41,9 @@ async def check_floating_address(
     if get_calls is None:
         return
     answers = await get_calls().ask(view, plan.candidates, methods.CHECK_FLOATING, pack(plan), str)
-    if refusals := sorted((nodes[i].hostname, text) for i, text in answers.items() if text):
+    if refusals := sorted(
+        (nodes[node_id].hostname, text) for node_id, text in answers.items() if text
+    ):
         reason = refusals[0][1]
         names = ", ".join(name for name, text in refusals if text == reason)
         raise PreconditionError(f"on {names}, {one_line(reason[:MAX_DETAIL_CHARS])}")

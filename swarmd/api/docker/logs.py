@@ -1,8 +1,9 @@
 """The logs of services, tasks, slots and stacks: lines from the agents, through the leader's broker.
 
-Without `follow` the tasks that had run when the request came are read to their end, and tasks whose
-node cannot be asked are named at the end of the stream; with it later tasks join as they appear.
-Unlike Docker, it skips the tasks of a node that is no longer in the swarm, which will never answer.
+Without `follow`, the logs of the tasks that had run when the request came are read to their end.
+Tasks whose nodes cannot be asked are named at the end of the stream.  With `follow`, later tasks
+join as they appear.  Unlike Docker, swarmd skips the tasks of a node that is no longer in the
+swarm, because that node will never answer.
 The leader applies `until` itself, so it holds for nodes of every version.
 Source: moby daemon/cluster/services.go (ServiceLogs), swarmkit manager/logbroker.
 """
@@ -34,12 +35,12 @@ from swarmd.store.view import View
 from swarmd.wire import logs as wire
 
 _UNIX_TIME = re.compile(r"\d+(\.\d{1,9})?")
-#: How long after `until` a follower still waits for lines that are on their way.
-_LATE = 2 * SECOND
+#: How long after `until` a following stream still waits for lines that are in transit.
+_UNTIL_GRACE = 2 * SECOND
 _INCOMPLETE = (
     "warning: incomplete log stream. some logs could not be retrieved for the following reasons: "
 )
-#: Why one task that is asked for has no lines.
+#: The reason that a client gets if it asks for the log of one task whose node is gone.
 NODE_IS_GONE = "the node with this task's log is no longer in the swarm"
 
 
@@ -53,12 +54,12 @@ class Asked(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class _Source(msgspec.Struct, frozen=True):
-    """Whose logs are read."""
+    """The tasks whose logs are read."""
 
     select: SelectTasks
     #: whether more tasks may join
     may_grow: Callable[[View], bool] | None = None
-    #: of one task: what the reader is told if its node is gone
+    #: For a single task, the reason that the client gets if the task's node is gone.
     if_gone: str = ""
 
 
@@ -82,7 +83,7 @@ def read_options(request: Request) -> Asked:
 
 
 def read_until(request: Request) -> Timestamp | None:
-    """The parameter that Docker's calls lack.  Raises InvalidArgumentError."""
+    """Parse `until`, which Docker's endpoints lack.  Raises InvalidArgumentError."""
     until = request.query.get("until", "")
     if until and not _UNIX_TIME.fullmatch(until):
         raise InvalidArgumentError(f"could not parse until timestamp: {until}")
@@ -100,15 +101,15 @@ async def service_logs(call: Call) -> Response:
     """Stream the logs of a service's tasks."""
     asked = read_options(call.request)
     service = find_service(call.view, call.request.params["id"])
-    return _stream(call, _Reading(call, asked, _of_service(service)), call.view.spec(service))
+    return _stream(call, _LogReader(call, asked, _service_source(service)), call.view.spec(service))
 
 
 async def task_logs(call: Call) -> Response:
     """Stream the logs of one task."""
     asked = read_options(call.request)
     task = find_task(call.view, call.request.params["id"])
-    source = _of_task(task, if_gone=_describe_unavailable(task))
-    return _stream(call, _Reading(call, asked, source), call.view.spec_of(task))
+    source = _task_source(task, if_gone=_describe_unavailable(task))
+    return _stream(call, _LogReader(call, asked, source), call.view.spec_of(task))
 
 
 async def any_logs(call: Call) -> Response:
@@ -119,20 +120,23 @@ async def any_logs(call: Call) -> Response:
         follows = asked.options.follow and end > await call.time()
         options = msgspec.structs.replace(asked.options, follow=follows)
         asked = msgspec.structs.replace(asked, options=options, until=end)
-    reading = _Reading(call, asked, _source(call.view, call.rights, query))
+    reading = _LogReader(call, asked, _choose_source(call.view, call.rights, query))
     return respond.stream(reading.pieces(is_tty=False), wire.MULTIPLEXED)
 
 
 def read_tasks(
     call: Call, asked: Asked, tasks: Sequence[Task], reasons: Iterable[str]
 ) -> AsyncGenerator[bytes, None]:
-    """The frames with these tasks' logs.  `reasons` say what is known to be missing already."""
-    reading = _Reading(call, asked, _Source(lambda _: tasks, lambda _: False), reasons)
+    """Stream these tasks' logs in frames.
+
+    `reasons` explain what is already known to be missing.
+    """
+    reading = _LogReader(call, asked, _Source(lambda _: tasks, lambda _: False), reasons)
     return reading.pieces(is_tty=False)
 
 
 def incomplete(reasons: Iterable[str]) -> bytes:
-    """The last frame of a stream that lacks lines."""
+    """Return the final frame of a stream that lacks some lines."""
     return wire.error_frame(_INCOMPLETE + ", ".join(reasons))
 
 
@@ -149,38 +153,40 @@ HANDLERS: Mapping[str, CallHandler] = {
 }
 
 
-def _source(view: View, rights: Rights, query: Mapping[str, str]) -> _Source:
+def _choose_source(view: View, rights: Rights, query: Mapping[str, str]) -> _Source:
     named = [(key, query[key]) for key in ("service", "task", "stack") if query.get(key)]
     if rights.stacks:
         for key, name in named:
             visible_id(view, rights, Scope(key), name)
     match named:
         case [("service", name)]:
-            return _of_service(find_service(view, name))
+            return _service_source(find_service(view, name))
         case [("task", name)] if name.count(".") == 1:
             task = find_named_task(view, name)
-            return _of_service(find_service(view, task.service_id), task.slot_key)
+            return _service_source(find_service(view, task.service_id), task.slot_key)
         case [("task", name)]:
-            return _of_task(find_named_task(view, name))
+            return _task_source(find_named_task(view, name))
         case [("stack", name)]:
-            return _of_stack(view, name)
+            return _stack_source(view, name)
     raise InvalidArgumentError("name one service, task or stack")
 
 
-def _of_task(task: Task, if_gone: str = NODE_IS_GONE) -> _Source:
+def _task_source(task: Task, if_gone: str = NODE_IS_GONE) -> _Source:
     return _Source(lambda view: filter(None, [view.task(task.id)]), if_gone=if_gone)
 
 
-def _of_service(service: Service, slot_key: str = "") -> _Source:
+def _service_source(service: Service, slot_key: str = "") -> _Source:
     """All tasks of a service, or those of one slot."""
 
     def select(view: View) -> Iterable[Task]:
-        return (t for t in view.tasks_of(service.id).values() if slot_key in ("", t.slot_key))
+        return (
+            task for task in view.tasks_of(service.id).values() if slot_key in ("", task.slot_key)
+        )
 
     return _Source(select, lambda view: view.service(service.id) is not None)
 
 
-def _of_stack(view: View, stack: str) -> _Source:
+def _stack_source(view: View, stack: str) -> _Source:
     """The tasks of a stack's services, also of those that a later deployment adds."""
 
     def services(view: View) -> list[Service]:
@@ -196,11 +202,11 @@ def _of_stack(view: View, stack: str) -> _Source:
 
 
 def _had_container(task: Task) -> bool:
-    """Whether it may have written lines.  Its process runs before its health check has passed."""
+    """Whether the task may have written lines.  Its process runs before its health check passes."""
     return task.status.container is not None or task.running_at > 0
 
 
-def _stream(call: Call, reading: "_Reading", spec: ServiceSpec) -> Response:
+def _stream(call: Call, reading: "_LogReader", spec: ServiceSpec) -> Response:
     container = spec.task_template.container_spec
     is_tty = container is not None and container.tty
     names_frames = not is_tty and call.request.version >= wire.MULTIPLEXED_SINCE
@@ -208,8 +214,8 @@ def _stream(call: Call, reading: "_Reading", spec: ServiceSpec) -> Response:
     return respond.stream(reading.pieces(is_tty=is_tty), content_type)
 
 
-class _Reading:
-    """One reader, from the first line to the last word about what is missing."""
+class _LogReader:
+    """Streams logs to one client, and ends with the reasons for any missing lines."""
 
     def __init__(
         self, call: Call, asked: Asked, source: _Source, reasons: Iterable[str] = ()
@@ -222,37 +228,41 @@ class _Reading:
             return (task for task in source.select(view) if sees_task(view, call.rights, task))
 
         # A reader that does not follow must wait for exactly the tasks whose nodes were asked.
-        is_one = source.may_grow is None
-        at_first = [task for task in select(call.view) if is_one or _had_container(task)]
-        self._select: SelectTasks = select if asked.options.follow else lambda _: at_first
+        is_single_task = source.may_grow is None
+        initial_tasks = [
+            task for task in select(call.view) if is_single_task or _had_container(task)
+        ]
+        self._select: SelectTasks = select if asked.options.follow else lambda _: initial_tasks
         self._may_grow = source.may_grow
         self._if_gone = source.if_gone
         self._ended: set[TaskID] = set()
-        #: why something is missing, in the order in which it was found out
+        #: Why lines are missing, in the order of discovery.
         self._reasons = dict.fromkeys(reasons)
-        #: selected tasks as last seen: what their lines are marked with
+        #: The selected tasks as last seen.  They provide the details that mark each line.
         self._tasks: dict[TaskID, Task] = {}
 
     async def pieces(self, *, is_tty: bool) -> AsyncGenerator[bytes, None]:
-        """The body: frames, or bare lines of a terminal."""
+        """Yield the body: frames, or plain lines if the task has a terminal."""
         try:
             if not self._is_done():
                 batches = self._cluster.read_logs(self._select, self._asked.options)
                 async with contextlib.aclosing(batches):
                     async for batch in batches:
-                        if messages := self._in_time(batch):
-                            yield b"".join(self._encode_message(m, is_tty=is_tty) for m in messages)
-                        self._note(batch)
-                        if self._is_done() or (not messages and await self._is_late()):
+                        if messages := self._filter_until(batch):
+                            yield b"".join(
+                                self._encode_message(message, is_tty=is_tty) for message in messages
+                            )
+                        self._record_batch(batch)
+                        if self._is_done() or (not messages and await self._is_past_until()):
                             break
         except SwarmError as error:
-            # The head is long gone; the client reads this as the stream's error.
+            # The headers were sent long ago, so the error goes into the stream.
             self._reasons[str(error)] = None
         if self._reasons:
             yield incomplete(self._reasons)
 
-    def _in_time(self, batch: LogBatch) -> Sequence[LogMessage]:
-        """The lines up to `until`.  A task that wrote a later one is not waited for any more."""
+    def _filter_until(self, batch: LogBatch) -> Sequence[LogMessage]:
+        """Return the lines up to `until`.  A task that wrote a later line counts as ended."""
         until = self._asked.until
         if until is None:
             return batch.messages
@@ -261,11 +271,11 @@ class _Reading:
         )
         return [message for message in batch.messages if message.timestamp <= until]
 
-    async def _is_late(self) -> bool:
+    async def _is_past_until(self) -> bool:
         """Whether a follower's `until` has passed."""
         until = self._asked.until
         follows = self._asked.options.follow
-        return follows and until is not None and await self._call.time() > until + _LATE
+        return follows and until is not None and await self._call.time() > until + _UNTIL_GRACE
 
     def _encode_message(self, message: LogMessage, *, is_tty: bool) -> bytes:
         task = self._tasks.get(message.task_id) or self._cluster.view().task(message.task_id)
@@ -273,7 +283,7 @@ class _Reading:
         line = wire.line(message, task, timestamps=asked.timestamps, details=asked.options.details)
         return line if is_tty else wire.frame(message.stream, line)
 
-    def _note(self, batch: LogBatch) -> None:
+    def _record_batch(self, batch: LogBatch) -> None:
         self._ended.update(batch.ended)
         for task_id, error in batch.errors.items():
             task = self._cluster.view().task(task_id) or self._tasks.get(task_id)
@@ -285,7 +295,7 @@ class _Reading:
             self._ended.update(task_id for task_id in self._tasks if view.task(task_id) is None)
 
     def _is_done(self) -> bool:
-        """Nothing more will come: all that is selected has ended, or cannot be asked."""
+        """Whether every selected task has ended or cannot be asked, and no more can join."""
         view = self._cluster.view()
         self._tasks |= {task.id: task for task in self._select(view)}
         for task in self._tasks.values():
@@ -298,15 +308,15 @@ class _Reading:
             return not may_grow and self._tasks.keys() <= self._ended
         for task in self._tasks.values():
             if task.id not in self._ended:
-                reason = _unreachable(view, task)
+                reason = _describe_unreachable(view, task)
                 if reason is not None:
                     self._ended.add(task.id)
                     self._reasons[reason] = None
         return self._tasks.keys() <= self._ended
 
 
-def _unreachable(view: View, task: Task) -> str | None:
-    """Why a task's log cannot be had; None if its node is there to be asked."""
+def _describe_unreachable(view: View, task: Task) -> str | None:
+    """Return why a task's log is unavailable, or None if its node can be asked."""
     if not task.node_id:
         return f"task {task.id} has not been scheduled"
     node = view.node(task.node_id)
@@ -316,5 +326,5 @@ def _unreachable(view: View, task: Task) -> str | None:
 
 
 def _describe_unavailable(task: Task) -> str:
-    """Docker's text."""
+    """Return Docker's message for a task whose node is unavailable."""
     return f"node {task.node_id} is not available"

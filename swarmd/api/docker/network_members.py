@@ -26,7 +26,7 @@ def members(view: View, network_id: NetworkID, *, is_verbose: bool) -> dict[str,
     services = {
         service.name: shown
         for service in view.services().values()
-        if (shown := _service(view, service, network_id))
+        if (shown := _describe_service(view, service, network_id))
     }
     standalone = [
         (container, attachment.addresses[0])
@@ -35,14 +35,14 @@ def members(view: View, network_id: NetworkID, *, is_verbose: bool) -> dict[str,
     ]
     if standalone:
         tasks = [
-            _member(container.names[0], address, node)
+            _describe_task(container.names[0], address, node)
             for container, address in standalone
             if container.names and (node := view.node(container.node_id))
         ]
-        services[""] = _shown("", tasks)
-    here = {task.node_id for task in view.tasks() if _address(task, network_id)}
-    here |= {container.node_id for container, _ in standalone}
-    nodes = sorted(filter(None, map(view.node, here)), key=lambda node: node.id)
+        services[""] = _build_service_entry("", tasks)
+    node_ids = {task.node_id for task in view.tasks() if _find_address(task, network_id)}
+    node_ids |= {container.node_id for container, _ in standalone}
+    nodes = sorted(filter(None, map(view.node, node_ids)), key=lambda node: node.id)
     peers = [{"Name": node.id[:_NAME_CHARS], "IP": node.status.addr} for node in nodes]
     shown = {"Peers": peers, "Services": services if is_verbose else None}
     return {name: part for name, part in shown.items() if part}
@@ -69,17 +69,17 @@ def build_status(view: View, network: Network) -> dict[str, Any]:
     return {"IPAM": {"Subnets": subnets} if subnets else {}}
 
 
-def _service(view: View, service: Service, network_id: NetworkID) -> dict[str, Any] | None:
-    """Its address and its tasks there; None if it has neither."""
+def _describe_service(view: View, service: Service, network_id: NetworkID) -> dict[str, Any] | None:
+    """Describe a service's address and tasks in the network, or return None if it has neither."""
     addresses = [vip.address for vip in service.virtual_ips if vip.network_id == network_id]
     tasks = [
-        _member(f"{service.name}.{task.place_name}.{task.id}", address, node)
+        _describe_task(f"{service.name}.{task.place_name}.{task.id}", address, node)
         for task in view.tasks_of(service.id).values()
-        if (address := _address(task, network_id)) and (node := view.node(task.node_id))
+        if (address := _find_address(task, network_id)) and (node := view.node(task.node_id))
     ]
     if not (addresses or tasks):
         return None
-    shown = _shown(addresses[0] if addresses else "", tasks)
+    shown = _build_service_entry(addresses[0] if addresses else "", tasks)
     if has_ipv6_vip(view.spec(service).labels) and (network := view.network(network_id)):
         # Clients parse `VIP` as one address.
         for ipv6 in network.addresses(tuple(addresses))[1:]:
@@ -87,12 +87,12 @@ def _service(view: View, service: Service, network_id: NetworkID) -> dict[str, A
     return shown
 
 
-def _member(name: str, address: str, node: Node) -> dict[str, Any]:
+def _describe_task(name: str, address: str, node: Node) -> dict[str, Any]:
     info = {"Host IP": node.status.addr}
     return {"Name": name, "EndpointID": "", "EndpointIP": address, "Info": info}
 
 
-def _shown(virtual_ip: str, tasks: list[dict[str, Any]]) -> dict[str, Any]:
+def _build_service_entry(virtual_ip: str, tasks: list[dict[str, Any]]) -> dict[str, Any]:
     return {
         "VIP": virtual_ip,
         "Ports": [],
@@ -101,8 +101,15 @@ def _shown(virtual_ip: str, tasks: list[dict[str, Any]]) -> dict[str, Any]:
     }
 
 
-def _address(task: Task, network_id: NetworkID) -> str:
-    """Of a task that runs; "" if it is not in the network."""
+def _find_address(task: Task, network_id: NetworkID) -> str:
+    """Return the task's address in the network, or "" unless it runs and is attached to it."""
     if not task.is_running:
         return ""
-    return next((a.addresses[0] for a in task.attachments if a.network_id == network_id), "")
+    return next(
+        (
+            attachment.addresses[0]
+            for attachment in task.attachments
+            if attachment.network_id == network_id
+        ),
+        "",
+    )

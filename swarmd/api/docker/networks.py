@@ -40,12 +40,12 @@ async def list_(call: Call) -> Response:
     if cluster is None or call.request.query.get("scope") != "swarm":
         return await encoded_list(found)
     created_at = cluster.meta.created_at
-    every_engines = (encode_predefined(name, created_at, version) for name in LISTED_NETWORKS)
-    return await encoded_list((*found, *every_engines))
+    predefined = (encode_predefined(name, created_at, version) for name in LISTED_NETWORKS)
+    return await encoded_list((*found, *predefined))
 
 
 def _members(call: Call, network: Network) -> Mapping[str, Any]:
-    """Of the one that is inspected."""
+    """Return the members of the network if the request inspects it, and otherwise nothing."""
     reference = call.request.params.get("id", "")
     if not reference or not (network.spec.name == reference or network.id.startswith(reference)):
         return {}
@@ -81,7 +81,7 @@ async def remove(call: Call) -> Response:
     return respond.empty(204)
 
 
-#: Not names of routes: reached through `ForwardedNetworks`, here or at the leader.
+#: These are not the names of routes.  `ForwardedNetworks` calls them on the leader.
 HANDLERS: Mapping[str, CallHandler] = {
     "cluster_network_list": list_,
     "cluster_network_create": create,
@@ -93,18 +93,18 @@ PLANNED: Mapping[str, CallHandler] = {"network_create": create}
 
 
 class ForwardedNetworks:
-    """`api.proxy.networks.ClusterNetworks`, by way of the leader."""
+    """Implements `api.proxy.networks.ClusterNetworks` by asking the leader."""
 
     def __init__(self, forwarder: Forwarder, here: Callable[[], Sequence[PlaneNetwork]]) -> None:
         self._forwarder = forwarder
-        self._here = here
+        self._local_networks = here
 
     async def list(self, request: Request) -> Sequence[bytes]:
-        """As `ClusterNetworks.list`; a worker knows those in which it has tasks."""
+        """List the cluster's networks.  A worker lists only those in which it has tasks."""
         try:
             answer = await self._forwarder.run("cluster_network_list", _without_body(request))
         except NotManagerError:
-            here = self._here()
+            here = self._local_networks()
             if not here or request.rights.stacks:
                 raise
             return [encode(as_told(network), request.version) for network in here]
@@ -122,7 +122,11 @@ class ForwardedNetworks:
 
 
 def _without_body(request: Request) -> Request:
-    """Asked on behalf of another request, possibly several times: neither its body nor its id."""
+    """Return the request without its body, and with only the deployment header.
+
+    It is sent on behalf of another request, possibly several times, so it must not carry that
+    request's id.
+    """
     kept = {name: value for name, value in request.headers.items() if name == DEPLOYMENT_HEADER}
     return msgspec.structs.replace(request, body=b"", headers=kept)
 

@@ -26,18 +26,18 @@ async def list_(call: Call) -> Response:
     """List the nodes that match the filters."""
     filters = read_filters(call.request, NODE_KEYS)
     check_node_filters(filters)
-    return await encoded_list(_matching(call, filters))
+    return await encoded_list(_encode_matching(call, filters))
 
 
-def _matching(call: Call, filters: Filters) -> Iterator[bytes | None]:
+def _encode_matching(call: Call, filters: Filters) -> Iterator[bytes | None]:
     managers = call.cluster.manager_statuses()
-    root = _root(call)
+    root = _root_certificate(call)
     view = call.view
     for node in (seen_node(view, call.rights, node) for node in view.nodes().values()):
         yield encode(node, managers.get(node.id), root) if node_matches(node, filters) else None
 
 
-def _root(call: Call) -> str:
+def _root_certificate(call: Call) -> str:
     return call.view.cluster.root_certificate if call.view.cluster else ""
 
 
@@ -50,7 +50,7 @@ async def inspect(call: Call) -> Response:
     find = find_node if call.request.flag("prefer-living") else find_unique_node
     node = seen_node(call.view, call.rights, find(call.view, call.request.params["id"]))
     manager = call.cluster.manager_statuses().get(node.id)
-    return respond.encoded(encode(node, manager, _root(call)))
+    return respond.encoded(encode(node, manager, _root_certificate(call)))
 
 
 async def update(call: Call) -> Response:
@@ -80,7 +80,10 @@ async def _readmit(call: Call) -> Response:
 
 
 async def _await_demotion(call: Call) -> None:
-    """`node demote` returns before the role has changed, and `node rm` often follows at once."""
+    """Wait for a pending demotion of the node.
+
+    `node demote` returns before the role has changed, and `node rm` often follows at once.
+    """
 
     def is_being_demoted(_managers: decide_node.Managers) -> bool:
         # A request that is repeated after a change of leader may have removed the node already.
@@ -112,7 +115,10 @@ def versions(cluster: Cluster) -> Mapping[str, Handler]:
         cluster.require_manager()
         view = cluster.view()
         nodes = {
-            node.id: {"Version": _version(node.description), "FeatureLevel": node.feature_level}
+            node.id: {
+                "Version": _describe_version(node.description),
+                "FeatureLevel": node.feature_level,
+            }
             for node in view.nodes().values()
             if node.description is not None
         }
@@ -121,13 +127,13 @@ def versions(cluster: Cluster) -> Mapping[str, Handler]:
     return {"node_versions": handle}
 
 
-def _version(description: NodeDescription) -> str:
-    """Where the record has no version, the feature level gives all but the patch number."""
+def _describe_version(description: NodeDescription) -> str:
+    """Return the node's swarmd version, or the release that its feature level implies."""
     release = RELEASES.get(description.feature_level)
     return description.swarmd_version or (f"{release}.x" if release else "")
 
 
-#: Handlers that stand in for a node's own in a plan.
+#: In a plan, these handlers replace those that the node itself would run.
 PLANNED: Mapping[str, CallHandler] = {"swarm_leave": leave}
 
 HANDLERS: Mapping[str, CallHandler] = {

@@ -29,7 +29,7 @@ _TEMPLATING_SINCE = (1, 37)
 
 
 class Payloads:
-    """The handlers of one kind: of secrets, or of configs."""
+    """The handlers for either secrets or configs."""
 
     def __init__(self, kind: Kind, crypto: Crypto) -> None:
         self._kind = kind
@@ -46,11 +46,13 @@ class Payloads:
         }
 
     async def _list(self, call: Call) -> Response:
-        """All names that match, each with its newest revision."""
+        """List the newest revision of each name that matches the filters."""
         filters = read_filters(call.request, PAYLOAD_KEYS)
-        return await encoded_list(self._matching(call.view, call.rights, filters))
+        return await encoded_list(self._encode_matching(call.view, call.rights, filters))
 
-    def _matching(self, view: View, rights: Rights, filters: Filters) -> Iterator[bytes | None]:
+    def _encode_matching(
+        self, view: View, rights: Rights, filters: Filters
+    ) -> Iterator[bytes | None]:
         payloads: Mapping[SecretID, Secret] | Mapping[ConfigID, Config]
         payloads = view.secrets() if self._kind is Kind.SECRET else view.configs()
         for payload in payloads.values():
@@ -58,22 +60,22 @@ class Payloads:
             yield encode(payload) if is_shown and sees(rights, self._kind, payload.spec) else None
 
     async def _create(self, call: Call) -> Response:
-        """201 with the id, which follows from the request."""
-        asked = self._read(call)
+        """Create a secret or config (201).  Its id derives from the request id."""
+        asked = self._read_spec(call)
         decide_payload.check(self._kind, asked)
         created = self._build_payload(call, asked)
         await self._write(call, created, partial(decide_payload.create, self._kind))
         return respond.json({"ID": created.id}, status=201)
 
     async def _inspect(self, call: Call) -> Response:
-        """One by id, name or prefix of an id; an older revision by its id."""
+        """Inspect by id, name or prefix of an id.  An older revision is found by its id."""
         payload = find_payload(call.view, self._kind, call.request.params["id"])
         return respond.encoded(encode(payload))
 
     async def _update(self, call: Call) -> Response:
-        """New labels, or new data under the same name."""
-        version = self._version(call)
-        asked = self._read(call)
+        """Change the labels, or store new data under the same name."""
+        version = self._read_version(call)
+        asked = self._read_spec(call)
         decide_payload.check_update(self._kind, asked)
         wanted = self._build_payload(call, asked)
         reference = call.request.params["id"]
@@ -82,7 +84,7 @@ class Payloads:
         return respond.empty()
 
     async def _remove(self, call: Call) -> Response:
-        """204; refused while a service uses it."""
+        """Remove a secret or config (204), unless a service uses it."""
         reference = call.request.params["id"]
         force = call.request.flag("force") and call.rights.is_root  # others do not see all data
         await call.write(decide_payload.remove(self._kind, reference, force=force))
@@ -101,14 +103,14 @@ class Payloads:
 
         await call.write(decide)
 
-    def _version(self, call: Call) -> int:
+    def _read_version(self, call: Call) -> int:
         try:
             return read_object_version(call.request, self._kind)
         except BadRequestError as error:
-            # Docker says less of it here than elsewhere.
+            # For secrets and configs, Docker's message lacks the details.
             raise BadRequestError(f"invalid {self._kind} version") from error
 
-    def _read(self, call: Call) -> Asked:
+    def _read_spec(self, call: Call) -> Asked:
         nothing = Asked(spec=PayloadSpec(name="", labels={}))
         asked = read_json(call.request, decode_spec, nothing)
         version = call.request.version
@@ -129,7 +131,7 @@ class Payloads:
 def build_payload(
     kind: Kind, identity: str, asked: Asked, crypto: Crypto, token: Callable[[int], bytes]
 ) -> Payload:
-    """A revision as a client describes it; a secret is sealed before anybody else sees it."""
+    """Build the revision that a client describes.  A secret's data is sealed at once."""
     if kind is Kind.CONFIG:
         return Config(id=ConfigID(identity), spec=asked.spec, data=asked.data)
     if not asked.data:

@@ -1,7 +1,7 @@
 """`/services`: create, list, inspect, update, remove."""
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 
 import msgspec
 
@@ -79,7 +79,7 @@ from swarmd.wire.service import (
 
 
 class _Listed(msgspec.Struct):
-    """What a list showed of a service, and the other records that went into it."""
+    """A service as it was last listed, with the other records that the listing depends on."""
 
     shown: ShownService | None = None
     sources: list[object] = []
@@ -93,15 +93,16 @@ async def create(call: Call) -> Response:
     request = call.request
     sent = with_default_limits(call.view, _read_spec(request))
     spec, kept_warnings = _keep_protection(call, None, _as_written(call, sent))
-    # Checked with a name, though the one that it gets is chosen where the others are known.
+    # The check needs a name.  The final one is chosen in the write, where all other names are
+    # known.
     invented = invented_name(call.request_id, 0)
-    _check(msgspec.structs.replace(spec, name=spec.name or invented))
+    _check_spec(msgspec.structs.replace(spec, name=spec.name or invented))
     image_return = judge_image_return(call.view, None, spec)
     await call.write(decide_service.create(call.request_id, spec, _registry_auth(request)))
     identity = decide_service.service_id(call.request_id)
-    warnings = [*pitfalls(spec), *_first_run(call, identity), *kept_warnings]
+    warnings = [*pitfalls(spec), *_describe_first_run(call, identity), *kept_warnings]
     warnings += describe_copies(call.view, None, spec)
-    warnings += _sockets(call, None, spec)
+    warnings += _list_socket_warnings(call, None, spec)
     warnings += _list_limitations(call.view, None, spec)
     warnings += _describe_forward_auth(call, spec)
     warnings += list_guard_warnings(with_traefik(spec, call.view.cluster))
@@ -117,6 +118,7 @@ async def create(call: Call) -> Response:
 
 
 def _as_written(call: Call, spec: ServiceSpec) -> ServiceSpec:
+    """Return the spec to store, after applying the caller's limits.  Raises SwarmError."""
     template = spec.task_template
     has_mounts = template.container_spec and template.container_spec.mounts
     if has_mounts or (template.resources and spec.swap_settings):
@@ -144,15 +146,22 @@ def _check_swap_version(request: Request, stored: ServiceSpec | None, spec: Serv
 
 
 def _keep_protection(call: Call, stored: ServiceSpec | None, sent: ServiceSpec) -> Kept:
-    """A caller who does not see the stack learns nothing of it: the write refuses the spec."""
+    """Return the spec with the protection that its stack requires it to keep.
+
+    A caller who does not see the stack must learn nothing about it.  Its spec stays unchanged, and
+    the write refuses it.
+    """
     stack = find_protected_stack(call.view, stored, sent)
     if not (stack and call.rights.sees(stack)):
         return Kept(sent)
     return keep_protection(call.view, stack, stored, sent)
 
 
-def _sockets(call: Call, old: ServiceSpec | None, new: ServiceSpec) -> list[str]:
-    """Warnings about mounts of a whole API.  `swarmd stack deploy` names new ones itself, by line."""
+def _list_socket_warnings(call: Call, old: ServiceSpec | None, new: ServiceSpec) -> list[str]:
+    """Return the warnings about mounts of an API's socket.
+
+    `swarmd stack deploy` warns of new mounts itself, with their line numbers.
+    """
     if not (new.task_template.container_spec and new.task_template.container_spec.mounts):
         return []
 
@@ -194,8 +203,8 @@ def _list_limitations(view: View, old: ServiceSpec | None, new: ServiceSpec) -> 
         )
 
 
-def _first_run(call: Call, identity: str) -> list[str]:
-    """What the client of a scheduled job should know: nothing runs before it is due."""
+def _describe_first_run(call: Call, identity: str) -> list[str]:
+    """Tell the client of a scheduled job when it first runs, since nothing runs before then."""
     view = call.view
     service = view.service(identity)
     plan = None if service is None else schedule_of(view.spec(service).labels)
@@ -204,11 +213,13 @@ def _first_run(call: Call, identity: str) -> list[str]:
     due = plan.next_after(service.job.started_at)
     if due is None:  # the zone's rules have changed, so that it skips all the times
         return [f"no run of {service.name} is due any more in {plan.zone}: choose another hour"]
-    return [f"the first run of {service.name} is due at {plan.told(due)}{_wait(call.request)}"]
+    return [
+        f"the first run of {service.name} is due at {plan.told(due)}{_docker_wait_hint(call.request)}"
+    ]
 
 
-def _wait(request: Request) -> str:
-    """For the docker command alone, which does not know that a job may run later."""
+def _docker_wait_hint(request: Request) -> str:
+    """Return a hint for the docker command, which does not know that a job may run later."""
     is_docker = request.header("User-Agent").startswith("Docker-Client/")
     return "; the docker command waits for it unless you add --detach" if is_docker else ""
 
@@ -218,17 +229,17 @@ async def inspect(call: Call) -> Response:
     view = call.view
     service = find_service(view, call.request.params["id"])
     fill = call.request.flag("insertDefaults")
-    return respond.encoded(_shown(view, service, fill_defaults=fill).encoded())
+    return respond.encoded(_show_service(view, service, fill_defaults=fill).encoded())
 
 
 async def list_(call: Call) -> Response:
     """List the services that match the filters, with task counts if requested."""
     filters = read_filters(call.request, SERVICE_KEYS)
     with_status = call.request.flag("status") and call.request.version >= (1, 41)
-    return await encoded_list(_matching(call, filters, with_status=with_status))
+    return await encoded_list(_encode_matching(call, filters, with_status=with_status))
 
 
-def _matching(call: Call, filters: Filters, *, with_status: bool) -> Iterator[bytes | None]:
+def _encode_matching(call: Call, filters: Filters, *, with_status: bool) -> Iterator[bytes | None]:
     view = call.view
     rights = call.rights
 
@@ -239,20 +250,22 @@ def _matching(call: Call, filters: Filters, *, with_status: bool) -> Iterator[by
     wants_all = not (filters or rights.stacks)
     for service in view.services().values():
         if wants_all or is_wanted(service):
-            yield _listed(view, service).encoded(counted(view, service) if with_status else None)
+            yield _show_cached(view, service).encoded(
+                counted(view, service) if with_status else None
+            )
         else:
             yield None
 
 
-def _listed(view: View, service: Service) -> ShownService:
-    """As in the last list, if the service, its specs and its networks are still the same."""
+def _show_cached(view: View, service: Service) -> ShownService:
+    """Return the service as last listed, unless it, its specs or its networks have changed."""
     sources: list[object] = [*view.specs_of(service.id).values()]
     if service.virtual_ips:
         sources += [view.networks().get(vip.network_id) for vip in service.virtual_ips]
     last = _last_listed(service)
     if last.shown is None or last.sources != sources:
         last.sources = sources
-        last.shown = _shown(view, service)
+        last.shown = _show_service(view, service)
     return last.shown
 
 
@@ -270,8 +283,10 @@ async def update(call: Call) -> Response:
     if service and not sees(call.rights, "service", view.spec(service)):
         service = None  # the write refuses the other name
     stored = view.spec(service) if service else None
-    may_drop = stored and not stored.labels.keys().isdisjoint(KEPT_LABELS)
-    spec, kept_warnings = _keep_protection(call, stored, spec) if may_drop else (spec, ())
+    may_drop_protection = stored and not stored.labels.keys().isdisjoint(KEPT_LABELS)
+    kept_warnings: Sequence[str] = ()
+    if may_drop_protection:
+        spec, kept_warnings = _keep_protection(call, stored, spec)
     replaces_tasks = not is_rollback and stored and stored.task_template != spec.task_template
     if stored and replaces_tasks:
         spec = keep_project_home(stored, spec)
@@ -280,9 +295,9 @@ async def update(call: Call) -> Response:
     )
     spec = _check_update(spec, stored, deployment, is_rollback=is_rollback)
     warnings = (
-        _untried_previous(view, service)
+        _describe_untried_previous(view, service)
         if is_rollback
-        else [*pitfalls(spec), *_ignored_replicas(view, service, spec), *kept_warnings]
+        else [*pitfalls(spec), *_describe_ignored_replicas(view, service, spec), *kept_warnings]
     )
     before = previous(view, service) if service and is_rollback else None
     new = with_traefik(spec, view.cluster)
@@ -312,7 +327,7 @@ async def update(call: Call) -> Response:
         )
     )
     await call.write(decide)
-    warnings += _no_run(call, service)
+    warnings += _describe_missing_run(call, service)
     risks = {"Risks": [*deployment.list_risks(), *_list_risks(image_return)]} if deployment else {}
     return respond.json({"Warnings": warnings or None, **risks})
 
@@ -326,9 +341,9 @@ def _check_update(
 ) -> ServiceSpec:
     """Check the spec of an update, and return it with the settings that a deployment keeps."""
     if deployment and not is_rollback:
-        return deployment.complete(_check)
+        return deployment.complete(_check_spec)
     if not is_rollback:
-        _check(spec, stored)
+        _check_spec(spec, stored)
     elif not size_problem(spec):  # the client sends the current spec, which may predate the limits
         check_service(spec, stored)
     return spec
@@ -353,7 +368,7 @@ def _describe_change(
     warnings += lock_out_warnings(view, stored, new)
     if new.endpoint_spec and new.endpoint_spec.ports:
         warnings += describe_displaced_routes(view, new)
-    warnings += _sockets(call, stored, new)
+    warnings += _list_socket_warnings(call, stored, new)
     if has_settings:
         warnings += _describe_forward_auth(call, new)
         warnings += _list_limitations(view, stored, new)
@@ -361,10 +376,13 @@ def _describe_change(
     return warnings
 
 
-def _untried_previous(view: View, service: Service | None) -> list[str]:
+def _describe_untried_previous(view: View, service: Service | None) -> list[str]:
     """A warning for a client that rolls back to a spec which has never worked."""
-    before, good = (previous(view, service), last_good(view, service)) if service else (None, None)
-    if not (service and before and good and before.is_untried) or is_scheduled(before.spec.labels):
+    if service is None:
+        return []
+    before = previous(view, service)
+    good = last_good(view, service)
+    if not (before and good and before.is_untried) or is_scheduled(before.spec.labels):
         return []
     warning = (
         f"the previous spec of {service.name} has never worked. To return to the last one that did "
@@ -390,7 +408,7 @@ async def roll_back(call: Call) -> Response:
 
 
 async def progress(call: Call) -> Response:
-    """Whether a service has converged."""
+    """Report whether a service has converged."""
     now = await call.time()
     view = call.view
     check_level(view, DEPLOYMENTS_LEVEL, "the progress of deployments")
@@ -410,11 +428,11 @@ async def versions(call: Call) -> Response:
         "Previous": previous(view, service),
         "LastGood": last_good(view, service),
     }
-    shown_versions = {name: stored and _version(stored) for name, stored in found.items()}
+    shown_versions = {name: stored and _describe_version(stored) for name, stored in found.items()}
     return respond.json(shown_versions | show_following(service))
 
 
-def _version(stored: StoredSpec) -> Mapping[str, object]:
+def _describe_version(stored: StoredSpec) -> Mapping[str, object]:
     return {
         "Number": stored.version,
         "Image": stored.spec.image,
@@ -424,16 +442,16 @@ def _version(stored: StoredSpec) -> Mapping[str, object]:
     }
 
 
-def _no_run(call: Call, before: Service | None) -> list[str]:
-    """What the client of a job without a schedule and without a run should know."""
+def _describe_missing_run(call: Call, before: Service | None) -> list[str]:
+    """Warn the client if a job has no schedule and waits to be run by hand."""
     service = call.view.service(before.id) if before and before.job else None
     if not (service and service.job and service.job.awaits_run):
         return []
     run = f"`swarmd service run {service.name}`"
-    return [f"the job has no schedule: nothing runs until {run}{_wait(call.request)}"]
+    return [f"the job has no schedule: nothing runs until {run}{_docker_wait_hint(call.request)}"]
 
 
-def _ignored_replicas(view: View, service: Service | None, sent: ServiceSpec) -> list[str]:
+def _describe_ignored_replicas(view: View, service: Service | None, sent: ServiceSpec) -> list[str]:
     """A warning for a client that tries to scale an autoscaled service."""
     if not (service and policy_of(view.spec(service)) and policy_of(sent)):
         return []
@@ -482,7 +500,7 @@ def _read_spec(request: Request) -> ServiceSpec:
     return read_json(request, read, None) or read(b"{}")
 
 
-def _check(spec: ServiceSpec, stored: ServiceSpec | None = None) -> None:
+def _check_spec(spec: ServiceSpec, stored: ServiceSpec | None = None) -> None:
     check_service(spec, stored)
     decide_payload_refs.check_form(spec)
     check_followable(spec)
@@ -491,11 +509,11 @@ def _check(spec: ServiceSpec, stored: ServiceSpec | None = None) -> None:
 
 
 def _registry_auth(request: Request) -> str:
-    """As it came, in base64: agents hand it to their engines, which read it."""
+    """Return the registry login as it came, in base64.  Agents pass it on to their engines."""
     return request.header("X-Registry-Auth")
 
 
-def _shown(view: View, service: Service, *, fill_defaults: bool = False) -> ShownService:
+def _show_service(view: View, service: Service, *, fill_defaults: bool = False) -> ShownService:
     spec = scaled(service, view.spec(service))  # also if it is stopped: clients send it back
     before = previous(view, service)
     return shown(
@@ -509,18 +527,18 @@ def _shown(view: View, service: Service, *, fill_defaults: bool = False) -> Show
 def counted(view: View, service: Service) -> ServiceCounts:
     """Count a service's running and desired tasks, and a job's completed slots."""
     if service.job is None:
-        return _serving(view, service)
+        return _count_serving(view, service)
     clean = Cleanliness(view, service)
     tasks = [task for task in view.tasks_of(service.id).values() if clean.is_clean(task)]
     done = {key_of(task) for task in tasks if task.has_completed}
-    left = {key_of(task) for task in tasks if task.is_wanted} - done
-    failed = {key_of(t) for t in tasks if t.has_failed}
+    remaining = {key_of(task) for task in tasks if task.is_wanted} - done
+    failed = {key_of(task) for task in tasks if task.has_failed}
     mode = view.spec(service).mode.replicated_job
     return ServiceCounts(
         running_tasks=sum(task.is_running and task.is_wanted for task in tasks),
-        desired_tasks=len(left) if mode is None else mode.max_concurrent or 0,
+        desired_tasks=len(remaining) if mode is None else mode.max_concurrent or 0,
         completed_tasks=len(done),
-        job_state=_job_state(view, service, failed - done, left) or msgspec.UNSET,
+        job_state=_job_state(view, service, failed - done, remaining) or msgspec.UNSET,
     )
 
 
@@ -532,8 +550,11 @@ def _job_state(view: View, service: Service, failed: set[SlotKey], left: set[Slo
     return ""
 
 
-def _serving(view: View, service: Service) -> ServiceCounts:
-    """How many tasks run, and how many are to run: of a global service, one a live node has."""
+def _count_serving(view: View, service: Service) -> ServiceCounts:
+    """Count the running and the desired tasks of a service that is not a job.
+
+    A global service desires those of its tasks whose nodes may serve.
+    """
     running = wanted = 0
     for task in view.tasks_of(service.id).values():
         if task.desired_state is not TaskState.RUNNING:

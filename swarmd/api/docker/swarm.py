@@ -45,7 +45,7 @@ _LOCKED = (
     "Swarm is encrypted and locked. Please unlock it first or use `--force` to ignore this message."
 )
 _LEAVING = "You are attempting to leave the swarm on a node that is participating as a manager. "
-_LAST = (
+_LAST_MANAGER = (
     "Removing the last manager erases all current state of the swarm. Use `--force` to ignore this "
     "message. "
 )
@@ -58,14 +58,15 @@ _EXTERNAL_CA_LATER = (
     "a new swarm needs the key of its root certificate, and cannot begin with an external CA: "
     "after `swarm init`, run `swarm ca --rotate --ca-cert FILE --external-ca ...`"
 )
-_SETTINGS_STAY = (
+_SETTINGS_UNCHANGED = (
     "the swarm is recovered, but its settings were not changed: {}. Change them with `swarm update`"
 )
-_PORTS = range(1024, 49152)
+_DATA_PATH_PORTS = range(1024, 49152)
 _MAX_SUBNET_SIZE = 29
-#: How long a leave waits for a demotion that this manager knows of, and for one that it may have
-#: missed: the leader can remove a follower from Raft before that has applied its demotion.
+#: How long a leave waits for a demotion that this manager knows of.
 _DEMOTION_TIMEOUT_S = 15.0
+#: How long it waits for one that it may have missed.  The leader can remove a follower from Raft
+#: before the follower has applied its own demotion.
 _MISSED_DEMOTION_TIMEOUT_S = 3.0
 _POLL_INTERVAL_S = 0.1
 
@@ -98,11 +99,11 @@ class SwarmHandlers:
         asked, change = read_json(request, decode_init, decode_init(b"{}"))
         is_in_swarm = self._cluster.standing().state != "inactive"
         if not asked.force_new_cluster:
-            self._require_outside()
+            self._require_no_swarm()
         elif is_in_swarm and not self._cluster.standing().has_log:
             self._cluster.require_manager()
         _check_settings(asked.spec)
-        if asked.data_path_port and asked.data_path_port not in _PORTS:
+        if asked.data_path_port and asked.data_path_port not in _DATA_PATH_PORTS:
             raise BadRequestError(
                 f"Datapath port number is not in valid range (1024-49151) : {asked.data_path_port}"
             )
@@ -123,12 +124,12 @@ class SwarmHandlers:
             try:
                 await self._update(msgspec.structs.replace(request, query=query, body=body))
             except SwarmError as error:
-                raise UnclassifiedError(_SETTINGS_STAY.format(message_of(error))) from error
+                raise UnclassifiedError(_SETTINGS_UNCHANGED.format(message_of(error))) from error
 
     async def join(self, request: Request) -> Response:
         """Join the swarm of the managers named, in the role that the token is for."""
         asked = read_json(request, lambda body: decode(body, JoinRequest), JoinRequest())
-        self._require_outside()
+        self._require_no_swarm()
         if not asked.remote_addrs:
             raise BadRequestError("at least 1 RemoteAddr is required to join")
         if not asked.join_token:
@@ -165,8 +166,10 @@ class SwarmHandlers:
         if force:
             return departure
         if standing.is_manager or standing.has_log:
-            loss = self._what_is_lost()
-            code = ErrorCode.FAILED_PRECONDITION if loss is _LAST else ErrorCode.QUORUM_AT_RISK
+            loss = self._describe_quorum_loss()
+            code = (
+                ErrorCode.FAILED_PRECONDITION if loss is _LAST_MANAGER else ErrorCode.QUORUM_AT_RISK
+            )
             reasons = filter(None, (departure.refusal, _LEAVING + loss))
             raise UnavailableError("\n".join(reasons)).with_code(code)
         if departure.refusal:
@@ -174,7 +177,10 @@ class SwarmHandlers:
         return departure
 
     async def _await_demotion(self) -> None:
-        """`node demote` returns before the role has changed, and a leave often follows at once."""
+        """Wait for a pending demotion of this node.
+
+        `node demote` returns before the role has changed, and a leave often follows at once.
+        """
         waited_s = 0.0
         while waited_s < self._choose_demotion_timeout():
             await asyncio.sleep(_POLL_INTERVAL_S)
@@ -201,19 +207,19 @@ class SwarmHandlers:
         await self._cluster.unlock(parse_unlock_key(asked.unlock_key))
         return respond.empty()
 
-    def _require_outside(self) -> None:
+    def _require_no_swarm(self) -> None:
         if self._cluster.standing().state != "inactive":
             raise UnavailableError(IN_SWARM)
 
-    def _what_is_lost(self) -> str:
-        """What Docker says of the managers that would remain."""
+    def _describe_quorum_loss(self) -> str:
+        """Return Docker's message about the managers that would remain."""
         statuses = self._cluster.manager_statuses().values()
         reachable = sum(status.is_reachable for status in statuses)
         unreachable = len(statuses) - reachable
         if not reachable:  # the store is older than this manager's own membership
             return _CONSENSUS
         if len(statuses) <= 1:
-            return _LAST
+            return _LAST_MANAGER
         if reachable - 2 <= unreachable:
             return (
                 f"Removing this node leaves {reachable - 1} managers out of {len(statuses)}. "
@@ -231,7 +237,10 @@ def _check_root(asked: InitRequest) -> None:
 
 
 def _check_settings(spec: ClusterSpec) -> None:
-    """Docker founds the swarm first, and then says that it could not update it."""
+    """Check the settings before a swarm is created.  Raises SwarmError.
+
+    Docker creates the swarm first, and only then reports that it could not apply them.
+    """
     if spec.labels.get(BACKUP_TO):
         raise InvalidArgumentError(
             "backups need a secret, and a new swarm has none: create it afterwards, and run "

@@ -1,4 +1,4 @@
-"""`/swarm`: inspect and change, on the leader: settings, join tokens, the unlock key, the root certificate."""
+"""`/swarm` on the leader: the settings, join tokens, unlock key and root certificate."""
 
 from collections.abc import Callable, Mapping
 

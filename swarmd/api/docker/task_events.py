@@ -1,4 +1,4 @@
-"""Turns the changes of tasks into events.  A core, which exists only while a caller asks for them.
+"""Turns the changes of tasks into events.  This runs only while a caller asks for them.
 
 Every role that may list a task sees all of its events' attributes, so these hold no error text.
 """
@@ -14,7 +14,7 @@ from swarmd.store.entry import Kind
 from swarmd.store.view import View
 from swarmd.wire.events import TASK, Event
 
-#: The store may drop a spec together with its last task.
+#: A task with its spec.  The spec is kept here because the store may drop it with its last task.
 _Known: TypeAlias = tuple[Task, ServiceSpec]
 
 

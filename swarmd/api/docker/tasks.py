@@ -36,7 +36,7 @@ async def list_(call: Call) -> Response:
     """List the tasks that match the filters, including those of removed services."""
     filters = read_filters(call.request, TASK_KEYS)
     check_task_filters(filters)
-    return await encoded_list(_matching(call.view, call.rights, filters))
+    return await encoded_list(_encode_matching(call.view, call.rights, filters))
 
 
 async def record_terminal(call: Call) -> Response:
@@ -60,9 +60,9 @@ HANDLERS: Mapping[str, CallHandler] = {
 }
 
 
-def _matching(view: View, rights: Rights, filters: Filters) -> Iterator[bytes | None]:
+def _encode_matching(view: View, rights: Rights, filters: Filters) -> Iterator[bytes | None]:
     encoder = TaskEncoder(view.networks())
-    clean = _Clean(view) if wants_up_to_date(filters) else None
+    clean = _UpToDateFilter(view) if wants_up_to_date(filters) else None
     for task in _candidates(view, rights, filters):
         spec = view.spec_of(task)
         is_shown = sees(rights, "service", spec) and task_matches(task, spec, filters)
@@ -92,7 +92,7 @@ def _candidates(view: View, rights: Rights, filters: Filters) -> Iterator[Task]:
                 yield task
 
 
-class _Clean:
+class _UpToDateFilter:
     """Which tasks are as their services' specs say; each service's specs are compared once."""
 
     def __init__(self, view: View) -> None:
