@@ -1,5 +1,9 @@
 """Requests that reach an engine.
 
+The engine's answers reach the client unchanged, except where the swarm adds to them or hides its
+own bridges.  To keep that invariant, passed requests are streamed and never parsed, and merged
+handlers keep each JSON field raw, so that fields which swarmd does not know survive.
+
     passthrough hijack  proxy requests and raw streams
     forward             connects a client to a port of a container
     remote_containers   routes requests to containers on other nodes

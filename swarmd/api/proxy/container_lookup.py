@@ -1,7 +1,8 @@
 """Decides which container of the swarm a name or id means.  Pure.
 
-Only the managers assign the names of tasks.  Ids and all other names are claims of nodes, and a
-node may lie.  So no claim beats another node's claim: the reference is refused instead.
+Only the managers assign the names of tasks.  Ids and all other names are reported by nodes, and a
+node may lie.  So if the reports of two nodes match one reference, neither wins, and the reference
+is refused.
 """
 
 import contextlib
@@ -18,7 +19,7 @@ from swarmd.store.entry import Kind
 from swarmd.store.view import View
 
 _HEX = re.compile(r"[0-9a-f]{1,64}")
-#: A service, then a slot or a node's id, then perhaps a task's id.
+#: A task's name consists of its service, its slot or node id, and optionally its own id.
 _TASK_NAME = re.compile(r"([^.]+)\.([0-9]+|[0-9a-z]{25})(\.[^.]+)?")
 _SHORT_ID = 12
 #: In a large swarm, a name such as `db` is always the prefix of some id.
@@ -29,9 +30,9 @@ _MAX_NAMED = 5
 class Inventory(NamedTuple):
     """The standalone containers of the other nodes."""
 
-    #: node → name → id, as last reported
+    #: Each node's last reported containers, as ids by name.
     containers: Mapping[NodeID, Mapping[str, str]]
-    #: working nodes that have never reported
+    #: The working nodes that have never reported their containers.
     silent: Collection[NodeID] = ()
 
 
@@ -69,10 +70,10 @@ def matches(view: View, inventory: Inventory, reference: str) -> list[Match]:
         task = of_task(find.find_container(view, reference))
         # "db" may be a name on a silent node.
         return named or ([task] if task and not inventory.silent else [])
-    return list(dict.fromkeys((*named, *_by_prefix(view, inventory, reference))))
+    return list(dict.fromkeys((*named, *_match_prefix(view, inventory, reference))))
 
 
-def _by_prefix(view: View, inventory: Inventory, prefix: str) -> Iterator[Match]:
+def _match_prefix(view: View, inventory: Inventory, prefix: str) -> Iterator[Match]:
     for task in view.tasks():
         if (container := task.status.container) and container.container_id.startswith(prefix):
             yield Match(task.node_id, container.container_id, is_task=True)
@@ -87,7 +88,11 @@ def _is_id(reference: str) -> bool:
 
 
 def choose(view: View, inventory: Inventory, reference: str, found: Sequence[Match]) -> Match:
-    """The only match.  Raises ConflictError, or UnavailableError if there may be another."""
+    """Return the only match.
+
+    Raises ConflictError if there are several, and UnavailableError if a silent node may have
+    another.
+    """
     if len(found) > 1:
         raise ConflictError(
             f"container {reference} is ambiguous: {describe(view, found)}. "
@@ -102,7 +107,7 @@ def choose(view: View, inventory: Inventory, reference: str, found: Sequence[Mat
 
 
 def other_kind(view: View, reference: str) -> str:
-    """The kind of the swarm's object that has this name or id; empty if there is none."""
+    """Return the kind of the swarm's object with this name or id, or an empty string."""
     finders: dict[Kind, Callable[[View, str], Any]] = {
         Kind.TASK: find.find_task,
         Kind.SERVICE: find.find_service,
@@ -120,31 +125,33 @@ def other_kind(view: View, reference: str) -> str:
 
 
 def task_advice(view: View, reference: str) -> str:
-    """If a reference without a container starts with a service's name, which names would work."""
+    """Suggest task names if a reference that matches no container starts with a service's name."""
     service = view.service_named(reference.partition(".")[0])
     if service is None:
         return ""
     running = [task for task in view.tasks_of(service.id).values() if task.is_running]
     if not running:
         return f"No task of the service {service.name} runs"
-    names = (f"{task.short_name(service.name)} on {_host(view, task.node_id)}" for task in running)
+    names = (
+        f"{task.short_name(service.name)} on {_hostname(view, task.node_id)}" for task in running
+    )
     return f"Name a task of the service: {_join_first(names)}"
 
 
 def describe(view: View, found: Iterable[Match]) -> str:
-    """The short ids with their nodes."""
+    """Return the short ids of the matches, each with its node."""
     return _join_first(
-        f"{match.container_id[:_SHORT_ID]} on {_host(view, match.node_id)}" for match in found
+        f"{match.container_id[:_SHORT_ID]} on {_hostname(view, match.node_id)}" for match in found
     )
 
 
 def silence(view: View, inventory: Inventory) -> str:
     """A sentence that names the nodes whose containers are unknown."""
-    names = _join_first(_host(view, node_id) for node_id in inventory.silent)
+    names = _join_first(_hostname(view, node_id) for node_id in inventory.silent)
     return f"These nodes have not listed their containers: {names}"
 
 
-def _host(view: View, node_id: NodeID) -> str:
+def _hostname(view: View, node_id: NodeID) -> str:
     node = view.node(node_id)
     return node.hostname if node and node.hostname else node_id
 

@@ -62,7 +62,7 @@ class MergedContainers:
         query = {**request.query, "filters": filters_text(filters)}
         count = ""
         if is_task is False:
-            # There is no filter for a label that is absent, so the limit is applied here, too.
+            # The engine cannot filter by an absent label, so the limit is applied here too.
             count = query.pop("limit", "")
         target = request.target if filters == given else f"{request.path}?{urlencode(query)}"
         answer = await self._upstream.forward(request, target=target)
@@ -84,7 +84,7 @@ class MergedContainers:
     async def _refuse_compose(self, request: Request, labels: Sequence[str]) -> None:
         """Raises ConflictError if Compose looks for a project that only `swarmd up` has deployed.
 
-        It would find nothing, and report success.  Its own containers stay open to it.
+        Compose would find nothing, and report success.  It can still list its own containers.
         """
         label = next((text for text in labels if text.startswith(f"{COMPOSE_PROJECT_LABEL}=")), "")
         project = label.partition("=")[2]
@@ -107,7 +107,10 @@ class MergedContainers:
 
 
 def _parse_task_filter(asked: Sequence[str]) -> bool | None:
-    """Whether tasks alone are wanted, or others alone; None = both, or what only the engine judges."""
+    """Return True if only tasks are wanted, and False if only other containers are.
+
+    Return None if both are wanted, or if the value is invalid and left to the engine.
+    """
     wanted = {_BOOLEANS.get(value.lower()) for value in asked}
     return wanted.pop() if len(wanted) == 1 else None
 

@@ -1,4 +1,4 @@
-"""`/events`: the engine's and the cluster's in one stream, each in its order.
+"""`/events`: merges the engine's events and the cluster's into one stream.
 
 Past events, up to a cut-off time, are fetched from the engine in a separate request.  Later ones
 are streamed, interleaved with the cluster's.  So past events can be sorted, and an error from the
@@ -28,30 +28,30 @@ from swarmd.lib.tasks import expire
 from swarmd.ports import Timestamp
 from swarmd.wire.events import TASK, Event, encode, matches
 
-#: Events that wait for a client at the most; one that reads slower than that is cut off.
-_WAITING = 4096
+#: The most events that may queue up for a client.  A slower client is cut off.
+_MAX_QUEUED = 4096
 _SECOND = 10**9
-_MOMENT = re.compile(r"(\d{1,11})(?:\.(\d{1,9}))?")
+_UNIX_TIME = re.compile(r"(\d{1,11})(?:\.(\d{1,9}))?")
 
 
 class _Span(msgspec.Struct, frozen=True, kw_only=True):
-    """Which events a client wants, in times as the cluster's and the engine's clocks tell them."""
+    """The time range of the events that a client wants."""
 
     since: Timestamp | None
     until: Timestamp | None
-    #: what happened up to here is past
+    #: Events up to this time count as past.
     now: Timestamp
 
     @property
     def first(self) -> Timestamp:
-        """Of the past; after `now` if the client wants none of it."""
+        """The time of the first past event that is wanted, or a time after `now` if none is."""
         if self.since is None and self.until is None:
             return self.now + 1
         return self.since or 0
 
     @property
     def is_past(self) -> bool:
-        """Nothing that is still to come is wanted."""
+        """Whether the client wants no future events."""
         return self.until is not None and self.until <= self.now
 
 
@@ -72,7 +72,7 @@ class MergedEvents:
         self._upstream = upstream
         self._events = events
         self._networks = networks
-        #: the time of day
+        #: Returns the wall-clock time.
         self._wall = wall
 
     def handlers(self) -> Mapping[str, Handler]:
@@ -81,9 +81,9 @@ class MergedEvents:
 
     async def events(self, request: Request) -> Response:
         """Stream one JSON line per event, until the client disconnects or `until` is reached."""
-        span = _span(request, self._wall())
+        span = _parse_span(request, self._wall())
         if span is None:
-            # The engine says what is wrong with these times.
+            # Let the engine report what is wrong with these times.
             return await self._upstream.forward(request)
         first = min(span.first, span.now)
         last = span.now if span.until is None else min(span.until, span.now)
@@ -91,7 +91,7 @@ class MergedEvents:
         if (asked := self._networks.asked(filters)) != filters:
             query = {**request.query, "filters": filters_text(asked)}
             request = msgspec.structs.replace(request, query=query)
-        past = await self._upstream.forward(request, target=_target(request, first, last))
+        past = await self._upstream.forward(request, target=_build_target(request, first, last))
         if past.status != HTTPStatus.OK:
             return past
         assert isinstance(past.body, bytes)
@@ -110,68 +110,77 @@ class MergedEvents:
         stop = self._events.listen(inbox.put, with_tasks=with_tasks)
         try:
             last = span.until or self._wall()
-            ours = [e for e in self._events.past(span.first, last) if is_wanted(e)]
-            shown = self._of_engine(request, past) if span.first <= span.now else b""
+            cluster_events = [
+                event for event in self._events.past(span.first, last) if is_wanted(event)
+            ]
+            shown = self._filter_engine_events(request, past) if span.first <= span.now else b""
             lines = shown.splitlines(keepends=True)
-            for line in heapq.merge(_dated(lines), ((e.time, encode(e)) for e in ours), key=_time):
+            for line in heapq.merge(
+                _add_times(lines),
+                ((event.time, encode(event)) for event in cluster_events),
+                key=_time_of,
+            ):
                 yield line[1]
             if not span.is_past:
-                async with contextlib.aclosing(self._live(request, span, inbox)) as live:
+                async with contextlib.aclosing(self._stream_live(request, span, inbox)) as live:
                     async for chunk in live:
                         yield chunk
         finally:
             stop()
 
-    async def _live(
+    async def _stream_live(
         self, request: Request, span: _Span, inbox: "_Inbox"
     ) -> AsyncGenerator[bytes, None]:
-        """Both as they come; ends when the engine's ends.  Whole lines only."""
-        path = f"/v{request.version}{_target(request, span.now + 1, span.until)}"
+        """Yield both kinds of events as they come, in whole lines, until the engine's stream ends."""
+        path = f"/v{request.version}{_build_target(request, span.now + 1, span.until)}"
         rest = b""
         async with self._upstream.request("GET", path) as answer:
             if answer.status != HTTPStatus.OK:
                 raise EngineError(answer.status, "the engine ended its event stream")
             while (chunk := await inbox.interrupted(answer.content.readany)) != b"":
                 whole, end, rest = (rest + (chunk or b"")).rpartition(b"\n")
-                lines = self._of_engine(request, whole + end) + inbox.take()
+                lines = self._filter_engine_events(request, whole + end) + inbox.take()
                 if lines:
                     yield lines
         yield (b"" if request.rights.stacks else rest) + inbox.take()
 
-    def _of_engine(self, request: Request, lines: bytes) -> bytes:
-        """A caller that is limited to stacks sees no events of this host."""
+    def _filter_engine_events(self, request: Request, lines: bytes) -> bytes:
+        """Return the engine's events for a caller.  One that is limited to stacks sees none."""
         return b"" if request.rights.stacks else self._networks.events(lines)
 
 
 class _Inbox:
-    """Events of the cluster on their way to one client, which ring while it reads the engine's."""
+    """Queues the cluster's events for one client, and interrupts its read of the engine's."""
 
     def __init__(self, wants: Callable[[Event], bool]) -> None:
         self._wants = wants
         self._waiting: deque[Event] = deque()
-        #: of a read that is under way; None = nobody is to be woken
+        #: The timeout that interrupts the current read, or None if there is no read to interrupt.
         self._reading: asyncio.Timeout | None = None
 
     def put(self, event: Event) -> None:
-        """Keep it, if it is wanted, and end the read."""
-        if self._wants(event) and len(self._waiting) <= _WAITING:
+        """Queue the event if it is wanted, and interrupt the current read."""
+        if self._wants(event) and len(self._waiting) <= _MAX_QUEUED:
             self._waiting.append(event)
-            self._ring()
+            self._interrupt_read()
 
-    def _ring(self) -> None:
+    def _interrupt_read(self) -> None:
         expire(self._reading)
         self._reading = None
 
     def take(self) -> bytes:
-        """What has come, as lines.  Raises UnavailableError if it was too much."""
-        if len(self._waiting) > _WAITING:
+        """Remove and return the queued events as lines.  Raises UnavailableError on overflow."""
+        if len(self._waiting) > _MAX_QUEUED:
             raise UnavailableError("the client reads its events too slowly")
         lines = b"".join(map(encode, self._waiting))
         self._waiting.clear()
         return lines
 
     async def interrupted(self, read: Callable[[], Awaitable[bytes]]) -> bytes | None:
-        """What `read` returns; None if an event came first.  `read` must lose nothing by that."""
+        """Return the result of `read`, or None if an event comes first.
+
+        `read` must lose no data when it is cancelled.
+        """
         if self._waiting:
             return None
         try:
@@ -183,45 +192,45 @@ class _Inbox:
             self._reading = None
 
 
-def _time(dated: tuple[Timestamp, bytes]) -> Timestamp:
+def _time_of(dated: tuple[Timestamp, bytes]) -> Timestamp:
     return dated[0]
 
 
-def _dated(lines: list[bytes]) -> Iterator[tuple[Timestamp, bytes]]:
-    """The engine's lines with their times, which rise but for a few that it dates back."""
+def _add_times(lines: list[bytes]) -> Iterator[tuple[Timestamp, bytes]]:
+    """Pair the engine's lines with their times, which ascend except for a few backdated events."""
     for line in lines:
         message = read(line, _Dated)
         if message is not None:
             yield message.time, line
 
 
-def _span(request: Request, now: Timestamp) -> _Span | None:
-    """None for times that the engine refuses, or that leave nothing to put together."""
+def _parse_span(request: Request, now: Timestamp) -> _Span | None:
+    """Parse `since` and `until`.  Return None if they are malformed, or in the wrong order."""
     moments = []
     for name in ("since", "until"):
         text = request.query.get(name, "")
-        found = _MOMENT.fullmatch(text)
+        found = _UNIX_TIME.fullmatch(text)
         if text and found is None:
             return None
-        moments.append(None if found is None else _moment(*found.groups(default="")))
+        moments.append(None if found is None else _to_timestamp(*found.groups(default="")))
     since, until = moments
     if since is not None and until is not None and since > until:
         return None
     return _Span(since=since, until=until, now=now)
 
 
-def _moment(seconds: str, fraction: str) -> Timestamp:
+def _to_timestamp(seconds: str, fraction: str) -> Timestamp:
     return int(seconds) * _SECOND + int(fraction.ljust(9, "0"))
 
 
-def _target(request: Request, first: Timestamp, last: Timestamp | None) -> str:
-    """The request's own, for another span."""
+def _build_target(request: Request, first: Timestamp, last: Timestamp | None) -> str:
+    """Return the request's target with another time range."""
     query = {key: value for key, value in request.query.items() if key not in ("since", "until")}
-    query["since"] = _text(first)
+    query["since"] = _format_time(first)
     if last is not None:
-        query["until"] = _text(last)
+        query["until"] = _format_time(last)
     return f"{request.path}?{urlencode(query)}"
 
 
-def _text(moment: Timestamp) -> str:
+def _format_time(moment: Timestamp) -> str:
     return f"{moment // _SECOND}.{moment % _SECOND:09d}"

@@ -21,10 +21,10 @@ from aiohttp.abc import AbstractStreamWriter
 
 from swarmd.errors import EngineError
 
-_CONNECT_S = 10.0
+_CONNECT_TIMEOUT_S = 10.0
 _UPGRADED = b"HTTP/1.1 101 UPGRADED\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n"
-#: What the request head is not copied with; the two framing headers are set anew.
-_REPLACED = frozenset({"connection", "content-length", "expect", "transfer-encoding"})
+#: The headers that are not copied to the engine.  Connection and Content-Length are set anew.
+_REPLACED_HEADERS = frozenset({"connection", "content-length", "expect", "transfer-encoding"})
 
 
 class Spent(web.StreamResponse):
@@ -54,19 +54,19 @@ def cut(request: web.BaseRequest) -> Spent:
 class _Side(asyncio.Protocol):
     """One end of the splice: what comes in here goes out at `peer`."""
 
-    #: of this end; from `connection_made` on
+    #: This end's transport, set by `connection_made`.
     transport: asyncio.Transport
     #: the other end; set before anything is received
     peer: "_Side"
 
     def __init__(self) -> None:
-        #: nothing more will come in here
+        #: Whether this end has received EOF.
         self.has_ended = False
         #: set when the connection is gone
         self.lost = asyncio.Event()
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        # uvloop's transports are none of asyncio's classes.
+        # uvloop's transports do not subclass those of asyncio.
         self.transport = cast(asyncio.Transport, transport)
 
     def data_received(self, data: bytes) -> None:
@@ -79,7 +79,7 @@ class _Side(asyncio.Protocol):
             return False  # which closes this end
         if not self.peer.transport.is_closing():
             self.peer.transport.write_eof()
-        # Our half stays open for what the other end still says.
+        # Keep this end open for what the peer still sends.
         return True
 
     def pause_writing(self) -> None:
@@ -118,7 +118,7 @@ async def splice(request: web.BaseRequest, body: bytes, socket_path: str, path: 
     if client is None:
         raise ConnectionResetError("the client is gone")
     try:
-        async with asyncio.timeout(_CONNECT_S):
+        async with asyncio.timeout(_CONNECT_TIMEOUT_S):
             engine, back = await asyncio.get_running_loop().create_unix_connection(
                 _Side, socket_path
             )
@@ -128,10 +128,11 @@ async def splice(request: web.BaseRequest, body: bytes, socket_path: str, path: 
         front = _Front(request.protocol, client)
         front.peer = back
         back.peer = front
-        engine.write(_head(request, path, len(body)) + body + _read_ahead(request))
+        engine.write(_encode_head(request, path, len(body)) + body + _take_read_ahead(request))
         client.set_protocol(front)
         client.resume_reading()
-        # When the engine has said all, the client gets it before its connection ends.
+        # After the engine has closed, the client gets the remaining data before its connection
+        # ends.
         await back.lost.wait()
         await front.lost.wait()
     finally:
@@ -146,7 +147,7 @@ async def splice_socket(request: web.BaseRequest, connected: socket.socket) -> S
     if client is None:
         connected.close()
         raise ConnectionResetError("the client is gone")
-    # The server may speak first, so its way to the client is ready before it is read.
+    # The server may speak first, so both ends are linked before its socket is read.
     front = _Front(request.protocol, client)
     back = _Side()
     front.peer = back
@@ -156,7 +157,7 @@ async def splice_socket(request: web.BaseRequest, connected: socket.socket) -> S
     server, _ = await asyncio.get_running_loop().create_connection(lambda: back, sock=connected)
     try:
         if not server.is_closing():
-            server.write(_read_ahead(request))
+            server.write(_take_read_ahead(request))
             client.set_protocol(front)
             client.resume_reading()
             await back.lost.wait()
@@ -167,18 +168,22 @@ async def splice_socket(request: web.BaseRequest, connected: socket.socket) -> S
     return Spent()
 
 
-def _head(request: web.BaseRequest, path: str, body_bytes: int) -> bytes:
-    """The request's head for the engine, which is to close after it."""
+def _encode_head(request: web.BaseRequest, path: str, body_bytes: int) -> bytes:
+    """Encode the request's head, which asks the engine to close the connection afterwards."""
     upgrades = "Upgrade, " if "Upgrade" in request.headers else ""
     lines = [f"{request.method} {path} HTTP/1.1", f"Connection: {upgrades}close"]
     if body_bytes:
         lines.append(f"Content-Length: {body_bytes}")
-    lines += [f"{k}: {v}" for k, v in request.headers.items() if k.lower() not in _REPLACED]
+    lines += [
+        f"{name}: {value}"
+        for name, value in request.headers.items()
+        if name.lower() not in _REPLACED_HEADERS
+    ]
     return ("\r\n".join(lines) + "\r\n\r\n").encode("utf-8", "surrogateescape")
 
 
-def _read_ahead(request: web.BaseRequest) -> bytes:
-    """What the client has sent after its request: aiohttp keeps it and has no way to ask for it."""
+def _take_read_ahead(request: web.BaseRequest) -> bytes:
+    """Return what the client has sent after its request.  aiohttp has no public way to get it."""
     protocol = request.protocol
     tail = protocol._message_tail  # noqa: SLF001 (see above)
     protocol._message_tail = b""  # noqa: SLF001 (see above)

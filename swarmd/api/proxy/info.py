@@ -11,11 +11,11 @@ from swarmd.wire.swarm import cluster_info, info_section
 
 
 class SwarmInfo:
-    """`system.SwarmStatus` of a `Cluster`."""
+    """Implements `system.SwarmStatus` for a `Cluster`."""
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
-        #: those of the daemon's other parts
+        #: Returns the warnings of the daemon's other parts.
         self.more_warnings: Callable[[], Sequence[str]] = tuple
 
     def state(self) -> str:

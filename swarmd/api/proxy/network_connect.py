@@ -36,11 +36,11 @@ from swarmd.wire.standalone import (
 )
 from swarmd.wire.task_networks import TaskEndpoint, TaskNetworks
 
-#: How Docker begins what it says of a container's networks.
+#: The prefix of Docker's errors about a container's networks.
 _NOT_SET_UP = "failed to set up container networking"
-#: In the engine's refusal of a second endpoint.
-_IS_THERE = b"already exists in network"
-#: A bridge of ours in the engine's words.
+#: A part of the engine's error for a container that is already in the network.
+_ALREADY_CONNECTED = b"already exists in network"
+#: Matches the engine's name for one of swarmd's bridges.
 _BRIDGE = re.compile(re.escape(engine_name(NetworkID(""))) + r"([a-z0-9]+)(\.\d+)?")
 
 
@@ -108,9 +108,9 @@ class Attaching:
     """Handlers for `/containers/create` and for network connect and disconnect."""
 
     def __init__(self, upstream: Upstream, node: Callable[[], PlainNode | None]) -> None:
-        #: None while this machine is in no swarm; raises LockedError on a locked manager
         self._upstream = upstream
-        self._node = node
+        #: Returns None while this machine is in no swarm.  Raises LockedError on a locked manager.
+        self._get_node = node
 
     def handlers(self) -> Mapping[str, Handler]:
         """The handlers by route name."""
@@ -123,7 +123,7 @@ class Attaching:
     async def settle(self) -> None:
         """Report to the managers now, so that they know of containers that were just removed."""
         try:
-            node = self._node()
+            node = self._get_node()
         except LockedError:
             return  # it reports once it is unlocked
         if node is not None:
@@ -137,32 +137,33 @@ class Attaching:
             for name in wishes.networks
             if name not in PREDEFINED_NETWORKS and not name.startswith("container:")
         ]
-        foreign = await self._foreign(request, named)
-        if not foreign or (node := self._node()) is None:
+        cluster_names = await self._list_unknown_to_engine(request, named)
+        if not cluster_names or (node := self._get_node()) is None:
             return await self._upstream.forward(request)
         attached: dict[str, Attached] = {}
         identity = TaskID("")
         try:
-            for name in foreign:
+            for name in cluster_names:
                 address = wished_address(wishes.ends.get(name, {}))
                 try:
                     attached[name] = await node.attach(name, identity=identity, address=address)
                 except NotFoundError as error:
                     # With 404 clients would pull the image.
-                    return respond.error(500, f"{_NOT_SET_UP}: {_not_found(name, error)}")
+                    return respond.error(500, f"{_NOT_SET_UP}: {_describe_not_found(name, error)}")
                 except NotPermittedError as error:
                     raise NotPermittedError(f"{_NOT_SET_UP}: {error}") from error
                 identity = attached[name].id
             ids = [endpoint.network_id for endpoint in attached.values()]
             networks = await node.endpoints(identity, ids)
             endpoints = {
-                name: _in(networks, endpoint.network_id) for name, endpoint in attached.items()
+                name: _find_endpoint(networks, endpoint.network_id)
+                for name, endpoint in attached.items()
             }
             joined = [endpoints[name].network if name in endpoints else name for name in named]
             await self._check_encryption(request, joined)
             version = (request.version.major, request.version.minor)
             body = create_body(wishes, endpoints, networks, version)
-            return _named(await self._upstream.forward(request, body=body), node)
+            return _with_network_names(await self._upstream.forward(request, body=body), node)
         finally:
             if identity:
                 node.release(identity)
@@ -174,15 +175,15 @@ class Attaching:
             if found.status == HTTPStatus.OK:  # for a network of the engine
                 joined = answered(found, _Inspected).networks
                 await self._check_encryption(request, [*joined, request.params["id"]])
-        return await self._change(request, self._connected)
+        return await self._change_membership(request, self._connect_container)
 
     async def disconnect(self, request: Request) -> Response:
         """Disconnect a container in the engine.  Its address is free when this returns."""
-        return await self._change(request, self._disconnected)
+        return await self._change_membership(request, self._disconnect_container)
 
-    async def _change(self, request: Request, change: _Change) -> Response:
-        foreign = await self._foreign(request, [request.params["id"]])
-        if not foreign or (node := self._node()) is None:
+    async def _change_membership(self, request: Request, change: _Change) -> Response:
+        cluster_names = await self._list_unknown_to_engine(request, [request.params["id"]])
+        if not cluster_names or (node := self._get_node()) is None:
             return await self._upstream.forward(request)
         wishes = connect_wishes(request.body)
         if not wishes.container:
@@ -198,7 +199,7 @@ class Attaching:
             )
         return await change(request, node, container, wishes)
 
-    async def _connected(
+    async def _connect_container(
         self, request: Request, node: PlainNode, container: _Inspected, wishes: ConnectWishes
     ) -> Response:
         name = request.params["id"]
@@ -206,11 +207,11 @@ class Attaching:
         try:
             attached = await node.attach(name, container_id=container.id, address=address)
         except NotFoundError as error:
-            return respond.error(500, _not_found(name, error))
+            return respond.error(500, _describe_not_found(name, error))
         try:
             networks = await node.endpoints(attached.id, [attached.network_id])
-            endpoint = _in(networks, attached.network_id)
-            if endpoint.network in container.networks and _is_another(address, endpoint):
+            endpoint = _find_endpoint(networks, attached.network_id)
+            if endpoint.network in container.networks and _is_other_address(address, endpoint):
                 raise NotPermittedError(
                     f"{container.name.removeprefix('/')} is already attached to network {name}, at "
                     f"{endpoint.addresses[0]}: disconnect it first to give it another address"
@@ -221,19 +222,20 @@ class Attaching:
             node.release(attached.id)
         await node.settle()
         assert isinstance(answer.body, bytes)
-        if answer.status >= HTTPStatus.BAD_REQUEST and _IS_THERE in answer.body:
+        if answer.status >= HTTPStatus.BAD_REQUEST and _ALREADY_CONNECTED in answer.body:
             return respond.error(
                 answer.status,
                 f"{container.name.removeprefix('/')} is already attached to network {name}",
             )
-        return _named(answer, node)
+        return _with_network_names(answer, node)
 
     async def _connect_in_engine(
         self, request: Request, container: _Inspected, endpoint: TaskEndpoint, wishes: ConnectWishes
     ) -> Response:
-        """A stopped container that is in the network already gets the new settings, as in Docker.
+        """Connect the container to the bridge in the engine.
 
-        For a bridge the engine would report success and keep the old ones.
+        As in Docker, a stopped container that is already in the network gets the new settings.  The
+        engine would report success and keep the old ones, so the container is disconnected first.
         """
 
         async def ask(verb: str, body: bytes) -> Response:
@@ -252,22 +254,22 @@ class Attaching:
             await ask("connect", connect_body(container.id, endpoint, msgspec.json.decode(old)))
         return answer
 
-    async def _disconnected(
+    async def _disconnect_container(
         self, request: Request, node: PlainNode, container: _Inspected, _wishes: ConnectWishes
     ) -> Response:
         name = request.params["id"]
-        here = [n.id for n in node.networks if n.name == name] or [
-            n.id for n in node.networks if n.id.startswith(name)
-        ]
-        if len(here) != 1:
+        network_ids = [network.id for network in node.networks if network.name == name]
+        if not network_ids:
+            network_ids = [network.id for network in node.networks if network.id.startswith(name)]
+        if len(network_ids) != 1:
             return await self._upstream.forward(request)
-        first = engine_name(here[0])
+        first = engine_name(network_ids[0])
         joined = container.networks
         bridge = next((name for name in joined if without_segment(name) == first), first)
         target = f"/networks/{bridge}/disconnect"
         answer = await self._upstream.forward(request, target=target)
         await node.settle()
-        return _named(answer, node)
+        return _with_network_names(answer, node)
 
     async def _inspect(self, request: Request, container: str) -> Response:
         path = f"/v{request.version}/containers/{quote(container, safe='')}/json"
@@ -275,7 +277,7 @@ class Attaching:
 
     def _cluster_networks(self) -> Sequence[PlaneNetwork]:
         try:
-            node = self._node()
+            node = self._get_node()
         except LockedError:
             return ()
         return node.networks if node else ()
@@ -290,7 +292,11 @@ class Attaching:
     async def _check_encryption(self, request: Request, joined: Sequence[str]) -> None:
         """Raises InvalidArgumentError if a container in these engine networks could leak packets."""
         bridges = set(map(without_segment, joined))
-        encrypted = [n.name for n in self._encrypted_segments() if engine_name(n.id) in bridges]
+        encrypted = [
+            network.name
+            for network in self._encrypted_segments()
+            if engine_name(network.id) in bridges
+        ]
         if not encrypted:
             return
         answer = await self._upstream.ask("GET", f"/v{request.version}/networks")
@@ -304,8 +310,11 @@ class Attaching:
         if problem := clear_text_problem(encrypted, drivers):
             raise InvalidArgumentError(problem)
 
-    async def _foreign(self, request: Request, names: Sequence[str]) -> list[str]:
-        """Those that are no network of the engine.  Raises NotPermittedError for a bridge of ours."""
+    async def _list_unknown_to_engine(self, request: Request, names: Sequence[str]) -> list[str]:
+        """Return the names that are not networks of the engine.
+
+        Raises NotPermittedError for the name of one of swarmd's bridges.
+        """
         if not names:
             return []
         answer = await self._upstream.ask("GET", f"/v{request.version}/networks")
@@ -319,24 +328,24 @@ class Attaching:
         return [name for name, network in found.items() if network is None]
 
 
-def _not_found(name: str, error: NotFoundError) -> str:
+def _describe_not_found(name: str, error: NotFoundError) -> str:
     return f"Could not attach to network {name}: rpc error: code = NotFound desc = {error}"
 
 
-def _in(networks: TaskNetworks, network_id: NetworkID) -> TaskEndpoint:
+def _find_endpoint(networks: TaskNetworks, network_id: NetworkID) -> TaskEndpoint:
     name = engine_name(network_id)
     return next(
         endpoint for endpoint in networks.endpoints if without_segment(endpoint.network) == name
     )
 
 
-def _is_another(address: str, endpoint: TaskEndpoint) -> bool:
+def _is_other_address(address: str, endpoint: TaskEndpoint) -> bool:
     """Whether the user chose an IPv4 address that the leader did not give."""
     return "." in address and bool(endpoint.addresses) and address not in endpoint.addresses
 
 
-def _named(answer: Response, node: PlainNode) -> Response:
-    """A refusal that calls networks as users do."""
+def _with_network_names(answer: Response, node: PlainNode) -> Response:
+    """Replace the names of bridges in an error response with those of their cluster networks."""
     if answer.status < HTTPStatus.BAD_REQUEST or not isinstance(answer.body, bytes):
         return answer
     names = {network.id: network.name for network in node.networks}

@@ -18,10 +18,10 @@ from swarmd.model.networking.segments import engine_names
 from swarmd.wire.container_networks import NOBODY
 from swarmd.wire.standalone import OWN_SERVERS_LABEL
 
-#: So many networks that this node has left are known still: events of them may come.
-_REMEMBERED = 256
-#: Without it a text names no such bridge.
-_MARK = b'"' + engine_name(NetworkID("")).encode()
+#: How many networks stay known after this node has left them, since their events may still come.
+_MAX_REMEMBERED = 256
+#: JSON that lacks this prefix names none of swarmd's bridges.
+_BRIDGE_PREFIX = b'"' + engine_name(NetworkID("")).encode()
 
 
 class Known(msgspec.Struct, frozen=True):
@@ -32,7 +32,7 @@ class Known(msgspec.Struct, frozen=True):
     driver: str
 
 
-#: by the engine's name of its bridge
+#: The cluster networks, by the engine's names of their bridges.
 Bridges = Mapping[str, Known]
 
 
@@ -40,18 +40,18 @@ class KnownNetworks:
     """Maps this node's bridges to their cluster networks."""
 
     def __init__(self, here: Callable[[], Iterable[PlaneNetwork]]) -> None:
-        self._here = here
+        self._local_networks = here
         self._bridges: Bridges = {}
 
     def bridges(self) -> Bridges:
         """The networks by bridge name, including some that were removed recently."""
         now = {
             name: Known(network.id, network.name, network.driver)
-            for network in self._here()
+            for network in self._local_networks()
             for name in engine_names(network)
         }
         gone = [item for item in self._bridges.items() if item[0] not in now]
-        self._bridges = {**dict(gone[-_REMEMBERED:]), **now}
+        self._bridges = {**dict(gone[-_MAX_REMEMBERED:]), **now}
         return self._bridges
 
     def asked(self, filters: Filters) -> Filters:
@@ -65,25 +65,25 @@ class KnownNetworks:
         """Replace bridges with cluster networks in the engine's container documents."""
         bridges = self.bridges()
         return [
-            _container(_strip_own_settings(network, self._is_resolver), bridges)
-            if _MARK in bytes(network)
-            else network
-            for network in listed
+            _rename_in_container(_strip_own_settings(container, self._is_resolver), bridges)
+            if _BRIDGE_PREFIX in bytes(container)
+            else container
+            for container in listed
         ]
 
     def _is_resolver(self, address: str) -> bool:
         return any(
             endpoint.task_id == NO_TASK and address in endpoint.addresses
-            for network in self._here()
+            for network in self._local_networks()
             for endpoint in network.endpoints
         )
 
     def events(self, lines: bytes) -> bytes:
         """Replace bridges with cluster networks in complete lines of the engine's events."""
-        if _MARK not in lines:
+        if _BRIDGE_PREFIX not in lines:
             return lines
         bridges = self.bridges()
-        return b"".join(_event(line, bridges) for line in lines.splitlines(keepends=True))
+        return b"".join(_rename_in_event(line, bridges) for line in lines.splitlines(keepends=True))
 
 
 def _strip_own_settings(container: msgspec.Raw, is_resolver: Callable[[str], bool]) -> Document:
@@ -103,19 +103,24 @@ def _strip_own_settings(container: msgspec.Raw, is_resolver: Callable[[str], boo
         document = merged(document, HostConfig=merged(host, Dns=own))
     if mac := read(config.get("MacAddress"), str):
         settings = read(document.get("NetworkSettings"), Document) or {}
-        ends = read(settings.get("Networks"), dict[str, Document]) or {}
-        given = (read(end.get("IPAMConfig"), Document) or {} for end in ends.values())
+        endpoints = read(settings.get("Networks"), dict[str, Document]) or {}
+        given = (
+            read(endpoint.get("IPAMConfig"), Document) or {} for endpoint in endpoints.values()
+        )
         addresses = filter(None, (read(entry.get("IPv4Address"), str) for entry in given))
         if any(mac == mac_of((address,)) for address in addresses):
             document = merged(document, Config=merged(config, MacAddress=""))
     return document
 
 
-def _container(document: Document, bridges: Bridges) -> msgspec.Raw:
+def _rename_in_container(document: Document, bridges: Bridges) -> msgspec.Raw:
     settings = read(document.get("NetworkSettings"), Document) or {}
-    ends = read(settings.get("Networks"), dict[str, Document]) or {}
-    if any(bridge in bridges for bridge in ends):
-        shown = dict(_end(bridge, end, bridges.get(bridge)) for bridge, end in ends.items())
+    endpoints = read(settings.get("Networks"), dict[str, Document]) or {}
+    if any(bridge in bridges for bridge in endpoints):
+        shown = dict(
+            _rename_endpoint(bridge, endpoint, bridges.get(bridge))
+            for bridge, endpoint in endpoints.items()
+        )
         document = merged(document, NetworkSettings=merged(settings, Networks=shown))
     host = read(document.get("HostConfig"), Document) or {}
     known = bridges.get(read(host.get("NetworkMode"), str) or "")
@@ -124,18 +129,18 @@ def _container(document: Document, bridges: Bridges) -> msgspec.Raw:
     return msgspec.Raw(msgspec.json.encode(document))
 
 
-def _end(bridge: str, end: Document, known: Known | None) -> tuple[str, Document]:
-    """A container's place in one network, by the network's name, with the links that a user made."""
+def _rename_endpoint(bridge: str, endpoint: Document, known: Known | None) -> tuple[str, Document]:
+    """Return the network's name and a container's endpoint in it, with only the user's links."""
     if known is None:
-        return bridge, end
-    links = read(end.get("Links"), list[str])
+        return bridge, endpoint
+    links = read(endpoint.get("Links"), list[str])
     if links:
         own = [link for link in links if not link.startswith(f"{NOBODY}:")]
-        end = merged(end, Links=own or None)
-    return known.name, merged(end, NetworkID=known.id)
+        endpoint = merged(endpoint, Links=own or None)
+    return known.name, merged(endpoint, NetworkID=known.id)
 
 
-def _event(line: bytes, bridges: Bridges) -> bytes:
+def _rename_in_event(line: bytes, bridges: Bridges) -> bytes:
     document = read(line, Document) or {}
     actor = read(document.get("Actor"), Document) or {}
     attributes = read(actor.get("Attributes"), dict[str, str]) or {}

@@ -21,7 +21,7 @@ from swarmd.wire.times import parse_rfc3339
 
 #: Networks of every engine that Docker lists for the swarm too.
 LISTED_NETWORKS = ("host", "bridge")
-#: Those that a service may be attached to.
+#: The engine's networks that a service may be attached to.
 SERVICE_NETWORKS = (*LISTED_NETWORKS, "none")
 
 
@@ -77,7 +77,9 @@ def resolve(reference: str, networks: Sequence[Listed]) -> Listed | None:
     visible = [network for network in networks if not network.is_hidden]
     by_name = [network for network in visible if network.seen.name == reference]
     by_prefix = [network for network in visible if network.seen.id.startswith(reference)]
-    hidden = [n for n in networks if n.is_hidden and n.seen.name == reference]
+    hidden = [
+        network for network in networks if network.is_hidden and network.seen.name == reference
+    ]
     for found in (by_name, by_prefix if reference else [], hidden):
         if len(found) > 1:
             raise AmbiguousError("network", reference, len(found))
@@ -107,7 +109,7 @@ def prunable(networks: Sequence[Listed], filters: Filters, now: Timestamp) -> li
     """
     if unknown := sorted(filters.keys() - {"label", "label!", "until"}):
         raise BadRequestError(f"invalid filter '{unknown[0]}'")
-    until = _until(filters.get("until", ()), now)
+    until = _parse_until(filters.get("until", ()), now)
     return [
         seen
         for seen in (network.seen for network in networks if not network.is_hidden)
@@ -117,7 +119,7 @@ def prunable(networks: Sequence[Listed], filters: Filters, now: Timestamp) -> li
     ]
 
 
-def _until(values: Sequence[str], now: Timestamp) -> Timestamp | None:
+def _parse_until(values: Sequence[str], now: Timestamp) -> Timestamp | None:
     if len(values) > 1:
         raise BadRequestError("more than one until filter specified")
     try:
@@ -155,8 +157,8 @@ def _any_equal(values: Sequence[str] | None, text: str) -> bool:
 def _any_part(patterns: Sequence[str] | None, text: str) -> bool:
     """Whether a pattern is part of the text; `^` and `$` bind it to an end.
 
-    Docker takes regular expressions here.  Python's can be made to run for ever, Go's cannot, so
-    of those only the anchors are known.
+    Docker accepts regular expressions here.  A client could make Python's run forever, unlike Go's,
+    so only the anchors are supported.
     """
     return not patterns or any(_is_part(pattern, text) for pattern in patterns)
 

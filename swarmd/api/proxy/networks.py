@@ -56,21 +56,21 @@ class ClusterNetworks(Protocol):
         ...
 
 
-class _From(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
+class _ConfigFrom(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     network: str = ""
 
 
-class _Create(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
+class _CreateRequest(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     name: str = ""
     driver: str = ""
     scope: str = ""
     ingress: bool = False
     config_only: bool = False
-    config_from: _From | None = None
+    config_from: _ConfigFrom | None = None
     labels: dict[str, str] | None = None
 
 
-class _Pruned(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
+class _PruneResponse(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     networks_deleted: list[str] | None = None
 
 
@@ -86,7 +86,7 @@ class MergedNetworks:
     ) -> None:
         self._upstream = upstream
         self._cluster = cluster
-        #: returns when the managers know of containers that have just gone
+        #: Waits until the managers know of the containers that were just removed.
         self._settle = settle
         self._now = now
 
@@ -106,22 +106,26 @@ class MergedNetworks:
         answer = await self._upstream.forward(request)
         if answer.status != HTTPStatus.OK:
             return answer
-        cluster = [n for n in await self._of_cluster(request) if matches(n.seen, filters)]
+        cluster = [
+            network
+            for network in await self._list_cluster_networks(request)
+            if matches(network.seen, filters)
+        ]
         ids = {network.seen.id for network in cluster}
         local = [
-            n
-            for n in listed(answered(answer, list[msgspec.Raw]))
-            if not (n.is_hidden or n.seen.id in ids or request.rights.stacks)
+            network
+            for network in listed(answered(answer, list[msgspec.Raw]))
+            if not (network.is_hidden or network.seen.id in ids or request.rights.stacks)
         ]
         return respond.json([network.document for network in (*cluster, *local)])
 
     async def inspect(self, request: Request) -> Response:
         """Inspect a network.  For a cluster network, add this engine's containers."""
-        if not request.rights.is_root and (found := await self._for_limited(request)):
+        if not request.rights.is_root and (found := await self._find_for_limited_caller(request)):
             return respond.json(found.document)
         scope = request.query.get("scope", "")
-        local = [] if scope == "swarm" else await self._of_engine(request)
-        in_scope = [n for n in local if scope in ("", n.seen.scope)]
+        local = [] if scope == "swarm" else await self._list_engine_networks(request)
+        in_scope = [network for network in local if scope in ("", network.seen.scope)]
         if scope in ("", "swarm"):
             found = await self._find(request, in_scope)
         else:
@@ -136,26 +140,33 @@ class MergedNetworks:
             for bridge in local
             if bridge.seen.stands_for == found.seen.id
         ]
-        here = [answered(answer, Document) for answer in answers if answer.status == HTTPStatus.OK]
-        if not here:
+        bridges = [
+            answered(answer, Document) for answer in answers if answer.status == HTTPStatus.OK
+        ]
+        if not bridges:
             return respond.json(found.document)
-        members = (read(bridge.get("Containers"), Document) or {} for bridge in here)
-        containers = {key: member for some in members for key, member in some.items()}
+        members = (read(bridge.get("Containers"), Document) or {} for bridge in bridges)
+        containers = {key: member for of_bridge in members for key, member in of_bridge.items()}
         document = read(found.document, Document) or {}
         if found.seen.driver != "overlay":
-            # What the cluster cannot know of a network that each node makes by itself.
-            kept, ipam = (read(part.get("IPAM"), Document) or {} for part in (document, here[0]))
+            # Each node creates such a network by itself, so only the engine knows these details.
+            kept, ipam = (read(part.get("IPAM"), Document) or {} for part in (document, bridges[0]))
             if options := read(kept.get("Options"), dict[str, str]):
                 ipam = merged(ipam, Options=options)
-            document = merged(document, IPAM=ipam, Options=here[0].get("Options"))
+            document = merged(document, IPAM=ipam, Options=bridges[0].get("Options"))
         return respond.json(merged(document, Containers=containers))
 
-    async def _for_limited(self, request: Request) -> Listed | None:
-        """The cluster's network; None if the caller may see one of the engine's with that name."""
+    async def _find_for_limited_caller(self, request: Request) -> Listed | None:
+        """Return the cluster network that a limited caller names.  Raises NotFoundError.
+
+        Return None if the name means one of the engine's networks, and the caller may see it.
+        """
         reference = request.params["id"]
         found = resolve(reference, listed(await self._cluster.list(request)))
         may_be_local = request.method == "GET" and not request.rights.stacks
-        if found is None and not (may_be_local and resolve(reference, await self._local(request))):
+        if found is None and not (
+            may_be_local and resolve(reference, await self._list_user_networks(request))
+        ):
             raise NotFoundError("network", reference)
         return found
 
@@ -164,7 +175,7 @@ class MergedNetworks:
 
         An engine network may not have the name of a cluster network.
         """
-        spec = _decode_body(request.body, _Create)
+        spec = _decode_body(request.body, _CreateRequest)
         if NETWORK_LABEL in (spec.labels or {}):
             raise BadRequestError(f"label {NETWORK_LABEL} is reserved for swarmd: leave it out")
         if (spec.driver, spec.scope) == ("overlay", "local"):
@@ -175,25 +186,28 @@ class MergedNetworks:
                 "give each network its options"
             )
         # `docker stack deploy` sends no scope.
-        is_of_stack = not spec.scope and NAMESPACE_LABEL in (spec.labels or {})
-        is_cluster_s = not spec.config_only and (
+        is_stack_network = not spec.scope and NAMESPACE_LABEL in (spec.labels or {})
+        is_cluster_network = not spec.config_only and (
             spec.scope == "swarm"
             or spec.ingress
             or spec.driver == "overlay"
-            or (is_of_stack and spec.driver in LAN_DRIVERS)
+            or (is_stack_network and spec.driver in LAN_DRIVERS)
         )
-        others = await (self._local if is_cluster_s else self._of_cluster)(request)
+        if is_cluster_network:
+            others = await self._list_user_networks(request)
+        else:
+            others = await self._list_cluster_networks(request)
         if taken := next((other.seen for other in others if other.seen.name == spec.name), None):
             raise ConflictError(describe_taken_network(spec.name, taken.labels or {}))
-        if not is_cluster_s:
+        if not is_cluster_network:
             if not request.rights.is_root:
                 raise NotPermittedError(
                     "a network of one node needs the role administer: use the driver overlay"
                 )
             return await self._upstream.forward(request)
-        config = (spec.config_from or _From()).network
+        config = (spec.config_from or _ConfigFrom()).network
         if config and not any(network.seen.name == config for network in others):
-            # Docker too asks the manager alone.
+            # Docker also checks this only on the manager.
             return respond.error(404, f'configuration network "{config}" does not exist')
         try:
             return await self._cluster.create(request)
@@ -204,9 +218,9 @@ class MergedNetworks:
     async def remove(self, request: Request) -> Response:
         """Remove a network from the cluster or the engine, whichever owns it."""
         if request.rights.is_root:
-            found = await self._find(request, await self._of_engine(request))
+            found = await self._find(request, await self._list_engine_networks(request))
         else:
-            found = await self._for_limited(request)
+            found = await self._find_for_limited_caller(request)
         if found is None:
             return await self._upstream.forward(request)
         if found.is_hidden:
@@ -227,7 +241,7 @@ class MergedNetworks:
             answer = await self._upstream.forward(request, target=f"{request.path}?{query}")
             if answer.status != HTTPStatus.OK:
                 return answer
-            local = answered(answer, _Pruned).networks_deleted or []
+            local = answered(answer, _PruneResponse).networks_deleted or []
         cluster = await self._prune_cluster(request, filters)
         return respond.json({"NetworksDeleted": [*local, *cluster] or None})
 
@@ -238,17 +252,17 @@ class MergedNetworks:
         client's label and that of swarmd's bridges, it would spare nothing.
         """
         removed = []
-        for seen in prunable(await self._of_engine(request), filters, self._now()):
+        for seen in prunable(await self._list_engine_networks(request), filters, self._now()):
             answer = await self._upstream.ask("DELETE", f"/v{request.version}/networks/{seen.id}")
             if answer.status == HTTPStatus.NO_CONTENT:  # It refuses a network in use.
                 removed.append(seen.name)
         return removed
 
     async def _prune_cluster(self, request: Request, filters: Filters) -> Sequence[str]:
-        """The names of the cluster networks that nobody used."""
+        """Remove the cluster's unused networks, and return their names."""
         removed = []
         await self._settle()
-        for seen in prunable(await self._of_cluster(request), filters, self._now()):
+        for seen in prunable(await self._list_cluster_networks(request), filters, self._now()):
             try:
                 await self._cluster.remove(seen.id, request)
             except (PreconditionError, ConflictError):
@@ -261,7 +275,7 @@ class MergedNetworks:
         return removed
 
     async def _find(self, request: Request, local: Sequence[Listed]) -> Listed | None:
-        """The network that the path names; None if it can only be the engine's to say no."""
+        """Return the network that the path names, or None to let the engine report the error."""
         try:
             cluster = listed(await self._cluster.list(request))
         except LockedError as error:
@@ -287,23 +301,38 @@ class MergedNetworks:
         reference = request.params["id"]
         return resolve(reference, local) or resolve(
             reference,
-            [n for n in await self._of_cluster(request) if n.seen.id.startswith(reference)],
+            [
+                network
+                for network in await self._list_cluster_networks(request)
+                if network.seen.id.startswith(reference)
+            ],
         )
 
-    async def _of_engine(self, request: Request) -> Sequence[Listed]:
-        """All networks of the engine, our bridges too."""
+    async def _list_engine_networks(self, request: Request) -> Sequence[Listed]:
+        """Return all networks of the engine, including swarmd's bridges."""
         answer = await self._upstream.ask("GET", f"/v{request.version}/networks")
         return listed(answered(answer, list[msgspec.Raw])) if answer.status == HTTPStatus.OK else []
 
-    async def _local(self, request: Request) -> Sequence[Listed]:
-        """The user's own networks of the engine; none while it is away, as the cluster goes on."""
+    async def _list_user_networks(self, request: Request) -> Sequence[Listed]:
+        """Return the engine's networks without swarmd's bridges.
+
+        The list is empty while the engine is down, so that cluster networks keep working.
+        """
         try:
-            return [network for network in await self._of_engine(request) if not network.is_hidden]
+            return [
+                network
+                for network in await self._list_engine_networks(request)
+                if not network.is_hidden
+            ]
         except EngineError:
             return []
 
-    async def _of_cluster(self, request: Request) -> Sequence[Listed]:
-        """All networks of the cluster; none while it cannot tell, as standalone containers go on."""
+    async def _list_cluster_networks(self, request: Request) -> Sequence[Listed]:
+        """Return all networks of the cluster.
+
+        The list is empty while the cluster is unavailable, so that standalone containers keep
+        working.
+        """
         try:
             return listed(await self._cluster.list(request))
         except UnavailableError:
@@ -316,7 +345,10 @@ def _list_exact_names(network: Listed) -> tuple[str, ...]:
 
 
 def _decode_body(body: bytes, kind: type[R]) -> R:
-    """What is read of a request; nothing of one that is no such JSON, as whoever gets it will say."""
+    """Decode a request's body, or return the defaults if it is invalid.
+
+    The engine or the leader gets the same body, and reports the error.
+    """
     try:
         return decode(body, kind)
     except (msgspec.DecodeError, UnicodeDecodeError):

@@ -47,7 +47,7 @@ async def relay(
 
 
 def _body(request: web.BaseRequest) -> AsyncIterator[bytes] | None:
-    """The client's body as it comes; None if there is none, so that none is announced."""
+    """Return the client's body as a stream, or None so that no body is announced."""
     return request.content.iter_any() if request.body_exists else None
 
 

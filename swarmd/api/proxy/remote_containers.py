@@ -22,26 +22,26 @@ from swarmd.model.ids import NodeID
 from swarmd.store.find import find_container
 from swarmd.store.view import View
 
-#: What may be asked of a container from afar.
-_ASKED = frozenset(
+#: The calls that are forwarded to a container on another node.
+_REMOTE_CALLS = frozenset(
     ("archive", "attach", "changes", "exec", "export", "json", "logs", "resize", "stats", "top")
 )
 #: What `docker inspect` asks the engine for, if no container has the name.
 _ENGINE_OBJECTS = {"image": "/images/{}/json", "network": "/networks/{}", "volume": "/volumes/{}"}
-#: How long another node's first answer is waited for, to learn its version.
-_GLANCE_S = 15.0
-#: Characters of a container's id.
-_WHOLE_ID = 64
-#: So many answers are kept in mind.
-_MAX_KNOWN = 4096
-#: Of another node's answer that is read here: its version, or the id of a command.
+#: How long to wait for another node to report its API versions.
+_VERSION_TIMEOUT_S = 15.0
+#: The length of a container's full id.
+_FULL_ID_CHARS = 64
+#: The maximum number of remembered container ids, and of exec ids.
+_MAX_REMEMBERED = 4096
+#: The size limit for the responses of other nodes that are parsed here: versions and exec ids.
 _MAX_BYTES = 32 * 1024
 
 
 T = TypeVar("T")
 
 
-class _Made(msgspec.Struct, frozen=True):
+class _CreatedExec(msgspec.Struct, frozen=True):
     """The answer to `exec`."""
 
     id: str = msgspec.field(name="Id")
@@ -66,13 +66,13 @@ class Swarm(Protocol):
 class Target(msgspec.Struct, frozen=True, kw_only=True):
     """Where to send a request about a container."""
 
-    #: without version and query; the container is named by its id
+    #: The path without version and query.  It names the container by its id.
     path: str
     #: the other node's swarmd; None: the container is on this node
     upstream: Upstream | None = None
     #: the container's node, if the response has an exec id that later requests refer to
     command_at: NodeID | None = None
-    #: of a task on another node, in which a command is to run
+    #: The task's id, if the request creates an exec instance in a task on another node.
     task_id: str = ""
 
 
@@ -82,14 +82,14 @@ class RemoteContainers:
     def __init__(
         self, here: Upstream, swarm: Swarm, socket_of: Callable[[NodeID], Awaitable[str]]
     ) -> None:
-        self._here = here
+        self._local_engine = here
         self._swarm = swarm
         self._socket_of = socket_of
         self._nodes: dict[NodeID, Upstream] = {}
         self._opening = asyncio.Lock()
-        #: whole ids of containers of this host, there or gone
-        self._own: dict[str, None] = {}
-        #: commands in containers of other nodes
+        #: The full ids of this host's containers, including removed ones.
+        self._local_ids: dict[str, None] = {}
+        #: The node of each exec instance that was created on another node.
         self._commands: dict[str, NodeID] = {}
 
     async def find(self, path: str) -> Target | None:
@@ -103,8 +103,12 @@ class RemoteContainers:
         reference = unquote(rest[0])
         if noun == "exec":
             node_id = self._commands.get(reference)
-            return None if node_id is None else Target(path=path, upstream=await self._at(node_id))
-        if rest[1] not in _ASKED or not reference:
+            return (
+                None
+                if node_id is None
+                else Target(path=path, upstream=await self._connect_to_node(node_id))
+            )
+        if rest[1] not in _REMOTE_CALLS or not reference:
             return None
         return await self._find(reference, rest[1:])
 
@@ -114,7 +118,7 @@ class RemoteContainers:
         except SwarmError:
             return None  # no manager: it knows no tasks but its own
         try:
-            if reference in self._own or await self._is_own(reference):
+            if reference in self._local_ids or await self._is_local(reference):
                 return None
         except EngineError:
             # The name may be a local container's, so only tasks are looked up.
@@ -122,7 +126,7 @@ class RemoteContainers:
         else:
             found = await self._resolve(view, reference)
             if found is None and (advice := lookup.task_advice(view, reference)):
-                raise _no_such(reference, advice)
+                raise _make_not_found_error(reference, advice)
         if found is None:
             return None
         path = "/".join(("", "containers", quote(found.container_id, safe=""), *asked))
@@ -135,15 +139,15 @@ class RemoteContainers:
         return Target(path=path, upstream=upstream, command_at=command_at, task_id=task_id)
 
     async def api_of(self, node_id: NodeID | None) -> Upstream:
-        """What answers for the containers of a node; None stands for this one."""
+        """Return the API that answers for a node's containers.  None stands for this node."""
         if node_id is None or node_id == self._swarm.own_id():
-            return self._here
+            return self._local_engine
         node = self._swarm.view().nodes().get(node_id)
         release = node.description.engine.engine_version if node and node.description else ""
-        return await self._at(node_id, release)
+        return await self._connect_to_node(node_id, release)
 
     def local_task(self, container: str) -> str:
-        """The id of the task of this node that a reference means; empty if a manager knows none."""
+        """Return the id of this node's task that a reference means, or "" if none is known."""
         try:
             task = find_container(self._swarm.view(), container)
         except SwarmError:
@@ -157,33 +161,40 @@ class RemoteContainers:
         found = lookup.matches(view, inventory, reference)
         if not found:
             if inventory.silent:
-                raise _no_such(reference, lookup.silence(view, inventory))
+                raise _make_not_found_error(reference, lookup.silence(view, inventory))
             return None
         if len(found) == 1 and found[0].is_task:
             return found[0]
         # `docker inspect` tries containers first, and other kinds only after a 404.
         if kind := lookup.other_kind(view, reference) or await self._engine_kind(reference):
             advice = f"Use the container's id: {lookup.describe(view, found)}"
-            raise _no_such(reference, f"On this manager, that name means the {kind}. {advice}")
+            raise _make_not_found_error(
+                reference, f"On this manager, that name means the {kind}. {advice}"
+            )
         return lookup.choose(view, inventory, reference, found)
 
     async def _engine_kind(self, reference: str) -> str:
         for kind, path in _ENGINE_OBJECTS.items():
-            answer = await self._here.ask("GET", path.format(quote(reference, safe="")))
+            answer = await self._local_engine.ask("GET", path.format(quote(reference, safe="")))
             if answer.status == HTTPStatus.OK:
                 return kind
         return ""
 
-    async def _is_own(self, reference: str) -> bool:
-        answer = await self._here.ask("GET", f"/containers/{quote(reference, safe='')}/json")
+    async def _is_local(self, reference: str) -> bool:
+        answer = await self._local_engine.ask(
+            "GET", f"/containers/{quote(reference, safe='')}/json"
+        )
         if answer.status == HTTPStatus.NOT_FOUND:
             return False
-        if len(reference) == _WHOLE_ID:  # names, and the beginnings of ids, are given again
-            _keep(self._own, reference, None)
+        if len(reference) == _FULL_ID_CHARS:  # names, and the beginnings of ids, are given again
+            _remember(self._local_ids, reference, None)
         return True
 
-    async def _at(self, node_id: NodeID, release: str = "") -> Upstream:
-        """A node's API.  Its versions are asked again if its engine has another `release` now."""
+    async def _connect_to_node(self, node_id: NodeID, release: str = "") -> Upstream:
+        """Return a node's API.
+
+        Its versions are refreshed if its engine has another `release` now.
+        """
         async with self._opening:
             upstream = self._nodes.get(node_id)
             if upstream is None:
@@ -191,16 +202,16 @@ class RemoteContainers:
                 await upstream.open()
                 self._nodes[node_id] = upstream
         if not upstream.facts.server or release not in upstream.facts.server:
-            await upstream.refresh(_GLANCE_S)
+            await upstream.refresh(_VERSION_TIMEOUT_S)
         return upstream
 
     def remember(self, there: Target, answer: Response) -> None:
         """Record the node of a new exec instance, because later requests give only its id."""
         if there.command_at is not None and answer.status == HTTPStatus.CREATED:
-            made = answered(answer, _Made)
+            made = answered(answer, _CreatedExec)
             if self._commands.get(made.id, there.command_at) != there.command_at:
                 raise ConflictError("the container's node answered with another node's exec id")
-            _keep(self._commands, made.id, there.command_at)
+            _remember(self._commands, made.id, there.command_at)
 
     async def close(self) -> None:
         """Ends all requests under way."""
@@ -208,13 +219,13 @@ class RemoteContainers:
             await upstream.close()
 
 
-def _no_such(reference: str, why: str) -> EngineError:
-    """Begins like the engine's error, which clients compare."""
+def _make_not_found_error(reference: str, why: str) -> EngineError:
+    """Make a 404 whose message begins like the engine's, because clients match on that."""
     return EngineError(HTTPStatus.NOT_FOUND, f"No such container: {reference}. {why}")
 
 
-def _keep(known: dict[str, T], key: str, value: T) -> None:
-    """The oldest goes when there is no room."""
-    while len(known) >= _MAX_KNOWN:
+def _remember(known: dict[str, T], key: str, value: T) -> None:
+    """Add an entry, and evict the oldest if there is no room."""
+    while len(known) >= _MAX_REMEMBERED:
         del known[next(iter(known))]
     known[key] = value

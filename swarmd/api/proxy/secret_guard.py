@@ -1,8 +1,9 @@
 """Keeps the secrets of tasks out of `docker cp`.
 
-They are bind mounts, which the engine copies like any file.  A proxy that lets a monitor send only
-GET requests would so give away every secret in use.  The engine's other answers hold no mounts:
-`export` has empty files in their places, and `HEAD archive` tells only a size and a mode.
+Secrets are bind mounts, which the engine copies like any file.  Even a proxy that lets a monitor
+send only GET requests would therefore give away every secret in use.  The engine's other answers
+hold no mounts: `export` has empty files in their places, and `HEAD archive` tells only a size and a
+mode.
 """
 
 import base64
@@ -34,7 +35,7 @@ class _Container(msgspec.Struct, frozen=True, rename="pascal"):
 
 
 class _Stat(msgspec.Struct, frozen=True, rename="camel"):
-    #: absolute, and free of links; empty if the file is no link
+    #: The link's absolute and fully resolved target, or empty if the file is not a link.
     link_target: str = ""
 
 
@@ -44,7 +45,8 @@ class SecretGuard:
     def __init__(self, engine: Upstream, root: str, has_secrets: Callable[[TaskID], bool]) -> None:
         self._engine = engine
         self._has_secrets = has_secrets
-        #: has a folder with the secrets and configs of each task, named by the task's id
+        #: The folder that has one subfolder of secrets and configs per task, named by the task's
+        #: id.
         self._root = root
 
     async def checked(self, reference: str, query: str) -> str:
@@ -54,7 +56,7 @@ class SecretGuard:
         """
         path = parse_qs(query, True, errors="surrogateescape").get("path", [""])[0]
         answer = await self._engine.ask("GET", f"/containers/{quote(reference, safe='')}/json")
-        container = answered(_accepted(answer), _Container)
+        container = answered(_require_ok(answer), _Container)
         paths = _Paths(self._engine, container.id)
         for mount in filter(self._is_secret, container.mounts or ()):
             asked = await paths.resolved(path)
@@ -66,7 +68,7 @@ class SecretGuard:
                     "another path, read the file with `docker exec`, or start swarmd on the "
                     "container's node with --allow-secret-copies",
                 )
-        return _query(path)
+        return _encode_query(path)
 
     def _is_secret(self, mount: _Mount) -> bool:
         """A config's template can include the secrets of its task, so configs count too."""
@@ -90,14 +92,14 @@ class _Paths:
             found = posixpath.join(found, name)
             if exists:
                 if found not in self._known:
-                    self._known[found] = await self._followed(found)
+                    self._known[found] = await self._follow_link(found)
                 target = self._known[found]
                 found = target or found
                 exists = target is not None
         return found
 
-    async def _followed(self, path: str) -> str | None:
-        target = f"/containers/{self._container_id}/archive?{_query(path)}"
+    async def _follow_link(self, path: str) -> str | None:
+        target = f"/containers/{self._container_id}/archive?{_encode_query(path)}"
         answer = await self._engine.ask("HEAD", target)
         if answer.status == HTTPStatus.NOT_FOUND:
             return None
@@ -110,12 +112,12 @@ class _Paths:
         return stat.link_target or path
 
 
-def _query(path: str) -> str:
+def _encode_query(path: str) -> str:
     return urlencode({"path": path}, errors="surrogateescape")
 
 
-def _accepted(answer: Response) -> Response:
-    """Raises the engine's refusal, such as "No such container"."""
+def _require_ok(answer: Response) -> Response:
+    """Return the response, or raise the engine's error, such as "No such container"."""
     if answer.status != HTTPStatus.OK:
         raise EngineError(answer.status, answered(answer, dict[str, str]).get("message", ""))
     return answer

@@ -22,7 +22,7 @@ from swarmd.health.doctor.host_findings import near_limits
 from swarmd.store.entry import FEATURE_LEVEL
 
 #: How long a ping waits for the engine before it answers from what is known.
-_GLANCE_S = 1.0
+_REFRESH_TIMEOUT_S = 1.0
 
 
 class SwarmStatus(Protocol):
@@ -68,7 +68,7 @@ class Merged:
         self._swarm = swarm
         #: swarmd's own version, shown as a component of the server
         self._release = release
-        #: "info" and "version" as last seen
+        #: The last seen documents of "info" and "version".
         self._seen: dict[str, Document] = {}
 
     def handlers(self) -> Mapping[str, Handler]:
@@ -84,7 +84,7 @@ class Merged:
 
     async def ping(self, request: Request) -> Response:
         """Answer a ping with the headers from which a client chooses API version and flags."""
-        await self._upstream.refresh(_GLANCE_S)
+        await self._upstream.refresh(_REFRESH_TIMEOUT_S)
         facts = self._upstream.facts
         headers = {
             **facts.headers,
@@ -99,8 +99,8 @@ class Merged:
 
     async def version(self, request: Request) -> Response:
         """The engine's `/version`, with swarmd's API versions and swarmd as a component."""
-        await self._upstream.refresh(_GLANCE_S)
-        document = await self._document("version", request)
+        await self._upstream.refresh(_REFRESH_TIMEOUT_S)
+        document = await self._fetch_document("version", request)
         if isinstance(document, Response):
             return document
         offered = str(self._upstream.facts.offered)
@@ -121,15 +121,15 @@ class Merged:
         """The engine's `/info`, with swarmd's `Swarm` field."""
         if request.query.get("only") == "swarm":  # an engine runs programs for its part
             return respond.json({"Swarm": self._swarm.section()})
-        document = await self._document("info", request)
+        document = await self._fetch_document("info", request)
         if isinstance(document, Response):
             return document
         section = self._swarm.section()
-        said = section.get("Warnings")
-        said = [*(said if isinstance(said, list) else ()), *self._limit_warnings()]
-        if said:
+        reported = section.get("Warnings")
+        warnings = [*(reported if isinstance(reported, list) else ()), *self._limit_warnings()]
+        if warnings:
             known = read(document.get("Warnings"), list[str]) or []
-            document = merged(document, Warnings=[*known, *said])
+            document = merged(document, Warnings=[*known, *warnings])
         return respond.json(merged(document, Swarm=section))
 
     def _limit_warnings(self) -> list[str]:
@@ -138,8 +138,8 @@ class Merged:
             for found in near_limits(self._limits())
         ]
 
-    async def _document(self, name: str, request: Request) -> Document | Response:
-        """The engine's document, fresh or as last seen; or its refusal."""
+    async def _fetch_document(self, name: str, request: Request) -> Document | Response:
+        """Return the engine's document or error, or the last seen document while it is down."""
         try:
             answer = await self._upstream.forward(request)
         except EngineError as error:
@@ -162,20 +162,26 @@ class Merged:
         return await self._upstream.forward(request)
 
     async def volume_remove(self, request: Request) -> Response:
-        """Remove a kept volume with its holder.  The engine answers for any other, and for a refusal."""
+        """Remove a kept volume together with the container that holds it.
+
+        The engine answers for any other volume, and for one that cannot be removed.
+        """
         if (kept := self._get_kept()) and await kept.remove_if_kept(request.params["id"]):
             return respond.empty()
         return await self._upstream.forward(request)
 
     async def volume_prune(self, request: Request) -> Response:
-        """Forward to the engine, once the kept volumes are held: `system prune` has just removed the holders."""
+        """Restore the holders of kept volumes, then forward the prune to the engine.
+
+        `system prune` has just removed those containers.
+        """
         if kept := self._get_kept():
             await kept.restore_holders()
         return await self._upstream.forward(request)
 
 
 def _with_api_version(component: Document, offered: str) -> Document:
-    """The engine's component tells the API version a second time."""
+    """Set the API version in the "Engine" component, which repeats it."""
     if read(component.get("Name"), str) != "Engine":
         return component
     details = read(component.get("Details"), Document) or {}

@@ -1,4 +1,4 @@
-"""The engine behind the API: its answers for the merged paths, and what is known of it.
+"""The HTTP client for the engine behind the API, with the facts last seen about that engine.
 
 Every request opens a connection of its own: a unix socket costs a tenth of a millisecond, and a
 connection that was kept over an engine's restart would fail a POST that cannot be repeated.
@@ -20,12 +20,12 @@ from swarmd.engine.version import ApiVersion, parse_version
 from swarmd.errors import EngineError
 from swarmd.lib.reading import up_to
 
-#: Merged paths answer from memory or a lock of the engine; image lists can take seconds.
-_ASK_S = 30.0
+#: The timeout of `ask`.  The engine answers most calls at once, but image lists can take seconds.
+_ASK_TIMEOUT_S = 30.0
 _CHUNK_BYTES = 256 * 1024
 _HEADER_BYTES = 1024 * 1024
 
-#: RFC 9110 §7.6.1 and what the two ends of a connection agree on between themselves.
+#: The headers that concern only one connection (RFC 9110 §7.6.1), and Expect and Host.
 _HOP_BY_HOP = frozenset(
     {
         "connection",
@@ -42,8 +42,9 @@ _HOP_BY_HOP = frozenset(
     }
 )
 
-#: What an answer of ours says for itself: its own length, and the version that is offered here.
-_OURS = frozenset({"content-length", "api-version"})
+#: swarmd sets these headers itself: its body may have another length, and it offers its own
+#: version.
+_OWN_HEADERS = frozenset({"content-length", "api-version"})
 
 
 def end_to_end(headers: Mapping[str, str]) -> list[tuple[str, str]]:
@@ -67,9 +68,9 @@ class Upstream:
 
     def __init__(self, socket_path: str, most_bytes: int = sys.maxsize) -> None:
         self.socket_path = socket_path
-        #: of an answer that is read as a whole
+        #: The size limit for a response that is read as a whole.
         self._most_bytes = most_bytes
-        #: as last seen
+        #: The engine's facts as last seen.
         self.facts = EngineFacts()
         self._session: aiohttp.ClientSession | None = None
 
@@ -125,7 +126,7 @@ class Upstream:
         """Return the engine's whole response, even an error.  Raises EngineError without one."""
         try:
             async with (
-                asyncio.timeout(_ASK_S),
+                asyncio.timeout(_ASK_TIMEOUT_S),
                 self.request(
                     method, path, headers=headers, body=io.BytesIO(body) if body else None
                 ) as answer,
@@ -136,7 +137,7 @@ class Upstream:
                 kept = {
                     name: value
                     for name, value in end_to_end(answer.headers)
-                    if name.lower() not in _OURS
+                    if name.lower() not in _OWN_HEADERS
                 }
                 return Response(status=answer.status, headers=kept, body=data)
         except TimeoutError as error:
@@ -147,7 +148,9 @@ class Upstream:
         self, request: Request, *, target: str = "", body: bytes | None = None
     ) -> Response:
         """Send a client's request through `ask`, optionally with another target or body."""
-        headers = [(n, v) for n, v in end_to_end(request.headers) if n != "content-length"]
+        headers = [
+            (name, value) for name, value in end_to_end(request.headers) if name != "content-length"
+        ]
         path = f"/v{request.version}{target or request.target}"
         body = request.body if body is None else body
         return await self.ask(request.method, path, headers=headers, body=body or None)
@@ -157,16 +160,16 @@ class Upstream:
         with contextlib.suppress(EngineError, TimeoutError):
             async with asyncio.timeout(limit_s):
                 async with self.request("GET", "/_ping") as pong:
-                    facts = _facts(pong.headers)
+                    facts = _parse_facts(pong.headers)
                 if (facts.newest, facts.server) == (self.facts.newest, self.facts.server):
                     oldest = self.facts.oldest
                 else:
-                    oldest = _oldest(await self.ask("GET", "/version"))
+                    oldest = _parse_oldest_version(await self.ask("GET", "/version"))
                 self.facts = msgspec.structs.replace(facts, oldest=oldest)
 
 
-def _facts(headers: Mapping[str, str]) -> EngineFacts:
-    """What the headers of an answer to `/_ping` tell; all but the oldest version."""
+def _parse_facts(headers: Mapping[str, str]) -> EngineFacts:
+    """Read the engine's facts, except its oldest version, from the headers of a ping."""
     return EngineFacts(
         newest=parse_version(headers.get("Api-Version", "")) or EngineFacts().newest,
         server=headers.get("Server", ""),
@@ -176,8 +179,8 @@ def _facts(headers: Mapping[str, str]) -> EngineFacts:
     )
 
 
-def _oldest(answer: Response) -> ApiVersion:
-    """The oldest version that an answer to `/version` tells."""
+def _parse_oldest_version(answer: Response) -> ApiVersion:
+    """Read the oldest supported API version from the response to `/version`."""
     assert isinstance(answer.body, bytes)
     try:
         said = msgspec.json.decode(answer.body, type=_Version).min_api_version
