@@ -1,5 +1,10 @@
 """Docker's HTTP API: swarmd answers requests about the swarm and passes the rest to the engine.
 
+Whichever manager a client asks about the cluster's objects, it gets the leader's answer, and a
+write takes effect at most once.  `leader` keeps this invariant: it forwards such requests, and
+retries a write under the same request id.  `routes` names the role and the scope of every route,
+and `server` and `dispatch` check them before a handler runs.
+
 The path of a request.  From `dispatch` on, no code deals with HTTP or sockets.
 
     listen socket_activation  bind the sockets, or take them from systemd

@@ -1,7 +1,8 @@
-"""Names the clients of the requests that can reveal secrets, and of refused ones, in the log and in the history.
+"""Records who made a request that can reveal secrets, and who was refused.
 
-The log always gets its line.  The history needs a leader, and a backup or an `exec` must work
-without one.  So a failure to record is logged, and the request goes on.
+Such a request is written to the log and to the history.  The history needs a leader, but a backup
+or an `exec` must work without one.  A failure to record is therefore only logged, and the request
+goes on.
 """
 
 import asyncio
@@ -23,7 +24,7 @@ from swarmd.ports import Seconds
 
 log = logging.getLogger(__name__)
 
-#: Route → what its client gets.
+#: The log message for each audited route.
 _ROUTES = {
     "backup": "a client took a backup",
     "backup_keys_reveal": "a client read the password of the backups",
@@ -32,18 +33,20 @@ _ROUTES = {
     "user_list": "a client read the users and their password hashes",
 }
 #: The console reads the users every few seconds.
-_POLLED = "user_list"
-#: The engine allows slashes in the name.
-_OF_CONTAINER = re.compile(r"/containers/(.+)/(archive|attach|attach/ws|exec|export)", re.DOTALL)
+_POLLED_ROUTE = "user_list"
+#: Matches the paths that give access to a container.  The engine allows slashes in its name.
+_CONTAINER_ACCESS_PATH = re.compile(
+    r"/containers/(.+)/(archive|attach|attach/ws|exec|export)", re.DOTALL
+)
 #: A client that repeats itself is recorded once in this time, so that it evicts no other events.
-_REPEAT_S: Seconds = 3600.0
-#: The same for the commands of a token, which is a person's or a job's.
-_REPEAT_OF_TOKEN_S: Seconds = 10.0
-#: Of one caller's different refusals, the history gets this many in `_REPEAT_S`.
+_REPEAT_INTERVAL_S: Seconds = 3600.0
+#: The same interval for the commands of a token, which belongs to one person or job.
+_TOKEN_REPEAT_INTERVAL_S: Seconds = 10.0
+#: The history gets at most this many different refusals of one caller per repeat interval.
 _MAX_REFUSALS = 20
-_MAX_KNOWN = 4096
-_TEXT_CHARS = 1000
-_RECORD_S: Seconds = 1.0
+_MAX_REMEMBERED = 4096
+_MAX_REASON_CHARS = 1000
+_RECORD_TIMEOUT_S: Seconds = 1.0
 
 
 class _Answer(msgspec.Struct, rename="pascal"):
@@ -56,7 +59,10 @@ class _Planned(msgspec.Struct, rename="pascal"):
 
 
 def planned_refusal(route: str, response: Response) -> Response | None:
-    """The first refusal in a plan.  A limited client plans each deployment, and stops there."""
+    """Return the first refusal among the answers of a plan, or None.
+
+    A limited client plans each deployment first, and does not send one that would be refused.
+    """
     if route != "plan" or response.status != HTTPStatus.OK:
         return None
     refused = (
@@ -70,13 +76,16 @@ def planned_refusal(route: str, response: Response) -> Response | None:
 
 
 def container_access(path: str) -> tuple[str, str]:
-    """The container, and the call by which a path reaches into it; both empty if it does not."""
-    found = _OF_CONTAINER.fullmatch(unquote(path))
+    """Return the container and the call, such as `exec`, of a path that accesses a container.
+
+    Both are empty for any other path.
+    """
+    found = _CONTAINER_ACCESS_PATH.fullmatch(unquote(path))
     return (found[1], found[2]) if found else ("", "")
 
 
 class Trace:
-    """Logs and records for one daemon."""
+    """Writes one daemon's audit trail to the log and to the history."""
 
     def __init__(
         self, front: RequestRouter, own_id: Callable[[], str], now: Callable[[], Seconds]
@@ -84,60 +93,66 @@ class Trace:
         self._front = front
         self._own_id = own_id
         self._now = now
-        #: client and object → when it was last recorded, oldest first
+        #: When each pair of client and subject was last recorded, oldest first.
         self._recorded: dict[tuple[str, str], Seconds] = {}
 
     async def answered(self, route: str, request: Request) -> None:
         """Note a request that a handler has granted."""
         if route not in _ROUTES:
             return
-        client = _client(request)
+        client = _describe_client(request)
         if self._is_repeated(client, route):
             return
         log.info(_ROUTES[route], extra={"client": client})
-        if route == _POLLED:
+        if route == _POLLED_ROUTE:
             self._remember(client, route)
         elif route == "backup":
             await self._record(request, Cause.BACKUP, self._own_id())
 
     async def reached(self, request: Request, task_id: str) -> None:
-        """Note a request for a container.  `task_id` is empty unless a manager knows it as a task."""
+        """Record that a client accesses a container.
+
+        `task_id` is empty unless a manager knows the container as a task.
+        """
         container, call = container_access(request.path)
-        client = _client(request)
+        client = _describe_client(request)
         extra = {"client": client, "container": container, "request": f"{request.method} {call}"}
         if path := request.query.get("path"):
             extra["path"] = path
         log.info("a client reaches into a container", extra=extra)
-        within = _REPEAT_OF_TOKEN_S if request.caller else _REPEAT_S
+        within = _TOKEN_REPEAT_INTERVAL_S if request.caller else _REPEAT_INTERVAL_S
         is_new = task_id and call == "exec" and not self._is_repeated(client, task_id, within)
         if is_new and await self._record(request, Cause.EXEC, task_id):
             self._remember(client, task_id)
 
     async def refused(self, request: Request, response: Response) -> None:
-        """Note a response, if it refuses a caller for its rights."""
+        """Record the response if it refuses a caller for lack of rights."""
         if request.caller is None or response.status != HTTPStatus.FORBIDDEN:
             return
         assert isinstance(response.body, bytes)
         name = request.caller.name
-        text = msgspec.json.decode(response.body)["message"][:_TEXT_CHARS]
-        log.warning("a request was refused", extra={"client": _client(request), "reason": text})
+        text = msgspec.json.decode(response.body)["message"][:_MAX_REASON_CHARS]
+        log.warning(
+            "a request was refused", extra={"client": _describe_client(request), "reason": text}
+        )
         recent = sum(self._is_repeated(*key) for key in self._recorded if key[0] == name)
         if recent < _MAX_REFUSALS and not self._is_repeated(name, text):
             self._remember(name, text)
             await self._record(request, Cause.REFUSAL, self._own_id(), text)
 
-    def _is_repeated(self, client: str, what: str, within: Seconds = _REPEAT_S) -> bool:
+    def _is_repeated(self, client: str, what: str, within: Seconds = _REPEAT_INTERVAL_S) -> bool:
         last = self._recorded.get((client, what))
         return last is not None and self._now() - last < within
 
     def _remember(self, client: str, what: str) -> None:
         self._recorded.pop((client, what), None)
         self._recorded[client, what] = self._now()
-        if len(self._recorded) > _MAX_KNOWN:
+        if len(self._recorded) > _MAX_REMEMBERED:
             del self._recorded[next(iter(self._recorded))]
 
     async def _record(self, request: Request, cause: Cause, object_id: str, text: str = "") -> bool:
-        asked = msgspec.structs.replace(
+        """Add an event to the history, and return whether the leader confirmed it."""
+        history_request = msgspec.structs.replace(
             request,
             method="POST",
             target=f"/swarmd/history/{cause.value}/{object_id}",
@@ -152,8 +167,8 @@ class Trace:
             caller=None,
         )
         try:
-            async with asyncio.timeout(_RECORD_S):
-                answer = await self._front.answer(f"history_{cause.value}", asked)
+            async with asyncio.timeout(_RECORD_TIMEOUT_S):
+                answer = await self._front.answer(f"history_{cause.value}", history_request)
         except TimeoutError:
             reason = "no leader answered in time"
         else:
@@ -165,6 +180,6 @@ class Trace:
         return False
 
 
-def _client(request: Request) -> str:
-    """As the history names it.  Raises BadRequestError."""
+def _describe_client(request: Request) -> str:
+    """Return the client's name as the history shows it.  Raises BadRequestError."""
     return f"{request.with_user().principal}@{request.origin}"

@@ -43,7 +43,7 @@ if TYPE_CHECKING:
 
 #: Computes a request's changes from a view and the cluster time; raises SwarmError to refuse.
 Decide: TypeAlias = Callable[[View, Timestamp], Sequence[Change]]
-#: Which tasks a reader of logs wants to see, as of a view.
+#: Selects from a view the tasks whose logs a client wants to read.
 SelectTasks: TypeAlias = Callable[[View], Iterable[Task]]
 
 
@@ -52,17 +52,17 @@ class Cluster(Protocol):
 
     @property
     def registries(self) -> Registries:
-        """This node's way to registries and credential programs."""
+        """This node's client for registries and credential helpers."""
         ...
 
     @property
     def notifier(self) -> Notifier:
-        """This node's way to the receivers of notifications."""
+        """This node's client for the receivers of notifications."""
         ...
 
     @property
     def dns_zones(self) -> DnsZones:
-        """This node's way to DNS providers."""
+        """This node's client for DNS providers."""
         ...
 
     def standing(self) -> Standing:
@@ -82,7 +82,7 @@ class Cluster(Protocol):
         ...
 
     async def write(self, write: Write) -> Version:
-        """`Store.write`: on the leader; raises NoLeaderError elsewhere."""
+        """Commit a write, as `Store.write` does.  Raises NoLeaderError except on the leader."""
         ...
 
     async def wait_applied(self, index: Version) -> None:
@@ -98,7 +98,7 @@ class Cluster(Protocol):
         ...
 
     async def problems(self) -> Found:
-        """What is wrong now.  Leader only."""
+        """Return the swarm's current problems.  Leader only."""
         ...
 
     async def measure_clock_offset(self) -> int:
@@ -170,11 +170,11 @@ class Call:
     def __init__(self, cluster: Cluster, request: Request, request_id: RequestID) -> None:
         self.cluster = cluster
         self.request = request
-        #: the same when the request is repeated after an unknown outcome
+        #: The id stays the same when the request is retried after an unknown outcome.
         self.request_id = request_id
-        #: index of the state that shows what was written; 0 = nothing
+        #: The log index at which the write is visible, or 0 if nothing was written.
         self.index = Version(0)
-        #: for the revision that the write makes, if it changes a stack
+        #: The author of the revision that the write creates if it changes a stack.
         self.author = _author(request)
         self.remarks = Remarks(source=_read_source(request) if self.author.deployment else "")
 
@@ -189,7 +189,7 @@ class Call:
         return self.request.rights
 
     def permitted(self, view: View, changes: Sequence[Change], now: Timestamp) -> Sequence[Change]:
-        """The changes, if the caller may make them.  Raises NotPermittedError."""
+        """Return the changes if the caller may make them.  Raises NotPermittedError."""
         from swarmd.api.access.writes import check_changes  # noqa: PLC0415 - manager code
 
         return check_changes(view, changes, now, self.request.caller)
@@ -228,7 +228,7 @@ class Call:
 
 
 def _read_source(request: Request) -> str:
-    """The `Source` among the terms of the deployment, if any."""
+    """Return the `Source` that the deployment header names, or an empty string."""
     if not ((header := request.header(DEPLOYMENT_HEADER)) and request.rights.may_deploy):
         return ""
     terms = {term.strip() for term in header.split(";")}
@@ -236,7 +236,10 @@ def _read_source(request: Request) -> str:
 
 
 def _author(request: Request) -> Author:
-    """Who asked and from where ("uid=0@unix"), and the terms of the deployment (docs/reference/api.md)."""
+    """Return who made the request ("uid=0@unix"), with the options of its deployment header.
+
+    docs/reference/api.md describes the header.
+    """
     principal = f"{request.principal}@{request.origin}"
     if not (header := request.header(DEPLOYMENT_HEADER)):
         return Author(principal)

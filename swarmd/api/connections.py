@@ -19,37 +19,41 @@ log = logging.getLogger(__name__)
 
 #: struct ucred: pid, uid, gid
 _UCRED = struct.Struct("3i")
-#: A stranger may send a request's head, so it is kept small.
-_REMOTE = {"max_line_size": 64 * 1024, "max_field_size": 16 * 1024, "max_headers": 32}
+#: The size limits for remote requests are small, because their heads are read before the client is
+#: authenticated.
+_REMOTE_LIMITS = {"max_line_size": 64 * 1024, "max_field_size": 16 * 1024, "max_headers": 32}
 
 
 class Client(NamedTuple):
     """Who is at the other end of a connection."""
 
-    #: the uid, if the socket tells it
+    #: The client's user, if the socket reveals it.
     principal: str
-    #: unix, or the address
+    #: "unix", or the client's IP address.
     origin: str
-    #: the client connected through a unix socket
+    #: Whether the client connected through a unix socket.
     is_beside: bool
-    #: None unless it came by the remote API
+    #: The TLS connection, or None unless the client uses the remote API.
     remote: RemoteConnection | None = None
-    #: of the token whose rights all its requests have, if it is the follower of a branch
+    #: For the follower of a branch, the digest of the token whose rights all its requests have.
     token_digest: str = ""
 
 
-def _client(transport: asyncio.BaseTransport) -> Client:
+def _identify_client(transport: asyncio.BaseTransport) -> Client:
     peer = transport.get_extra_info("socket")
     if peer is None or peer.family != socket.AF_UNIX:
         name = transport.get_extra_info("peername")
         return Client("", str(name[0]) if name else "", is_beside=False)
     credentials = peer.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _UCRED.size)
     _, uid, _ = _UCRED.unpack(credentials)
-    return Client(_principal(uid), "unix", is_beside=True)
+    return Client(_describe_user(uid), "unix", is_beside=True)
 
 
-def _principal(uid: int) -> str:
-    """`ops(uid=1000)`.  Only the local file is read: a directory server could block the loop."""
+def _describe_user(uid: int) -> str:
+    """Return the user in the form `ops(uid=1000)`.
+
+    Only the local file is read, because a directory server could block the event loop.
+    """
     with contextlib.suppress(OSError):
         if uid:
             for line in Path("/etc/passwd").read_text(errors="replace").splitlines():
@@ -59,15 +63,18 @@ def _principal(uid: int) -> str:
 
 
 class _Protocol(web.RequestHandler):
-    """A connection.  What cannot be read as HTTP is answered in Docker's form, and is no event here."""
+    """An HTTP connection.
+
+    Malformed requests get an error in Docker's format, and are not logged.
+    """
 
     __slots__ = ("client", "remote", "token_digest")
     remote: RemoteConnection | None
     token_digest: str
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """The client stays the same for all requests."""
-        self.client = _client(transport)._replace(
+        """Identify the client, which is the same for all requests on this connection."""
+        self.client = _identify_client(transport)._replace(
             remote=self.remote, token_digest=self.token_digest
         )
         super().connection_made(transport)
@@ -79,7 +86,7 @@ class _Protocol(web.RequestHandler):
         exc: BaseException | None = None,
         message: str | None = None,
     ) -> web.StreamResponse:
-        """The answer to a request that did not get as far as a handler, or that tripped one."""
+        """Answer a request that failed before it reached a handler, or whose handler raised."""
         if status >= 500:
             log.error("could not answer a request", extra={"path": request.path}, exc_info=exc)
         if request.writer.output_size > 0:
@@ -92,7 +99,7 @@ class _Protocol(web.RequestHandler):
 
 
 def client_of(request: web.BaseRequest) -> Client:
-    """Who has sent the request."""
+    """Return the client that sent the request."""
     return cast("_Protocol", request.protocol).client
 
 
@@ -117,11 +124,16 @@ def check_aiohttp() -> None:
 
 
 class Protocols(web.Server):
-    """Makes a `_Protocol` of each connection."""
+    """Creates a `_Protocol` for each connection."""
 
     def __call__(self, remote: RemoteConnection | None = None) -> web.RequestHandler:
-        """`remote` is the TLS connection below it, if it has one."""
-        protocol = _Protocol(self, loop=self._loop, **self._kwargs | (_REMOTE if remote else {}))
+        """Create the protocol for a connection.
+
+        `remote` is the TLS connection below it, if any.
+        """
+        protocol = _Protocol(
+            self, loop=self._loop, **self._kwargs | (_REMOTE_LIMITS if remote else {})
+        )
         protocol.remote = remote
         protocol.token_digest = ""
         return protocol
@@ -134,14 +146,14 @@ class Protocols(web.Server):
 
 
 def foreign(request: web.BaseRequest) -> str:
-    """Why a request over TCP is not of a client of this machine; empty if it may be.
+    """Return why a TCP request must be refused as foreign, or an empty string if it is allowed.
 
-    A web page that somebody looks at here reaches loopback ports, also by a name of its own that was
-    pointed to this machine.
+    A web page in a browser on this machine can reach loopback ports, also through a domain of its
+    own that resolves to this machine (DNS rebinding).
     """
     if client_of(request).is_beside:
         return ""
-    # Pictures and scripts are asked for without an origin; `none` is what a person has typed.
+    # Browsers fetch images and scripts without an Origin.  `none` marks a URL that a person typed.
     if "Origin" in request.headers or request.headers.get("Sec-Fetch-Site", "none") != "none":
         return "web pages may not use this API"
     host = "localhost" if client_of(request).remote else request.headers.get("Host", "localhost")

@@ -89,7 +89,7 @@ class ClusterHandlers:
     Attributes:
         forwarder: its `serve` answers the followers' forwarded requests.
         networks: the cluster's part of `MergedNetworks`.
-        events: what happened; the daemon tells it which store to follow.
+        events: the log of the cluster's events.  The daemon tells it which store to follow.
     """
 
     def __init__(  # noqa: PLR0913 - the parts of the daemon

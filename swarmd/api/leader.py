@@ -50,32 +50,33 @@ from swarmd.wire.codec import parse
 from swarmd.wire.packed import pack, unpack
 from swarmd.wire.service import refuse_swap
 
-#: A request is given up after this (swarmkit's swarmRequestTimeout).
+#: The timeout of a request (swarmkit's swarmRequestTimeout).
 REQUEST_S: Seconds = 20.0
-#: Without a leader it is given up earlier (swarmkit: 10 ticks).
+#: The shorter timeout that applies while there is no leader (swarmkit: 10 ticks).
 LEADERLESS_S: Seconds = 10.0
 #: Pause between checks for a leader; elections take a few tenths of a second.
 RETRY_S: Seconds = 0.1
 _ROLE_CHECK_INTERVAL_S = 1.0
-#: Pieces in which a long answer travels between managers.
+#: A long response travels between managers in chunks of this size.
 PIECE_BYTES = 256 * 1024
-#: Headers that a handler reads; others stay at the manager that was asked.
+#: The headers that handlers read.  No others are forwarded to the leader.
 HEADERS = ("content-type", "user-agent", "x-registry-auth", DEPLOYMENT_HEADER)
-#: A client that retries may name its request itself: the same name is the same request.
+#: A client that retries can set its own request id here.  Requests with one id take effect once.
 REQUEST_ID_HEADER = "x-swarmd-request-id"
 
 #: Answered locally if there is no leader: locked managers need the unlock key to elect one, and
 #: the lost quorum is a problem.
 ALONE = frozenset({"swarm_unlock_key", "problem_list"})
 
-#: Before anything is read: this manager may lead no more, and another have answered clients.
-_READ = Write(request_id=RequestID(""), principal="", decide=nothing)
+#: An empty write that precedes a read.  It confirms that this manager still leads: otherwise
+#: another leader may already have accepted newer writes.
+_READ_BARRIER = Write(request_id=RequestID(""), principal="", decide=nothing)
 
 #: Reads that use POST because their arguments do not fit in a query.
 READS = frozenset({"plan", "stack_homes", "whatif"})
 
-#: What a leader does not find if a newer manager forwards a request of a new kind.
-_HANDLER = "handler"
+#: The kind of the NotFoundError that a leader raises if a newer manager forwards an unknown route.
+_HANDLER_KIND = "handler"
 _OLD_LEADER = "the leader's swarmd is too old for this request: upgrade all managers"
 _DEMOTED = "This node is not a swarm manager any more. Run this command on a manager."
 
@@ -93,7 +94,7 @@ _NOT_CONFIRMED = (
 class ForwardedRequest(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
     """A request on its way from a follower to the leader."""
 
-    #: of its handler
+    #: The name of the request's handler.
     name: str
     request_id: RequestID
     method: str
@@ -109,7 +110,8 @@ class ForwardedRequest(msgspec.Struct, frozen=True, kw_only=True, array_like=Tru
     takes_body: bool = False
     #: counts as the forwarding manager's confirmation of the leader, for this request only
     witness: Witness | None = None
-    #: from `model.features.RIGHTS_LEVEL` on; an older leader would take it for the socket's owner
+    #: Sent only from `model.features.RIGHTS_LEVEL` on.  An older leader would ignore the field, and
+    #: treat the caller as the socket's owner.
     caller: Caller | None = None
 
     def __repr__(self) -> str:
@@ -184,14 +186,14 @@ class Forwarder:
     ) -> None:
         self._cluster = cluster
         self._leadership = leadership
-        #: by name
-        self._parts = parts
+        #: The handlers by name.
+        self._call_handlers = parts
         self._credentials = Credentials()
         self._timeouts = Timeouts(REQUEST_S)
 
     def handlers(self) -> Mapping[str, Handler]:
         """The handlers by name, each wrapped so that it runs on the leader."""
-        return {name: partial(self.run, name) for name in self._parts}
+        return {name: partial(self.run, name) for name in self._call_handlers}
 
     async def run(self, name: str, request: Request) -> Response:
         """Run the handler called `name` on the leader, and return its response.
@@ -200,19 +202,19 @@ class Forwarder:
         leader answered in time.
         """
         try:
-            return await self._by_leader(name, request)
+            return await self._run_on_leader(name, request)
         except UnavailableError:
             if name not in ALONE or request.caller is not None:
                 raise
-            return await self._parts[name](Call(self._cluster, request, RequestID("")))
+            return await self._call_handlers[name](Call(self._cluster, request, RequestID("")))
 
-    async def _by_leader(self, name: str, request: Request) -> Response:
+    async def _run_on_leader(self, name: str, request: Request) -> Response:
         self._cluster.require_manager()
         is_write = _is_write(name, request)
         request_id = self._request_id(name, request) if is_write else RequestID("")
         try:
             with self._timeouts.start():
-                answered = await self._until_answered(
+                answered = await self._retry_until_answered(
                     lambda: self._ask(name, request, request_id), is_write=is_write
                 )
         except (TimeoutError, OutcomeUnknownError) as error:
@@ -228,10 +230,13 @@ class Forwarder:
         # Two clients that number their requests from 1 do not mean the same by it.
         return RequestID(id_from("request", request.principal, name, given))
 
-    async def _until_answered(
+    async def _retry_until_answered(
         self, ask: Callable[[], Awaitable[Answered]], *, is_write: bool
     ) -> Answered:
-        """Asks again while nobody leads.  A write that was lost once stays in doubt."""
+        """Retry while there is no leader.
+
+        Once the answer to a write was lost, its outcome stays unknown whatever error follows.
+        """
         loop = asyncio.get_running_loop()
         give_up_at = loop.time() + LEADERLESS_S
         lost: OutcomeUnknownError | None = None
@@ -241,11 +246,11 @@ class Forwarder:
             except UnavailableError as error:
                 if is_write and isinstance(error, OutcomeUnknownError):
                     lost = error
-                if not _is_worth_a_retry(error) or loop.time() >= give_up_at:
+                if not _is_retryable(error) or loop.time() >= give_up_at:
                     raise lost or error from None
             await asyncio.sleep(RETRY_S)
 
-    def _refuse_newer(self, name: str, request: Request) -> None:
+    def _refuse_newer_features(self, name: str, request: Request) -> None:
         """Refuse what an older leader would accept and ignore."""
         if PUBLISH_ON.encode() in request.body:
             check_port_addresses(self._cluster.view())
@@ -262,11 +267,11 @@ class Forwarder:
     async def _ask(self, name: str, request: Request, request_id: RequestID) -> Answered:
         if self._leadership.is_leader():
             return await self._answer_locally(name, request, request_id)
-        self._refuse_newer(name, request)
+        self._refuse_newer_features(name, request)
         try:
             answered = await self._forward_to_leader(name, request, request_id)
         except NotFoundError as error:
-            if error.kind == _HANDLER:
+            if error.kind == _HANDLER_KIND:
                 error.args = (_OLD_LEADER,)  # still a 404, on which clients fall back
                 error.code = ErrorCode.TOO_OLD
             raise
@@ -279,7 +284,10 @@ class Forwarder:
         return answered
 
     async def _await_applied(self, index: Version) -> None:
-        """Wait until reads here show a write.  A manager that it demoted may never apply it."""
+        """Wait until a write is applied on this node.
+
+        A manager that the write demoted may never apply it, so the role is checked regularly.
+        """
         while True:
             try:
                 async with asyncio.timeout(_ROLE_CHECK_INTERVAL_S):
@@ -296,15 +304,18 @@ class Forwarder:
         if not (
             _is_write(name, request) or (witness and self._leadership.is_confirmed_by(witness))
         ):
-            await self._cluster.write(_READ)
+            await self._cluster.write(_READ_BARRIER)
         if request.caller is not None:
-            request = self._admitted(name, request, request_id)
+            request = self._authorize(name, request, request_id)
         call = Call(self._cluster, request, request_id)
-        response = await self._parts[name](call)
+        response = await self._call_handlers[name](call)
         return Answered(response=response, index=call.index)
 
-    def _admitted(self, name: str, request: Request, request_id: RequestID) -> Request:
-        """A caller's request, if its token is valid and it sees the object.  Raises SwarmError."""
+    def _authorize(self, name: str, request: Request, request_id: RequestID) -> Request:
+        """Verify the caller's token, and return the request scoped to an object that it may see.
+
+        Raises SwarmError otherwise.
+        """
         assert request.caller is not None
         view = self._cluster.view()
         self._credentials.verify(view.cluster, request.caller, view.time)
@@ -319,7 +330,7 @@ class Forwarder:
     async def _forward_to_leader(
         self, name: str, request: Request, request_id: RequestID
     ) -> Answered:
-        asked = ForwardedRequest(
+        forwarded = ForwardedRequest(
             name=name,
             request_id=request_id,
             method=request.method,
@@ -336,49 +347,49 @@ class Forwarder:
             caller=request.caller,
         )
         is_write = _is_write(name, request)
-        items = await self._leadership.ask_leader(pack(asked), is_write=is_write)
+        items = await self._leadership.ask_leader(pack(forwarded), is_write=is_write)
         try:
-            head = unpack(await _first(items), ForwardedResponse)
+            head = unpack(await _read_first(items), ForwardedResponse)
             if head.is_stream:
-                return _answered(head, items)
+                return _build_answer(head, items)
             body = b"".join([head.body, *[piece async for piece in items]])
         except BaseException:
             await items.aclose()
             raise
         await items.aclose()
-        return _answered(head, body)
+        return _build_answer(head, body)
 
     async def serve(self, payload: bytes) -> AsyncGenerator[bytes, None]:
-        """The leader's side of a forwarded request: a ForwardedResponse, then its body.
+        """Answer a forwarded request on the leader: yield a ForwardedResponse, then the body.
 
         Raises NoLeaderError, or the handler's error, which reaches the follower unchanged.
         """
-        asked = unpack(payload, ForwardedRequest)
+        forwarded = unpack(payload, ForwardedRequest)
         if not self._leadership.is_leader():
             raise NoLeaderError
-        if asked.name not in self._parts:
-            raise NotFoundError(_HANDLER, asked.name)
+        if forwarded.name not in self._call_handlers:
+            raise NotFoundError(_HANDLER_KIND, forwarded.name)
         answered = await self._answer_locally(
-            asked.name, asked.restored(), asked.request_id, asked.witness
+            forwarded.name, forwarded.restored(), forwarded.request_id, forwarded.witness
         )
         if answered.index:
             self._leadership.announce_commit()
         response = answered.response
-        whole = b""
+        whole_body = b""
         if isinstance(response.body, bytes):
-            whole = response.body
-        told = PIECE_BYTES if asked.takes_body else 0
+            whole_body = response.body
+        first_chunk_bytes = PIECE_BYTES if forwarded.takes_body else 0
         yield pack(
             ForwardedResponse(
                 status=response.status,
                 headers=response.headers,
                 index=answered.index,
                 is_stream=not isinstance(response.body, bytes),
-                body=whole[:told],
+                body=whole_body[:first_chunk_bytes],
             )
         )
-        for at in range(told, len(whole), PIECE_BYTES):
-            yield whole[at : at + PIECE_BYTES]
+        for offset in range(first_chunk_bytes, len(whole_body), PIECE_BYTES):
+            yield whole_body[offset : offset + PIECE_BYTES]
         if not isinstance(response.body, bytes):
             async with contextlib.aclosing(response.body) as pieces:
                 async for piece in pieces:
@@ -389,17 +400,17 @@ def _is_write(name: str, request: Request) -> bool:
     return request.method not in ("GET", "HEAD") and name not in READS
 
 
-def _is_worth_a_retry(error: UnavailableError) -> bool:
-    """Nobody leads, or nobody answered: not that the leader itself refused."""
+def _is_retryable(error: UnavailableError) -> bool:
+    """Whether the error means that no leader answered, and not that the leader refused."""
     return isinstance(error, NoLeaderError | OutcomeUnknownError) or type(error) is UnavailableError
 
 
-async def _first(items: AsyncGenerator[bytes, None]) -> bytes:
+async def _read_first(items: AsyncGenerator[bytes, None]) -> bytes:
     async for item in items:
         return item
     raise WireError("the leader's answer to a forwarded request is empty")
 
 
-def _answered(head: ForwardedResponse, body: bytes | AsyncGenerator[bytes, None]) -> Answered:
+def _build_answer(head: ForwardedResponse, body: bytes | AsyncGenerator[bytes, None]) -> Answered:
     response = Response(status=head.status, headers=head.headers, body=body)
     return Answered(response=response, index=head.index)

@@ -13,15 +13,16 @@ from swarmd.errors import StateError
 
 #: The listen backlog.  The event loop calls listen() again, so it needs this value too.
 BACKLOG = 512
-#: root and the group of Docker's socket, if there is one: whoever may write to it owns the machine
+#: Only root and the group of Docker's socket, if it exists, may connect: access to the socket
+#: amounts to root on the machine.
 _MODE = 0o660
 _GROUP = "docker"
-_PROBE_S = 2.0
+_PROBE_TIMEOUT_S = 2.0
 _DEFAULT_PORT = 2375
 
 
 def bind(host: str) -> socket.socket:
-    """A bound and listening socket for `unix:///path` or `tcp://127.0.0.1:2375`.
+    """Return a bound and listening socket for `unix:///path` or `tcp://127.0.0.1:2375`.
 
     Raises StateError that says what to do instead.
     """
@@ -48,7 +49,7 @@ def host_of(listener: socket.socket) -> str:
         return f"unix://{os.fsdecode(address)}"
     name = f"[{address[0]}]" if listener.family == socket.AF_INET6 else address[0]
     host = f"tcp://{name}:{address[1]}"
-    _loopback(host)
+    _parse_loopback_address(host)
     return host
 
 
@@ -66,7 +67,7 @@ def is_inside(host: str) -> bool:
 
 
 def is_same(one: str, other: str) -> bool:
-    """Whether two hosts are one socket: /var/run is a link to /run."""
+    """Whether two hosts name the same socket.  Links are followed, as from /var/run to /run."""
     paths = [host.removeprefix("unix://") for host in (one, other) if host.startswith("unix://")]
     return one == other or (
         len(paths) == 2 and os.path.realpath(paths[0]) == os.path.realpath(paths[1])
@@ -91,7 +92,10 @@ def _bind_unix(path: Path) -> socket.socket:
 
 
 def _remove_stale(path: Path) -> None:
-    """Make way if a dead daemon left its socket; never if something answers, or is no socket."""
+    """Remove a socket that a dead daemon left.
+
+    Raises StateError for a live socket or another file.
+    """
     try:
         is_socket = stat.S_ISSOCK(path.lstat().st_mode)
     except FileNotFoundError:
@@ -101,7 +105,7 @@ def _remove_stale(path: Path) -> None:
             f"cannot serve on unix://{path}: the file there is not a socket; remove it"
         )
     with socket.socket(socket.AF_UNIX) as probe:
-        probe.settimeout(_PROBE_S)
+        probe.settimeout(_PROBE_TIMEOUT_S)
         try:
             probe.connect(str(path))
         except ConnectionRefusedError:
@@ -116,7 +120,7 @@ def _remove_stale(path: Path) -> None:
 
 
 def _bind_tcp(host: str) -> socket.socket:
-    address, port = _loopback(host)
+    address, port = _parse_loopback_address(host)
     family = socket.AF_INET6 if address.version == 6 else socket.AF_INET
     listener = socket.socket(family)
     try:
@@ -130,8 +134,8 @@ def _bind_tcp(host: str) -> socket.socket:
     return listener
 
 
-def _loopback(host: str) -> tuple[ipaddress.IPv4Address | ipaddress.IPv6Address, int]:
-    """Address and port; nothing but this machine may reach them."""
+def _parse_loopback_address(host: str) -> tuple[ipaddress.IPv4Address | ipaddress.IPv6Address, int]:
+    """Return the host's address and port.  Raises StateError unless it is a loopback address."""
     try:
         url = urlsplit(host)
         name = url.hostname or ""

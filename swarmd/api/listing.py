@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from swarmd.api import respond
 from swarmd.api.message import Response
 
-#: Objects looked at between two turns of the loop: about ten milliseconds.
+#: How many objects are encoded before the event loop gets a turn: about ten milliseconds' worth.
 SLICE = 250
 
 

@@ -15,7 +15,7 @@ from swarmd.errors import BadRequestError
 from swarmd.model.user import ROOT, Caller, Rights
 
 _USER_CHARS = 128
-#: What Go's httputils.BoolValue takes for false.
+#: The values that Go's httputils.BoolValue reads as false.
 _FALSE = frozenset({"", "0", "no", "false", "none"})
 
 
@@ -25,24 +25,24 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     method: str
     #: path and query as sent, percent-encoded, without the version: "/networks/web?scope=swarm"
     target: str
-    #: what the route's `{names}` stand for, decoded
+    #: The decoded values of the route's `{names}`.
     params: Mapping[str, str] = {}
-    #: the client's; the newest offered if it names none
+    #: The client's API version, or the default if it names none.
     version: ApiVersion
     #: the first value of each key, decoded
     query: Mapping[str, str] = {}
-    #: names in lower case
+    #: The names are in lower case.
     headers: Mapping[str, str] = {}
     body: bytes = b""
-    #: who asks, as far as the socket knows: "ops(uid=1000)", or empty
+    #: The client's user as far as the socket reveals it, such as "ops(uid=1000)", or empty.
     principal: str = ""
-    #: where from: "unix" or the address of the peer
+    #: "unix", or the client's IP address.
     origin: str = ""
-    #: None: the owner of the socket
+    #: The authenticated caller, or None for the owner of the socket.
     caller: Caller | None = None
 
     def __repr__(self) -> str:
-        """Without its body, which may be a secret."""
+        """Leave out the body, which may be a secret."""
         return f"Request({self.method} {self.target}, {len(self.body)} bytes)"
 
     @property
@@ -60,14 +60,14 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
         return self.query.get(name, "").strip().lower() not in _FALSE
 
     def header(self, name: str) -> str:
-        """A header, or empty."""
+        """Return the header's value, or an empty string if it is absent."""
         return self.headers.get(name.lower(), "")
 
     def with_user(self) -> "Request":
         """The request with the user of USER_HEADER in its principal.  Raises BadRequestError.
 
         The name is only the client's claim, so the client's own principal stays beside it.
-        A caller speaks for nobody else.
+        The header is ignored if the request has an authenticated caller.
         """
         user = self.headers.get(USER_HEADER)
         if not user or self.caller is not None:

@@ -17,13 +17,14 @@ from swarmd.wire.times import parse_rfc3339
 
 T = TypeVar("T")
 
-#: key → values, in the order given; several values of a key are alternatives (but labels: all)
+#: The values of each filter, in the order given.  One value of a key must match, except for labels,
+#: which must all match.
 Filters = Mapping[str, tuple[str, ...]]
 
 _UINT64_END = 2**64
 _UINT64_DIGITS = 20
 _UNIX_TIME = re.compile(r"(-?\d{1,12})(?:\.(\d{1,9}))?", re.ASCII)
-_LATEST = (1 << 63) - 1
+_MAX_TIMESTAMP = (1 << 63) - 1
 
 
 def read_json(request: Request, decode: Callable[[bytes], T], absent: T) -> T:
@@ -64,7 +65,7 @@ def read_filters(request: Request, known: Collection[str]) -> Filters:
 
 
 def parse_filters(text: str) -> Filters:
-    """`{"key":["v"]}`, or the older `{"key":{"v":true}}`; none for an empty text."""
+    """Parse `{"key":["v"]}` or the older `{"key":{"v":true}}`.  An empty text has no filters."""
     if not text:
         return {}
     try:
@@ -97,7 +98,7 @@ def read_object_version(request: Request, kind: str) -> int:
 
 
 def read_number(request: Request, key: str) -> int | None:
-    """A positive number of the query; None if it is absent.  Raises BadRequestError."""
+    """Parse a positive query parameter, or return None if it is absent.  Raises BadRequestError."""
     text = request.query.get(key, "")
     if text and not re.fullmatch(r"[1-9][0-9]{0,17}", text):
         raise BadRequestError(f"invalid {key} {text}: use a positive whole number")
@@ -105,7 +106,7 @@ def read_number(request: Request, key: str) -> int | None:
 
 
 def read_time(request: Request, key: str) -> Timestamp | None:
-    """A time of the query; None if it is absent.  Raises BadRequestError."""
+    """Parse a time in the query, or return None if it is absent.  Raises BadRequestError."""
     text = request.query.get(key, "")
     if not text:
         return None
@@ -114,4 +115,4 @@ def read_time(request: Request, key: str) -> Timestamp | None:
         at = int(unix[1] + (unix[2] or "").ljust(9, "0")) if unix else parse_rfc3339(text)
     except ValueError as error:
         raise BadRequestError(f"invalid {key} {text}: use Unix seconds or RFC 3339") from error
-    return min(max(at, 0), _LATEST)
+    return min(max(at, 0), _MAX_TIMESTAMP)

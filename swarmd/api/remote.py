@@ -1,7 +1,8 @@
 """The remote API: a manager's TLS listener, which follows the swarm's settings.
 
-The loop looks at the records four times a second.  It binds or closes the port, renews the
-certificates, and ends the connections whose token was revoked, has expired or has other rights.
+The loop polls the cluster's state four times a second while it listens.  It binds or closes the
+port, renews the certificates, and ends the connections whose token was revoked, has expired or has
+other rights.
 """
 
 import asyncio
@@ -35,13 +36,18 @@ from swarmd.wire.swarm import Standing
 
 log = logging.getLogger(__name__)
 
+#: The polling interval while the listener is open.
 LOOK_S: Seconds = 0.25
-#: A manager that hears no leader may miss a revocation.  A request has its refusal before this.
+#: Connections are closed after this long without a leader, because this manager could miss a
+#: revocation.  A pending request gets its error before then.
 LEADERLESS_S: Seconds = 12.0
-#: From the connection to the first request with a valid token.
+#: The time that a new connection has to send a request with a valid token.
 LOGIN_S: Seconds = 30.0
+#: The maximum number of unauthenticated connections, which this module calls strangers.
 STRANGERS = 512
+#: The maximum number of unauthenticated connections from one address.
 STRANGERS_OF_ADDRESS = 128
+#: The maximum number of connections that use one token.
 OF_TOKEN = 256
 _HOST_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]*")
 
@@ -62,23 +68,23 @@ class RemoteConnection(TLSProtocol):
             context, lambda: api.http(self), server_side=True, failed=self._note_failure
         )
         self._api = api
-        self._place = QuotaEntry(self.abort)
+        self._quota_entry = QuotaEntry(self.abort)
         self.host = ""
-        #: the time of the latest request with a valid token, or else of the connection
+        #: The time of the latest request with a valid token, or else the time of connecting.
         self.since = asyncio.get_running_loop().time()
-        #: of the latest request
+        #: The caller of the latest request.
         self.caller: Caller | None = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Begin the handshake.  At the limit, an older stranger makes room."""
+        """Begin the handshake.  At the limit, an older unauthenticated connection is closed."""
         self.host = str((transport.get_extra_info("peername") or ("",))[0])
-        self._place.take(self._api.strangers, self.host)
+        self._quota_entry.take(self._api.strangers, self.host)
         self._api.connections[self] = None
         super().connection_made(transport)
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Stop counting the connection."""
-        self._place.leave()
+        self._quota_entry.leave()
         self._api.connections.pop(self, None)
         super().connection_lost(exc)
 
@@ -87,11 +93,11 @@ class RemoteConnection(TLSProtocol):
             self._api.gate.failed(self.host, str(error))
 
     def belongs_to(self, caller: Caller) -> bool:
-        """Note the caller of a request.  False if its token has too many connections."""
+        """Record the caller of a request.  Return False if its token has too many connections."""
         is_counted = self.caller is not None and self.caller.digest == caller.digest
         self.caller = caller
         self.since = asyncio.get_running_loop().time()
-        return is_counted or self._place.take(self._api.of_tokens, caller.digest)
+        return is_counted or self._quota_entry.take(self._api.of_tokens, caller.digest)
 
 
 class RemoteApi:
@@ -115,22 +121,23 @@ class RemoteApi:
         self.connections: dict[RemoteConnection, None] = {}
         self._server: asyncio.Server | None = None
         self._address: tuple[str, int] | None = None
-        #: what new connections get, and all that it was made from
+        #: The TLS context for new connections.
         self._context: ssl.SSLContext | None = None
-        self._made_from: object = None
-        self._made_at = datetime.fromtimestamp(0, UTC)
-        #: why the listener does not follow the settings; empty if it does
+        #: Everything that the context was built from.  It is rebuilt when this changes.
+        self._context_inputs: object = None
+        self._context_created_at = datetime.fromtimestamp(0, UTC)
+        #: Why the listener does not match the settings, or empty if it does.
         self._problem = ""
 
     def warnings(self) -> list[str]:
-        """For `docker info`."""
+        """Return the warnings that `docker info` shows."""
         return [f"WARNING: {API_PROBLEM}: {self._problem}"] if self._problem else []
 
     async def run(self, front: RequestRouter) -> None:
         """Run until cancelled."""
         try:
             async with asyncio.TaskGroup() as group:
-                group.create_task(self._note_uses(front))
+                group.create_task(self._record_token_uses(front))
                 led_at = asyncio.get_running_loop().time()
                 while True:
                     await self._follow_settings()
@@ -158,52 +165,57 @@ class RemoteApi:
         self._problem = problem
 
     async def _serve(self, view: View, cluster: Cluster | None) -> None:
-        """A certificate that has become unusable is reported, and the one before it stays."""
+        """Open, move or close the listener according to the settings.
+
+        If a new certificate is unusable, this raises and the previous certificate stays in use.
+        """
         settings = wanted(view, cluster) if cluster else None
         if settings is None or settings.address != self._address:
             self._close()
         if settings is None or cluster is None:
             return
-        self._renew(cluster, settings)
+        self._renew_context(cluster, settings)
         if self._server is None:
             host, port = settings.address
             self._server = await asyncio.get_running_loop().create_server(
-                self._connection, host or None, port, backlog=BACKLOG
+                self._create_connection, host or None, port, backlog=BACKLOG
             )
             self._address = settings.address
             log.info("serving the remote API", extra={"address": f"{host}:{port}"})
 
-    def _connection(self) -> RemoteConnection:
+    def _create_connection(self) -> RemoteConnection:
         assert self._context is not None
         return RemoteConnection(self._context, self)
 
-    def _renew(self, cluster: Cluster, settings: Wanted) -> None:
+    def _renew_context(self, cluster: Cluster, settings: Wanted) -> None:
         clients = "".join(f"{token.certificate}\n" for token in cluster.tokens if token.certificate)
         now = datetime.fromtimestamp(self._manager.now() / SECOND, UTC)
         advertised = self._manager.standing().node_address
-        made_from = (settings, cluster.signing_root, cluster.chain, clients, advertised, now.date())
+        inputs = (settings, cluster.signing_root, cluster.chain, clients, advertised, now.date())
         # After a step back in time, the certificate would not be valid yet.
-        if made_from == self._made_from and now >= self._made_at:
+        if inputs == self._context_inputs and now >= self._context_created_at:
             return
-        self._made_at = now
-        own = None
+        self._context_created_at = now
+        operator_credentials = None
         if settings.secret is not None:
             chain, key = operators_certificate(self._crypto, settings.secret)
-            own = Credentials(certificate=chain, key=key, trusted=clients)
-        named = {}
+            operator_credentials = Credentials(certificate=chain, key=key, trusted=clients)
+        credentials_by_name = {}
         if cluster.signing_root[1]:
             from swarmd.ca import api_certificates  # noqa: PLC0415 - manager code
 
-            here = filter(_HOST_NAME.fullmatch, ("localhost", platform.node()))
-            names = (*settings.names, *here, advertised, *sorted(self._addresses()))
+            local_names = filter(_HOST_NAME.fullmatch, ("localhost", platform.node()))
+            names = (*settings.names, *local_names, advertised, *sorted(self._addresses()))
             certificate, key = api_certificates.server_certificate(
                 cluster.signing_root, filter(None, names), now
             )
-            named[SERVER_NAME] = Credentials(
+            credentials_by_name[SERVER_NAME] = Credentials(
                 certificate=certificate + cluster.chain, key=key, trusted=clients
             )
-        self._context = api_context(own or named[SERVER_NAME], named)
-        self._made_from = made_from
+        self._context = api_context(
+            operator_credentials or credentials_by_name[SERVER_NAME], credentials_by_name
+        )
+        self._context_inputs = inputs
 
     def _end_connections(self, now: Seconds, led_at: Seconds) -> None:
         for connection in tuple(self.connections):
@@ -224,7 +236,7 @@ class RemoteApi:
         for connection in tuple(self.connections):
             connection.abort()
 
-    async def _note_uses(self, front: RequestRouter) -> None:
+    async def _record_token_uses(self, front: RequestRouter) -> None:
         """Store when tokens were used.  After a failure, the next request of a token asks again."""
         while True:
             await asyncio.sleep(1.0)

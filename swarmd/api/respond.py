@@ -58,7 +58,7 @@ def _add_header(response: Response, name: str, value: str) -> Response:
 
 
 def refusal(problem: SwarmError) -> Response:
-    """The answer to a request that raised `problem`."""
+    """Return the error response for a request that raised `problem`."""
     advice = problem.advice
     body = {"message": message_of(problem), **(encode_advice(advice) if advice.steps else {})}
     response = add_code(json(body, status=status_of(problem)), problem.code)

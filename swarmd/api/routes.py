@@ -54,7 +54,7 @@ class Route(msgspec.Struct, frozen=True):
     kind: Kind
     method: str
     pattern: str
-    #: of its handler, if swarmd has one
+    #: The name of the route's handler, if swarmd has one.
     name: str = ""
     role: UserRole = UserRole.ADMINISTER
     scope: Scope = Scope.SWARM
@@ -65,7 +65,7 @@ class Match(msgspec.Struct, frozen=True):
 
     kind: Kind
     name: str = ""
-    #: decoded
+    #: The decoded values of the pattern's variables.
     params: Mapping[str, str] = {}
 
 
@@ -270,7 +270,7 @@ _PASSED = """
 """
 
 
-def _rows(kind: Kind, text: str) -> tuple[Route, ...]:
+def _parse_table(kind: Kind, text: str) -> tuple[Route, ...]:
     rows = (line.split() for line in text.strip().split("\n"))
     return tuple(
         Route(kind, method, pattern, name, UserRole(role), Scope(scope))
@@ -279,15 +279,15 @@ def _rows(kind: Kind, text: str) -> tuple[Route, ...]:
 
 
 ROUTES = (
-    *_rows(Kind.OURS, _OURS),
-    *_rows(Kind.MERGED, _MERGED),
-    *_rows(Kind.HIJACKED, _HIJACKED),
-    *_rows(Kind.PASSED, _PASSED),
+    *_parse_table(Kind.OURS, _OURS),
+    *_parse_table(Kind.MERGED, _MERGED),
+    *_parse_table(Kind.HIJACKED, _HIJACKED),
+    *_parse_table(Kind.PASSED, _PASSED),
 )
 #: Rows with one name have one role and one scope.
 BY_NAME = {route.name: route for route in ROUTES}
 
-#: First segments below which an unknown path is nobody's.
+#: Below these first segments, an unknown path gets a 404 instead of going to the engine.
 _OWN_NOUNS = frozenset(route.pattern.split("/")[1] for route in ROUTES if route.kind is Kind.OURS)
 
 
@@ -295,15 +295,15 @@ class _Branch:
     """One segment's place in the tree of paths."""
 
     def __init__(self) -> None:
-        #: literal segment → below it
+        #: The subtree for each literal segment.
         self.literals: dict[str, _Branch] = {}
-        #: below any other segment; None if there is nothing
+        #: The subtree for a variable segment, if any route has one here.
         self.variable: _Branch | None = None
-        #: method → route that ends here
+        #: The routes that end here, by method.
         self.routes: dict[str, Route] = {}
 
     def add(self, route: Route) -> None:
-        """Grow the branches that lead to `route`."""
+        """Add the route, and any branches that lead to it."""
         branch = self
         for segment in route.pattern.split("/")[1:]:
             if segment.startswith("{"):

@@ -50,7 +50,7 @@ async def send_response(
 
 @lru_cache(maxsize=1)
 def _encode_head(facts: EngineFacts, date: str) -> bytes | None:
-    """None if the engine has sent a value that aiohttp must check."""
+    """Encode the head up to its length.  Return None if a header's value needs aiohttp's check."""
     headers = {**facts.headers, **JSON_HEADERS, "Date": date}
     if not all(value.isprintable() for value in headers.values()):
         return None

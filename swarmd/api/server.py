@@ -1,8 +1,8 @@
-"""The API on its sockets: HTTP in, a route for each request, HTTP out.
+"""Serves the API on its sockets: reads each HTTP request, routes it, and writes the response.
 
-aiohttp parses and frames, nothing more: dispatch is our own table, because its router walks through
-all routes of a path that begins with a variable.  A connection that is lost cancels its handler, so
-a client that goes away ends what it asked for, at the engine too.
+aiohttp only parses and frames.  Routing uses swarmd's own table, because aiohttp's router tries
+every route of a path that begins with a variable.  A lost connection cancels its handler, so a
+client that disconnects also ends its request at the engine.
 """
 
 import asyncio
@@ -43,29 +43,32 @@ log = logging.getLogger(__name__)
 
 #: Largest body that swarmd's own routes accept; well above a config of 1000 KiB in base64.
 MAX_BODY_BYTES = 16 * 1024 * 1024
-#: A swarm's whole state is as large as a snapshot may be.
-_MAX_BYTES = {"restore": 1 << 30}
+#: The routes with a higher limit.  A restore carries the whole state, which can be as large as a
+#: snapshot.
+_MAX_BODY_BYTES_BY_ROUTE = {"restore": 1 << 30}
 #: Routes whose handlers get an `Upload`.
 UPLOADS = ("stack_image", "archive_upload")
 #: X-Registry-Config and filters are long; Go takes heads of up to 1 MiB.
 _MAX_LINE_BYTES = 1024 * 1024
 _CHUNK_BYTES = 256 * 1024
 #: How long the first request that needs the engine waits to learn its version.
-_GLANCE_S = 1.0
-#: How long a client may be silent in the middle of a body: it has gone, or counts wrong.
-_SILENCE_S = 30.0
-#: How long requests of ours may go on after the daemon is told to stop.
+_VERSION_TIMEOUT_S = 1.0
+#: How long a client may pause in the middle of a body.  After that, it has either gone or announced
+#: a wrong length.
+_BODY_IDLE_TIMEOUT_S = 30.0
+#: How long swarmd's own handlers may go on after the daemon is told to stop.
 _GRACE_S = 2.0
-_CREDENTIALS = ("authorization", AS_HEADER)
-#: The file of a unix socket is not the loop's to remove: `listen.release` does, or systemd keeps it.
+_CREDENTIAL_HEADERS = ("authorization", AS_HEADER)
+#: The event loop must not remove the file of a unix socket: `listen.release` does, or systemd keeps
+#: it.
 _KEEP_FILE: Mapping[str, Any] = {"cleanup_socket": False} if sys.version_info >= (3, 13) else {}
 
 
 class Guards(NamedTuple):
-    """What decides who gets in, and watches the requests that can reveal secrets."""
+    """The parts that authenticate callers and watch the requests that can reveal secrets."""
 
     trace: Trace
-    #: None: `--allow-secret-copies`
+    #: None if the daemon runs with `--allow-secret-copies`.
     copies: SecretGuard | None
     gate: Gate
     containers: CallerContainers
@@ -99,10 +102,10 @@ class Server:
         self._front = front
         self._upstream = upstream
         self._elsewhere = elsewhere
-        #: tasks that answer a request of ours, which get a moment to finish
-        self._short: set[asyncio.Task[object]] = set()
-        #: tasks that stream, which do not
-        self._long: set[asyncio.Task[object]] = set()
+        #: The tasks that answer a single request.  At shutdown they get a grace period.
+        self._short_requests: set[asyncio.Task[object]] = set()
+        #: The tasks that stream.  At shutdown they get no grace period of their own.
+        self._streams: set[asyncio.Task[object]] = set()
         self._cleanup = contextlib.AsyncExitStack()
         #: makes the HTTP protocol of a connection; the remote API uses it too
         self.protocols = Protocols(
@@ -116,7 +119,7 @@ class Server:
         )
 
     async def __aenter__(self) -> Self:
-        """Bind all, then serve all.  Raises StateError, and then nothing is left bound."""
+        """Bind all sockets, then serve them.  If this raises StateError, none is left bound."""
         async with contextlib.AsyncExitStack() as stack:
             protocols = self.protocols
             stack.push_async_callback(self._finish, protocols)
@@ -125,7 +128,7 @@ class Server:
                 sockets.append(listen.bind(host))
                 stack.callback(listen.release, host, sockets[-1])
             for bound in sockets:
-                stack.callback((await _served(bound, protocols)).close)
+                stack.callback((await _start_serving(bound, protocols)).close)
             self._cleanup = stack.pop_all()
         return self
 
@@ -135,9 +138,9 @@ class Server:
     async def _finish(self, protocols: web.Server) -> None:
         """End all connections: streams at once, short requests after a moment."""
         protocols.pre_shutdown()
-        if self._short:
-            await asyncio.wait(self._short, timeout=_GRACE_S)
-        rest = self._short | self._long
+        if self._short_requests:
+            await asyncio.wait(self._short_requests, timeout=_GRACE_S)
+        rest = self._short_requests | self._streams
         for task in rest:
             task.cancel()
         if rest:
@@ -149,18 +152,18 @@ class Server:
         try:
             if reason := foreign(request):
                 return await self._send(request, respond.error(403, reason))
-            caller = self._caller(request)
+            caller = self._authenticate(request)
             if isinstance(caller, Response):
                 return await self._send(request, caller, is_last=True)
-            return await self._lead(request, caller)
+            return await self._admit_and_route(request, caller)
         except SwarmError as error:
             return await self._send(request, respond.refusal(error))
         except ConnectionError:
             # The client went away while it was being answered: nobody to tell.
             return Spent()
 
-    def _caller(self, request: web.BaseRequest) -> Caller | Response | None:
-        """Who asks, or the refusal; None for the owner of a socket."""
+    def _authenticate(self, request: web.BaseRequest) -> Caller | Response | None:
+        """Return the caller, the response that refuses it, or None for the owner of a socket."""
         remote = client_of(request).remote
         gate = self._guards.gate
         if digest := client_of(request).token_digest:
@@ -176,31 +179,33 @@ class Server:
             return respond.error(429, f"{caller.name} has too many connections: close some")
         return caller
 
-    async def _lead(self, request: web.BaseRequest, caller: Caller | None) -> web.StreamResponse:
-        """To whom it is for."""
+    async def _admit_and_route(
+        self, request: web.BaseRequest, caller: Caller | None
+    ) -> web.StreamResponse:
+        """Find the route, agree on the API version, check the caller, and pass the request on."""
         if "#" in request.raw_path:  # the engine would get what precedes it, past the routes
             return await self._send(
                 request, respond.error(400, "write # as %23 in a request's URL")
             )
         raw_path, mark, query = request.raw_path.partition("?")
-        asked, path = split_version(raw_path)
+        asked_version, path = split_version(raw_path)
         match = routes.find(request.method, path)
         if match.kind is routes.Kind.UNKNOWN:
             refusal = respond.error(404, "page not found", ErrorCode.UNKNOWN_CALL)
             return await self._send(request, refusal)
         facts = self._upstream.facts
         # The engine may have been upgraded, and a client that keeps its version sends no ping.
-        is_news = asked is not None and not facts.accepts(asked)
-        if is_news or (match.kind is not routes.Kind.OURS and not facts.server):
-            await self._upstream.refresh(_GLANCE_S)
-        version = agreed(asked, self._upstream.facts)
-        call = _request(request, caller, version, path + mark + query, match.params)
-        early = await self._refusal(match.name, call) if caller is not None else None
-        if early is None and match.name == "distribution":
-            early = await self._guards.containers.look_up(call)
-        if early is not None:
-            return await self._send(request, early)
-        return await self._route(request, match, asked, call)
+        is_unknown_version = asked_version is not None and not facts.accepts(asked_version)
+        if is_unknown_version or (match.kind is not routes.Kind.OURS and not facts.server):
+            await self._upstream.refresh(_VERSION_TIMEOUT_S)
+        version = agreed(asked_version, self._upstream.facts)
+        call = _build_request(request, caller, version, path + mark + query, match.params)
+        early_response = await self._check_caller(match.name, call) if caller is not None else None
+        if early_response is None and match.name == "distribution":
+            early_response = await self._guards.containers.look_up(call)
+        if early_response is not None:
+            return await self._send(request, early_response)
+        return await self._route(request, match, asked_version, call)
 
     async def _route(
         self, request: web.BaseRequest, match: routes.Match, asked: ApiVersion | None, call: Request
@@ -208,18 +213,24 @@ class Server:
         """Hand on a request that the caller's role allows."""
         if match.name in TASK_STREAMS or match.name == "container_forward":
             return await self._enter_task(request, match, call)
-        if match.kind is routes.Kind.OURS or not (call.rights.is_root or _is_of_engine(match)):
-            return await self._answer(request, match.name, self._for(match, asked, call))
+        if match.kind is routes.Kind.OURS or not (call.rights.is_root or _is_engine_call(match)):
+            return await self._answer(
+                request, match.name, self._with_handler_version(match, asked, call)
+            )
         if not call.rights.is_root:
-            return await self._in_task(request, match, call)
-        return await self._as_root(_without_credentials(request, call.caller), match, asked, call)
+            return await self._serve_limited_engine_call(request, match, call)
+        return await self._serve_root_engine_call(
+            _without_credentials(request, call.caller), match, asked, call
+        )
 
-    def _for(self, match: routes.Match, asked: ApiVersion | None, call: Request) -> Request:
+    def _with_handler_version(
+        self, match: routes.Match, asked: ApiVersion | None, call: Request
+    ) -> Request:
         """The request with the version that its handler is to speak."""
         version = for_handler(match.name, asked, call.version, self._upstream.facts.offered)
         return call if version == call.version else replace(call, version=version)
 
-    async def _refusal(self, route: str, call: Request) -> Response | None:
+    async def _check_caller(self, route: str, call: Request) -> Response | None:
         try:
             check_role(route, call)
         except NotPermittedError as error:
@@ -242,73 +253,79 @@ class Server:
             await self._guards.trace.refused(call, respond.refusal(error))
             raise
         if upstream is None:
-            with _Counted(self._long):
+            with _TrackedTask(self._streams):
                 return await forward_port(request, self._upstream, target)
         headers = {"Host": "swarmd", "Upgrade": "tcp"} if match.kind is routes.Kind.HIJACKED else {}
-        return await self._pass(request.clone(headers=headers), match.kind, target, upstream)
+        return await self._pass_through(
+            request.clone(headers=headers), match.kind, target, upstream
+        )
 
-    async def _in_task(
+    async def _serve_limited_engine_call(
         self, request: web.BaseRequest, match: routes.Match, call: Request
     ) -> web.StreamResponse:
-        """A call of the engine by a caller who is not root.  Few of its headers go on."""
+        """Serve an engine call for a caller who is not root.  Only a few headers are passed on."""
         containers = self._guards.containers
         if match.name in STREAMS:
-            there = await containers.destination(match.name, call)
+            destination = await containers.destination(match.name, call)
             names = (
                 ("content-type", "host", "upgrade") if match.kind is routes.Kind.HIJACKED else ()
             )
             kept = {name: value for name, value in request.headers.items() if name.lower() in names}
             if match.kind is not routes.Kind.HIJACKED and request.body_exists:
                 raise BadRequestError("this request takes no body")
-            return await self._pass(
-                request.clone(headers=kept), match.kind, there.path, there.upstream
+            return await self._pass_through(
+                request.clone(headers=kept), match.kind, destination.path, destination.upstream
             )
-        with _Counted(self._short):
-            call = replace(call, body=await _whole_body(request, MAX_BODY_BYTES))
+        with _TrackedTask(self._short_requests):
+            call = replace(call, body=await _read_body(request, MAX_BODY_BYTES))
             try:
                 response = await containers.answer(match.name, call)
             except NotPermittedError as error:
                 await self._guards.trace.refused(call, response := respond.refusal(error))
             return await self._send(request, response)
 
-    async def _as_root(
+    async def _serve_root_engine_call(
         self, request: web.BaseRequest, match: routes.Match, asked: ApiVersion | None, call: Request
     ) -> web.StreamResponse:
-        """A request that may be for the engine, here or on another node."""
+        """Serve a request by root that may be for the engine of this node or of another."""
         version = call.version
         (path, mark, query) = call.target.partition("?")
-        there = await self._elsewhere.find(path)
-        if there is not None:
-            path = there.path
-            match = routes.find(request.method, there.path)
+        located = await self._elsewhere.find(path)
+        if located is not None:
+            path = located.path
+            match = routes.find(request.method, located.path)
         container, access = container_access(path)
         if container and request.method != "HEAD":
-            task_id = there.task_id if there else ""
+            task_id = located.task_id if located else ""
             if access == "exec" and not task_id:
                 task_id = self._elsewhere.local_task(container)
             await self._guards.trace.reached(replace(call, target=path), task_id)
-        if there is not None and there.upstream is not None:
-            return await self._ask_there(request, match.kind, version, there, mark + query)
+        if located is not None and located.upstream is not None:
+            return await self._forward_to_node(request, match.kind, version, located, mark + query)
         if (request.method, access) == ("GET", "archive") and self._guards.copies:
             mark = "?"
             query = await self._guards.copies.checked(container, query)
         if match.kind is routes.Kind.MERGED:
             call = replace(call, target=path + mark + query, params=match.params)
-            return await self._answer(request, match.name, self._for(match, asked, call))
+            return await self._answer(
+                request, match.name, self._with_handler_version(match, asked, call)
+            )
         if (request.method, path) == ("POST", "/images/prune") and self._before_image_prune:
             await self._before_image_prune()  # `system prune` has just removed the holders
         target = f"/v{version}{path}{mark}{query}"
-        return await self._pass(request, match.kind, target, self._upstream)
+        return await self._pass_through(request, match.kind, target, self._upstream)
 
     async def _answer(
         self, request: web.BaseRequest, route: str, call: Request
     ) -> web.StreamResponse:
-        """A request that a handler of ours answers."""
-        with _Counted(self._short):
+        """Answer a request with one of swarmd's own handlers."""
+        with _TrackedTask(self._short_requests):
             if route in UPLOADS:
-                call = Upload(**asdict(call), chunks=_chunks(request))
+                call = Upload(**asdict(call), chunks=_read_chunks(request))
             elif request.body_exists:
-                body = await _whole_body(request, _MAX_BYTES.get(route, MAX_BODY_BYTES))
+                body = await _read_body(
+                    request, _MAX_BODY_BYTES_BY_ROUTE.get(route, MAX_BODY_BYTES)
+                )
                 call = replace(call, body=body)
             response = await self._front.answer(route, call)
             if response.status == HTTPStatus.OK:
@@ -317,10 +334,10 @@ class Server:
                 await self._guards.trace.refused(call, planned_refusal(route, response) or response)
             if isinstance(response.body, bytes):
                 return await self._send(request, response)
-        with _Counted(self._long):
+        with _TrackedTask(self._streams):
             return await self._send_stream(request, response, response.body)
 
-    async def _ask_there(
+    async def _forward_to_node(
         self,
         request: web.BaseRequest,
         kind: routes.Kind,
@@ -328,29 +345,29 @@ class Server:
         there: Target,
         query: str,
     ) -> web.StreamResponse:
-        """A request that another node answers."""
+        """Forward a request to the node that has the container or the exec instance."""
         assert there.upstream is not None
         upstream = there.upstream
         path = f"/v{upstream.facts.nearest(version)}{there.path}{query}"
         if there.command_at is None:
-            return await self._pass(request, kind, path, upstream)
-        with _Counted(self._short):
-            body = await _whole_body(request, MAX_BODY_BYTES)
+            return await self._pass_through(request, kind, path, upstream)
+        with _TrackedTask(self._short_requests):
+            body = await _read_body(request, MAX_BODY_BYTES)
             answer = await upstream.ask(
                 request.method, path, headers=end_to_end(request.headers), body=body
             )
             self._elsewhere.remember(there, answer)
             return await self._send(request, answer)
 
-    async def _pass(
+    async def _pass_through(
         self, request: web.BaseRequest, kind: routes.Kind, path: str, upstream: Upstream
     ) -> web.StreamResponse:
-        """A request that the engine answers, or another node."""
-        with _Counted(self._long):
+        """Relay a request to the engine or to another node, and stream the response back."""
+        with _TrackedTask(self._streams):
             if kind is routes.Kind.HIJACKED or "Upgrade" in request.headers:
-                body = await _whole_body(request, MAX_BODY_BYTES)
+                body = await _read_body(request, MAX_BODY_BYTES)
                 return await splice(request, body, upstream.socket_path, path)
-            await _invite_body(request)
+            await _send_continue(request)
             return await relay(
                 request, upstream, path, {"Api-Version": str(self._upstream.facts.offered)}
             )
@@ -363,7 +380,7 @@ class Server:
     async def _send_stream(
         self, request: web.BaseRequest, response: Response, body: AsyncGenerator[bytes, None]
     ) -> web.StreamResponse:
-        """Write an answer as it comes; if it breaks off, the connection does, too."""
+        """Stream a response.  If its body ends with an error, cut the connection."""
         headers = {**self._upstream.facts.headers, **response.headers}
         streamed = web.StreamResponse(status=response.status, headers=headers)
         if request.version >= HttpVersion11:
@@ -380,7 +397,7 @@ class Server:
         return streamed
 
 
-async def _served(bound: socket.socket, protocols: web.Server) -> asyncio.Server:
+async def _start_serving(bound: socket.socket, protocols: web.Server) -> asyncio.Server:
     loop = asyncio.get_running_loop()
     if bound.family == socket.AF_UNIX:
         return await loop.create_unix_server(
@@ -389,8 +406,8 @@ async def _served(bound: socket.socket, protocols: web.Server) -> asyncio.Server
     return await loop.create_server(protocols, sock=bound, backlog=listen.BACKLOG)
 
 
-class _Counted:
-    """Keeps the running task in `tasks` meanwhile."""
+class _TrackedTask:
+    """A context manager that keeps the current task in `tasks` while its block runs."""
 
     def __init__(self, tasks: set[asyncio.Task[object]]) -> None:
         task = asyncio.current_task()
@@ -405,14 +422,14 @@ class _Counted:
         self._tasks.discard(self._task)
 
 
-def _request(
+def _build_request(
     request: web.BaseRequest,
     caller: Caller | None,
     version: ApiVersion,
     target: str,
     params: Mapping[str, str],
 ) -> Request:
-    """Without the body, which is read only if the caller may use the route."""
+    """Build the request without its body, which is read only if the caller may use the route."""
     client = client_of(request)
     return Request(
         method=request.method,
@@ -420,70 +437,75 @@ def _request(
         params=params,
         version=version,
         query=dict(request.query) if "?" in target else {},
-        headers=_headers(request, caller),
-        principal=_principal(client, caller),
+        headers=_select_headers(request, caller),
+        principal=_describe_principal(client, caller),
         origin=client.origin,
         caller=caller,
     )
 
 
-def _principal(client: Client, caller: Caller | None) -> str:
+def _describe_principal(client: Client, caller: Caller | None) -> str:
     if caller is None:
         return client.principal
     has_token = client.remote or client.token_digest
     return caller.name if has_token else f"{caller.name} via {client.principal}"
 
 
-def _is_of_engine(match: routes.Match) -> bool:
+def _is_engine_call(match: routes.Match) -> bool:
     return match.kind is not routes.Kind.MERGED or match.name == "container_inspect"
 
 
 def _without_credentials(request: web.BaseRequest, caller: Caller | None) -> web.BaseRequest:
-    """A token must not reach an engine's log, or another node."""
+    """Remove the caller's credentials, which must not reach an engine's log or another node."""
     if caller is None:
         return request
-    kept = [pair for pair in request.headers.items() if pair[0].lower() not in _CREDENTIALS]
+    kept = [pair for pair in request.headers.items() if pair[0].lower() not in _CREDENTIAL_HEADERS]
     return request.clone(headers=kept)
 
 
-def _headers(request: web.BaseRequest, caller: Caller | None) -> dict[str, str]:
-    """Without `Accept`: handlers read what the engine says, and read plain JSON."""
+def _select_headers(request: web.BaseRequest, caller: Caller | None) -> dict[str, str]:
+    """Return the headers for a handler, without a caller's credentials and without `Accept`.
+
+    Handlers parse the engine's responses, so those must be plain JSON.
+    """
     lowered = {key.lower(): request.headers[key] for key in request.headers}
-    for name in ("accept", *(_CREDENTIALS if caller else ())):
+    for name in ("accept", *(_CREDENTIAL_HEADERS if caller else ())):
         lowered.pop(name, None)
     return lowered
 
 
-async def _whole_body(request: web.BaseRequest, most: int) -> bytes:
-    """The body of a request that is answered as a whole."""
-    if request.content.is_eof() and request.content.total_bytes <= most:  # it came with the head
+async def _read_body(request: web.BaseRequest, max_bytes: int) -> bytes:
+    """Read the whole body.  Raises BadRequestError if it is longer than `max_bytes`."""
+    if (
+        request.content.is_eof() and request.content.total_bytes <= max_bytes
+    ):  # it came with the head
         return request.content.read_nowait()
     body = bytearray()
-    async for chunk in _chunks(request):
+    async for chunk in _read_chunks(request):
         body += chunk
-        if len(body) > most:
-            raise BadRequestError(f"the request's body is larger than {most} bytes")
+        if len(body) > max_bytes:
+            raise BadRequestError(f"the request's body is larger than {max_bytes} bytes")
     return bytes(body)
 
 
-async def _chunks(request: web.BaseRequest) -> AsyncGenerator[bytes, None]:
-    await _invite_body(request)
+async def _read_chunks(request: web.BaseRequest) -> AsyncGenerator[bytes, None]:
+    await _send_continue(request)
     while request.can_read_body:
         yield request.content.read_nowait() or await _read_next_chunk(request)
 
 
 async def _read_next_chunk(request: web.BaseRequest) -> bytes:
-    """What of the body has come next; it may be nothing but the end."""
+    """Wait for the next chunk of the body, which may be empty at its end."""
     try:
-        async with asyncio.timeout(_SILENCE_S):
+        async with asyncio.timeout(_BODY_IDLE_TIMEOUT_S):
             return await request.content.readany()
     except TimeoutError:
         raise BadRequestError("the rest of the request's body did not come") from None
 
 
-async def _invite_body(request: web.BaseRequest) -> None:
+async def _send_continue(request: web.BaseRequest) -> None:
     """Answer `Expect: 100-continue`, which aiohttp leaves to its router."""
     if request.headers.get("Expect", "").lower() == "100-continue":
         await request.writer.write(b"HTTP/1.1 100 Continue\r\n\r\n")
-        # Not part of the answer, whose head has yet to be written.
+        # The interim response must not count as output: the real head is yet to be written.
         request.writer.output_size = 0

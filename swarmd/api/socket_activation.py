@@ -21,12 +21,12 @@ from swarmd.model.containers.docker_socket import HeldSocket
 
 #: Name of the socket that answers in place of the engine's (`swarmd front`).
 FRONT = "front"
-_FIRST = 3
+_FIRST_DESCRIPTOR = 3
 _VARIABLES = ("LISTEN_PID", "LISTEN_FDS", "LISTEN_FDNAMES")
-#: Of the number of sockets: no unit has a thousand.
+#: The maximum length of LISTEN_FDS.  No unit has a thousand sockets.
 _MAX_DIGITS = 3
 #: Longest wait for a request of a client that is turned away.
-_REQUEST_S = 0.2
+_REQUEST_TIMEOUT_S = 0.2
 _REQUEST_BYTES = 65536
 
 
@@ -34,7 +34,7 @@ class Inherited(NamedTuple):
     """A socket that another process bound and keeps open."""
 
     name: str
-    #: as `--host` would say it
+    #: The address in the syntax of `--host`.
     host: str
     listener: socket.socket
 
@@ -48,7 +48,7 @@ def descriptors(environment: Mapping[str, str], pid: int) -> Mapping[int, str]:
         raise StateError(f"LISTEN_FDS={given}: systemd gives the number of its sockets there")
     names = environment.get("LISTEN_FDNAMES", "").split(":")
     names += ["unknown"] * int(given)
-    return {_FIRST + place: names[place] for place in range(int(given))}
+    return {_FIRST_DESCRIPTOR + place: names[place] for place in range(int(given))}
 
 
 def take(environment: MutableMapping[str, str], pid: int) -> tuple[Inherited, ...]:
@@ -58,10 +58,10 @@ def take(environment: MutableMapping[str, str], pid: int) -> tuple[Inherited, ..
         environment.pop(variable, None)
     for descriptor in found:
         os.set_inheritable(descriptor, False)
-    return tuple(_adopted(descriptor, name) for descriptor, name in found.items())
+    return tuple(_adopt(descriptor, name) for descriptor, name in found.items())
 
 
-def _adopted(descriptor: int, name: str) -> Inherited:
+def _adopt(descriptor: int, name: str) -> Inherited:
     try:
         listener = socket.socket(fileno=descriptor)
     except OSError as error:
@@ -88,7 +88,7 @@ def _host_of(listener: socket.socket, name: str) -> str:
 def find_held_socket(held: Iterable[Inherited]) -> HeldSocket | None:
     """The socket that tasks can mount: the usual one, or else another file.
 
-    That of the front comes last, because `swarmd front off` ends it.
+    The socket of `swarmd front` is the last choice, because `swarmd front off` removes it.
     """
     files = [inherited for inherited in held if inherited.host.startswith("unix:///")]
     files.sort(key=lambda inherited: (inherited.host != API_HOST, inherited.name == FRONT))
@@ -108,11 +108,11 @@ def turn_away(held: Iterable[Inherited], reason: str) -> None:
         f"Content-Length: {len(body)}\r\nConnection: close\r\n\r\n"
     )
     for inherited in held:
-        # None is left, or the server had begun and closed our end.
+        # `accept` raises when no client is left, or if the server has already closed this socket.
         with contextlib.suppress(OSError):
             while True:
                 client, _ = inherited.listener.accept()
                 with client, contextlib.suppress(OSError):
-                    client.settimeout(_REQUEST_S)
+                    client.settimeout(_REQUEST_TIMEOUT_S)
                     client.recv(_REQUEST_BYTES)
                     client.sendall(head.encode() + body)

@@ -51,7 +51,7 @@ class EngineFacts(msgspec.Struct, frozen=True, kw_only=True):
         return self.oldest <= version <= self.newest
 
     def nearest(self, version: ApiVersion) -> ApiVersion:
-        """The version in which to ask another node for a client that has agreed on `version` here."""
+        """Return the closest version that this engine accepts to the one that a client agreed on."""
         return max(self.oldest, min(version, self.offered))
 
     @property
@@ -75,7 +75,10 @@ def split_version(raw_path: str) -> tuple[ApiVersion | None, str]:
 
 
 def agreed(asked: ApiVersion | None, facts: EngineFacts) -> ApiVersion:
-    """The version to answer in, of those accepted.  Raises BadRequestError for another, in Docker's words."""
+    """Return the version to answer in.
+
+    Raises Docker's BadRequestError if `asked` is unsupported.
+    """
     if asked is None:
         return facts.default
     if asked > facts.newest and facts.server:

@@ -321,7 +321,7 @@ async def test_what_is_no_http_is_refused_in_dockers_form_and_is_no_event(
 async def test_a_client_that_falls_silent_in_the_middle_of_a_body_is_told(
     tmp_path: Path, hosts: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("swarmd.api.server._SILENCE_S", 0.05)
+    monkeypatch.setattr("swarmd.api.server._BODY_IDLE_TIMEOUT_S", 0.05)
     async with serving("/none", hosts, Swarm()):
         reader, writer = await asyncio.open_unix_connection(tmp_path / "a.sock")
         writer.write(b"POST /services/create HTTP/1.1\r\nHost: d\r\nContent-Length: 9\r\n\r\n{}")

@@ -98,7 +98,9 @@ def test_a_socket_that_cannot_be_served_is_refused_by_name(
         given.bind((address, 0))
         if address == "0.0.0.0":
             given.listen()
-        monkeypatch.setattr("swarmd.api.socket_activation._FIRST", os.dup(given.fileno()))
+        monkeypatch.setattr(
+            "swarmd.api.socket_activation._FIRST_DESCRIPTOR", os.dup(given.fileno())
+        )
         environment = {"LISTEN_PID": "7", "LISTEN_FDS": "1", "LISTEN_FDNAMES": "mine"}
         with pytest.raises(StateError, match=words):
             take(environment, 7)

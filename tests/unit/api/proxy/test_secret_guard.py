@@ -190,7 +190,7 @@ async def test_a_backup_is_recorded_and_succeeds_without_a_leader(
     async with handlers.client(tmp_path, swarm) as client:
         assert await text(client, "POST", "/swarmd/backup") == "200 granted"
         handlers.has_leader = False
-        monkeypatch.setattr(audit, "_RECORD_S", 0.01)
+        monkeypatch.setattr(audit, "_RECORD_TIMEOUT_S", 0.01)
         assert await text(client, "POST", "/swarmd/backup") == "200 granted"
     assert handlers.recorded == ["backup n1"]
     assert "the history may lack this backup" in caplog.text
