@@ -1,5 +1,9 @@
 """What the command line and `deploy` share as clients of the daemon's API.
 
+A write is never repeated in a way that could apply it twice.  `managers` repeats only reads on
+another manager, and refuses to send an unconfirmed write to a different one.  `polling` repeats
+only functions that are safe to repeat.
+
     http          HTTP/1.1 over a unix or TCP socket; blocking, plain JSON in and out
     ssh           forwards a daemon's socket from another host
     remembered    the swarm that commands go to, and the logins of its hosts

@@ -13,7 +13,7 @@ from swarmd.lib.printable import one_line
 from swarmd.model.names import BUILT, built_parts, login_advice, tagged_image
 
 _ARM = "arm"
-#: Ends the warning for an image after the first.
+#: The end of the warning for an image whose reason was already given for an earlier one.
 SAME_REASON = "could not be accessed either, for the same reason."
 
 
@@ -24,7 +24,9 @@ def tagged(spec: Json) -> Json:
     """
     image = tagged_image(spec["TaskTemplate"]["ContainerSpec"].get("Image", ""))
     if built := built_parts(image):
-        return _placed(spec, {"Platforms": [{"architecture": built.architecture, "os": "linux"}]})
+        return _with_platforms(
+            spec, {"Platforms": [{"architecture": built.architecture, "os": "linux"}]}
+        )
     return _with_image(spec, image)
 
 
@@ -33,41 +35,44 @@ class Digests:
 
     def __init__(self, client: Client) -> None:
         self._client = client
-        #: image → the registry's answer; None if there was none
-        self._found: dict[str, Json | None] = {}
+        #: The registry's answer for each image, or None if it gave none.
+        self._answers: dict[str, Json | None] = {}
         #: each reason that was given, and whether its image had a digest
-        self._told: set[tuple[str, bool]] = set()
+        self._reported_reasons: set[tuple[str, bool]] = set()
 
     def pinned(self, spec: Json, headers: dict[str, str]) -> tuple[Json, str]:
-        """The tagged spec with its image's digest and platforms, and a warning or ""."""
+        """Return the tagged spec with its image's digest and platforms, and a warning or ""."""
         spec = tagged(spec)
         warning = ""
         name = spec["TaskTemplate"]["ContainerSpec"]["Image"]
         # No registry knows an image id, or a built image.
-        if name not in self._found and not name.startswith(("sha256:", BUILT)):
-            warning = self._ask(name, headers)
-        found = self._found.get(name)
+        if name not in self._answers and not name.startswith(("sha256:", BUILT)):
+            warning = self._look_up(name, headers)
+        found = self._answers.get(name)
         if found is None:
             return spec, warning
         changed = _with_image(
             spec, name if "@" in name else f"{name}@{found['Descriptor']['digest']}"
         )
-        return _placed(changed, found), ""
+        return _with_platforms(changed, found), ""
 
-    def _ask(self, image: str, headers: dict[str, str]) -> str:
-        """Note what the registry says of an image; the warning if it says nothing."""
-        self._found[image] = None
+    def _look_up(self, image: str, headers: dict[str, str]) -> str:
+        """Ask the registry about an image, and record its answer.
+
+        Return a warning if that fails.
+        """
+        self._answers[image] = None
         try:
             answer = self._client.call("GET", path("distribution", image, "json"), headers=headers)
-            self._found[image] = json.loads(answer.read())
+            self._answers[image] = json.loads(answer.read())
         except (ApiError, UnavailableError) as error:
             reason = one_line(error.message if isinstance(error, ApiError) else str(error))
             advice = login_advice(reason, image, has_login=bool(headers))
             told = (advice or reason, "@" in image)
-            if told in self._told:
+            if told in self._reported_reasons:
                 return f"image {image} {SAME_REASON}"
-            self._told.add(told)
-            return f"{_warning(image)}Reason: {reason}\n{advice}".rstrip() + "\n"
+            self._reported_reasons.add(told)
+            return f"{_describe_unreachable(image)}Reason: {reason}\n{advice}".rstrip() + "\n"
         return ""
 
 
@@ -77,7 +82,7 @@ def _with_image(spec: Json, image: str) -> Json:
     return {**spec, "TaskTemplate": {**template, "ContainerSpec": container}}
 
 
-def _placed(spec: Json, found: Json) -> Json:
+def _with_platforms(spec: Json, found: Json) -> Json:
     template = spec["TaskTemplate"]
     placement = {**(template.get("Placement") or {}), "Platforms": _platforms(found)}
     return {**spec, "TaskTemplate": {**template, "Placement": placement}}
@@ -96,7 +101,7 @@ def _platforms(found: Json) -> list[Json]:
     ]
 
 
-def _warning(image: str) -> str:
+def _describe_unreachable(image: str) -> str:
     if "@" in image:  # its digest is known, so all nodes run the same version
         return (
             f"image {image} could not be accessed on a registry,\n"

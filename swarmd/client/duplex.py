@@ -1,6 +1,6 @@
 """A connection on which one thread sends while another receives, and each direction ends by itself.
 
-`ssl.SSLSocket` can do neither, so TLS runs over memory here.
+`ssl.SSLSocket` can do neither, so TLS runs over memory buffers here.
 """
 
 import contextlib
@@ -18,25 +18,25 @@ _CONNECT_TIMEOUT_S = 10.0
 
 
 class Duplex(io.RawIOBase):
-    """Over a plain socket.  Its methods raise OSError."""
+    """A duplex stream over a plain socket.  Its methods raise OSError."""
 
     def __init__(self, connection: socket.socket) -> None:
         self.connection = connection
 
     def readable(self) -> bool:
-        """Always."""
+        """Return True, as the stream can always be read."""
         return True
 
     def readinto(self, buffer: Any) -> int:
-        """Wait for some bytes; 0 at the end."""
+        """Wait for some bytes, and return their number, or 0 at the end of the stream."""
         return self.connection.recv_into(buffer)
 
     def send(self, data: bytes) -> None:
-        """Send all of it."""
+        """Send all of the data."""
         self.connection.sendall(data)
 
     def send_eof(self) -> None:
-        """End this direction."""
+        """End the sending direction."""
         self.connection.shutdown(socket.SHUT_WR)
 
     def abort(self) -> None:
@@ -46,7 +46,7 @@ class Duplex(io.RawIOBase):
 
 
 class TlsDuplex(Duplex):
-    """To a verified remote API."""
+    """A duplex stream over TLS to a verified remote API."""
 
     def __init__(self, server: Server) -> None:
         super().__init__(socket.create_connection(server.address, _CONNECT_TIMEOUT_S))
@@ -79,7 +79,7 @@ class TlsDuplex(Duplex):
         raise ConnectionResetError("the connection to the manager broke off")
 
     def readinto(self, buffer: Any) -> int:
-        """Wait for some bytes; 0 at the end."""
+        """Wait for some bytes, and return their number, or 0 at the end of the stream."""
         while not (self._received or self._has_ended):
             data = self._receive()
             # All is decrypted at once, because `unwrap` fails if it finds unread data.
@@ -95,14 +95,14 @@ class TlsDuplex(Duplex):
         return size
 
     def send(self, data: bytes) -> None:
-        """Send all of it."""
+        """Send all of the data."""
         with self._lock:
             self._tls.write(data)
             encrypted = self._outgoing.read()
         super().send(encrypted)
 
     def send_eof(self) -> None:
-        """End this direction with a close_notify."""
+        """End the sending direction with a close_notify."""
         with self._lock:
             with contextlib.suppress(ssl.SSLWantReadError):
                 self._tls.unwrap()

@@ -9,7 +9,7 @@ from swarmd.errors import InvalidArgumentError
 from swarmd.model.limits import PAYLOAD_BYTES, payload_problem
 
 STDIN = "-"
-#: A text file may have so many bytes.
+#: The size limit for a text file.
 MAX_TEXT_BYTES = 64 << 20
 
 
@@ -23,7 +23,7 @@ def payload_data(name: str, kind: str) -> bytes:
     """
     shown = "STDIN" if name == STDIN else name
     try:
-        data = _first_bytes(name, PAYLOAD_BYTES[kind])
+        data = _read_up_to(name, PAYLOAD_BYTES[kind])
     except OSError as error:
         raise InvalidArgumentError(f"error reading from {shown}: {explained(error)}") from error
     problem = payload_problem(kind, len(data)) if data else "data is empty"
@@ -32,7 +32,7 @@ def payload_data(name: str, kind: str) -> bytes:
     return data
 
 
-def _first_bytes(name: str, count: int) -> bytes:
+def _read_up_to(name: str, count: int) -> bytes:
     if name == STDIN:
         return sys.stdin.buffer.read(count)
     with Path(name).open("rb") as file:
@@ -45,12 +45,12 @@ def text(name: str) -> str:
     It may be UTF-8, or UTF-16 as Windows' shell writes it.  Raises InvalidArgumentError for another
     encoding or an endless file, and OSError if the file cannot be read.
     """
-    data = _first_bytes(name, MAX_TEXT_BYTES + 1)
+    data = _read_up_to(name, MAX_TEXT_BYTES + 1)
     if len(data) > MAX_TEXT_BYTES:
         raise InvalidArgumentError(
             f"{name} has more than {MAX_TEXT_BYTES >> 20} MiB: name a smaller text file"
         )
-    encoding = _encoding(data)
+    encoding = _detect_encoding(data)
     try:
         found = data.decode(encoding)
     except UnicodeDecodeError as error:
@@ -62,8 +62,8 @@ def text(name: str) -> str:
     return io.StringIO(found, newline=None).read()
 
 
-def _encoding(data: bytes) -> str:
-    """By the mark at its beginning, or by the zero that every Latin letter has in UTF-16."""
+def _detect_encoding(data: bytes) -> str:
+    """Detect the encoding by its byte order mark, or by the zero byte of a Latin letter in UTF-16."""
     if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
         return "utf-16"
     if len(data) > 1 and (data[0] == 0) != (data[1] == 0):

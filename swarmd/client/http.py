@@ -1,8 +1,8 @@
 """A blocking client of Docker's API: HTTP/1.1 over a unix, TCP or TLS socket, one call each.
 
-`http.client` would do, and would cost a fifth of a command's start-up, mostly for parsing mail
-headers.  What the daemon sends is known well: a status line, headers, and a body that is chunked,
-counted, or ends with the connection.
+`http.client` would work, but would cost a fifth of a command's start-up, mostly for parsing mail
+headers.  The daemon's responses are simple: a status line, headers, and a body that is chunked, has
+a length, or ends with the connection.
 """
 
 import contextlib
@@ -39,11 +39,11 @@ if TYPE_CHECKING:
     from swarmd.client.duplex import Duplex
     from swarmd.client.ssh import Tunnel
 
-#: What the API says of one object.
+#: A JSON object of the API.
 Json = dict[str, Any]
 
-#: Labels that an older daemon, or Docker's, would store and ignore.
-_IGNORED_BEFORE = {
+#: The labels that an older daemon, or Docker's, would store and ignore, each with its error text.
+_NEWER_LABELS = {
     PUBLISH_ON.encode(): (
         "cannot limit a port to an address, and would publish it on all: upgrade swarmd on all "
         "managers, or remove the address"
@@ -54,7 +54,7 @@ _IGNORED_BEFORE = {
     ),
 }
 _FROM_DAEMON = "Error response from daemon: "
-_CONNECT_S = 10.0
+_CONNECT_TIMEOUT_S = 10.0
 _UNQUOTED = frozenset(b"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_.~")
 _UPLOAD_CHUNK_BYTES = 1 << 20
 _FILE_TYPE = "application/octet-stream"
@@ -103,9 +103,9 @@ class Response:
     def __init__(self, reader: BufferedReader, connection: socket.socket) -> None:
         self._reader = reader
         self._connection = connection
-        self.status = int(self._line().split(" ", 2)[1])
+        self.status = int(self._read_line().split(" ", 2)[1])
         self.headers: dict[str, str] = {}
-        while line := self._line():
+        while line := self._read_line():
             name, _, value = line.partition(":")
             self.headers[name.lower()] = value.strip()
 
@@ -114,12 +114,12 @@ class Response:
         return b"".join(self.chunks())
 
     def chunks(self) -> Iterator[bytes]:
-        """The body as it comes; closes the connection at its end, or when no longer read."""
+        """Yield the body as it arrives.  The connection is closed when the iteration ends."""
         try:
             if self.headers.get("transfer-encoding") == "chunked":
-                yield from self._chunked()
+                yield from self._read_chunked()
             elif "content-length" in self.headers:
-                yield self._exactly(int(self.headers["content-length"]))
+                yield self._read_exactly(int(self.headers["content-length"]))
             elif self.status not in (204, 304):
                 while data := self._reader.read1(65536):
                     yield data
@@ -136,20 +136,20 @@ class Response:
         with contextlib.suppress(OSError):  # it is closed already
             self._connection.shutdown(socket.SHUT_RDWR)
 
-    def _chunked(self) -> Iterator[bytes]:
-        while size := int(self._line().partition(";")[0], 16):
-            yield self._exactly(size)
-            self._line()
-        while self._line():
+    def _read_chunked(self) -> Iterator[bytes]:
+        while size := int(self._read_line().partition(";")[0], 16):
+            yield self._read_exactly(size)
+            self._read_line()
+        while self._read_line():
             pass  # trailers
 
-    def _exactly(self, size: int) -> bytes:
+    def _read_exactly(self, size: int) -> bytes:
         data = self._reader.read(size)
         if len(data) < size:
             raise UnavailableError("error during connect: unexpected EOF")
         return data
 
-    def _line(self) -> str:
+    def _read_line(self) -> str:
         line = self._reader.readline()
         if not line.endswith(b"\n"):
             raise UnavailableError("error during connect: unexpected EOF")
@@ -170,16 +170,16 @@ class Managers(Protocol):
     """The managers of a swarm, of which one is in use at a time (`client.managers`)."""
 
     def choose(self) -> "Tunnel":
-        """The tunnel to one that works.  Raises SwarmError."""
+        """Return the tunnel to a working manager.  Raises SwarmError."""
         ...
 
     def send(self, request: Request, patience_s: float | None) -> Response:
-        """As `Client.call`, to one that works."""
+        """Send a request to a working manager, as `Client.call` does."""
         ...
 
 
 class SwarmHost(str):
-    """The address of a manager for which others may stand in.  None does for a plain string."""
+    """The address of a manager that others may stand in for.  A plain string has no stand-ins."""
 
     __slots__ = ("managers",)
     managers: Managers
@@ -188,7 +188,7 @@ class SwarmHost(str):
 class Client:
     """Calls to one daemon.  Paths are unversioned: the daemon answers in its newest version.
 
-    With a `patience_s` it gives up (an OSError) when nothing comes for so long.
+    With `patience_s`, a call fails if the daemon sends nothing for that many seconds.
     """
 
     #: sent with every request
@@ -273,7 +273,7 @@ class Client:
     def _exchange(self, request: Request) -> Response:
         method, path, query, headers, body = request
         data = _encoded(body)
-        for mark, complaint in _IGNORED_BEFORE.items():
+        for mark, complaint in _NEWER_LABELS.items():
             if mark in data:
                 self._check_level(complaint)
         if self.host.startswith("https://"):
@@ -286,13 +286,15 @@ class Client:
         try:
             if isinstance(body, BufferedReader):
                 size = os.fstat(body.fileno()).st_size
-                connection.sendall(_head(method, path, query, headers, size, _FILE_TYPE))
+                connection.sendall(_encode_head(method, path, query, headers, size, _FILE_TYPE))
                 _send_file(connection, body, size)
             elif isinstance(body, Iterator):
-                connection.sendall(_head(method, path, query, headers, None, "application/x-tar"))
+                connection.sendall(
+                    _encode_head(method, path, query, headers, None, "application/x-tar")
+                )
                 _send_chunked(connection, body)
             else:
-                connection.sendall(_head(method, path, query, headers, len(data)) + data)
+                connection.sendall(_encode_head(method, path, query, headers, len(data)) + data)
             self._await_response(connection)
             reader = connection.makefile("rb")
             response = Response(reader, connection)
@@ -327,10 +329,10 @@ class Client:
             headers["Authorization"] = f"Bearer {https.token(self.host)}"
             stream: Duplex = duplex.TlsDuplex(https.server_at(self.host))
         else:
-            stream = duplex.Duplex(_connected(self.host, self._locate(), None))
+            stream = duplex.Duplex(_open_socket(self.host, self._locate(), None))
         reader: BufferedReader = BufferedReader(stream)
         with stream.connection, reader:
-            stream.send(_head("POST", path, query, headers, len(data)) + data)
+            stream.send(_encode_head("POST", path, query, headers, len(data)) + data)
             response = Response(reader, stream.connection)
             if response.status >= 400:
                 raise _read_error(response)
@@ -340,13 +342,16 @@ class Client:
                 stream.abort()
 
     def _connect(self) -> socket.socket:
-        return _connected(self.host, self._locate(), self._patience_s)
+        return _open_socket(self.host, self._locate(), self._patience_s)
 
     def _locate(self) -> str:
         return local_host(self.host)
 
     def _await_response(self, connection: socket.socket) -> None:
-        """A subclass may give up earlier than the socket does, with an OSError."""
+        """Wait for the response.
+
+        A subclass may time out earlier than the socket, with an OSError.
+        """
 
     def _check_level(self, complaint: str) -> None:
         from swarmd.model.features import PORT_ADDRESSES_LEVEL  # noqa: PLC0415 - slow to import
@@ -373,7 +378,7 @@ def quoted(text: str) -> str:
 
 
 def required(kind: str, reference: str, found: Json | None) -> Json:
-    """`found`, or Docker's "service web not found".
+    """Return `found`, or raise an error like Docker's "service web not found".
 
     Raises:
         NotFoundError: it is None.
@@ -384,21 +389,21 @@ def required(kind: str, reference: str, found: Json | None) -> Json:
 
 
 def _encoded(body: object) -> bytes:
-    """Bytes are sent as they are."""
+    """Encode a body as JSON.  Bytes stay as they are, and an iterator is sent separately."""
     if isinstance(body, bytes):
         return body
     return b"" if body is None or isinstance(body, Iterator) else json.dumps(body).encode()
 
 
 def _send_file(connection: socket.socket, file: BufferedReader, size: int) -> None:
-    """In pieces, so that the file's position shows the progress."""
+    """Send a file in chunks, so that its position shows the progress."""
     with contextlib.suppress(OSError):  # the response says why the daemon read no more
         for offset in range(0, size, _UPLOAD_CHUNK_BYTES):
             connection.sendfile(file, offset, _UPLOAD_CHUNK_BYTES)
 
 
 def _send_chunked(connection: socket.socket, chunks: Iterator[bytes]) -> None:
-    """If the iterator raises, the body gets no end, so the daemon discards it."""
+    """Send a chunked body.  If the iterator raises, the body is cut off and the daemon drops it."""
     with contextlib.ExitStack() as on_error:
         on_error.callback(connection.close)
         for chunk in itertools.chain(filter(None, chunks), [b""]):
@@ -429,14 +434,14 @@ def resolve_host(host: str) -> str:
     return host.managers.choose().host if isinstance(host, SwarmHost) else host
 
 
-def _connected(host: str, local: str, patience_s: float | None) -> socket.socket:
+def _open_socket(host: str, local: str, patience_s: float | None) -> socket.socket:
     scheme, _, address = local.partition("://")
     try:
         if scheme == "unix":
-            return _connected_unix(address, patience_s)
+            return _open_unix_socket(address, patience_s)
         if scheme == "tcp":
             name, _, port = address.rpartition(":")
-            wait_s = patience_s or _CONNECT_S
+            wait_s = patience_s or _CONNECT_TIMEOUT_S
             connection = socket.create_connection((name.strip("[]"), int(port)), wait_s)
             connection.settimeout(patience_s)
             return connection
@@ -457,7 +462,7 @@ def _connected(host: str, local: str, patience_s: float | None) -> socket.socket
     )
 
 
-def _connected_unix(address: str, patience_s: float | None) -> socket.socket:
+def _open_unix_socket(address: str, patience_s: float | None) -> socket.socket:
     connection = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     connection.settimeout(patience_s)
     try:
@@ -468,7 +473,7 @@ def _connected_unix(address: str, patience_s: float | None) -> socket.socket:
     return connection
 
 
-def _head(
+def _encode_head(
     method: str,
     target: str,
     query: Mapping[str, str] | None,

@@ -1,8 +1,8 @@
 """Connections to a manager's remote API.  The token is sent only to a server that was verified.
 
 A token names the swarm's root certificate by its fingerprint.  The client asks the server for its
-roots, without the token, and trusts the one that matches.  A server that this does not verify, such
-as a proxy, needs a certificate for its host name that this machine trusts.
+roots, without the token, and trusts the one that matches.  A server that cannot be verified in this
+way, such as a proxy, needs a certificate for its host name that this machine trusts.
 """
 
 import contextlib
@@ -21,8 +21,8 @@ from swarmd.lib.api_tokens import SERVER_NAME, fingerprint, root_of
 
 VARIABLE = "SWARMD_TOKEN"
 DEFAULT_PORT = 2376
-_CONNECT_S = 10.0
-_MOST_BYTES = 1 << 16
+_CONNECT_TIMEOUT_S = 10.0
+_MAX_RESPONSE_BYTES = 1 << 16
 _CERTIFICATE = re.compile(r"-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----")
 
 
@@ -34,7 +34,7 @@ class Server(NamedTuple):
     #: the swarm's root as PEM; empty if the machine's own trust verifies the server
     root: str
 
-    def connect(self, timeout_s: float = _CONNECT_S) -> socket.socket:
+    def connect(self, timeout_s: float = _CONNECT_TIMEOUT_S) -> socket.socket:
         """A verified connection.  Raises OSError."""
         with socket.create_connection(self.address, timeout_s) as plain:
             name = SERVER_NAME if self.root else self.address[0]
@@ -42,21 +42,21 @@ class Server(NamedTuple):
 
 
 class _TokenHost(str):
-    """An address with its own token, so that each client of that address sends no other."""
+    """An address that carries its own token, so that no client sends another token there."""
 
     __slots__ = ("token",)
     token: str
 
 
 def bind_token(host: str, text: str, source: str) -> str:
-    """The host with a token that replaces the variable's.  Raises InvalidArgumentError."""
+    """Return the host with a token that overrides SWARMD_TOKEN.  Raises InvalidArgumentError."""
     bound = _TokenHost(host)
     bound.token = _parse_token(text, source)
     return bound
 
 
 def token(host: str = "") -> str:
-    """The host's own token, or else that of the variable.  Raises InvalidArgumentError."""
+    """Return the host's own token, or else that in SWARMD_TOKEN.  Raises InvalidArgumentError."""
     if isinstance(host, _TokenHost):
         return host.token
     if not (text := os.environ.get(VARIABLE, "").strip()):
@@ -78,22 +78,22 @@ def _parse_token(text: str, source: str) -> str:
 def connected(host: str, patience_s: float | None) -> socket.socket:
     """A connection to a verified server.  Raises SwarmError."""
     try:
-        connection = server_at(host).connect(patience_s or _CONNECT_S)
+        connection = server_at(host).connect(patience_s or _CONNECT_TIMEOUT_S)
     except OSError as error:
-        raise _unreachable(host, error) from error
+        raise _make_unreachable_error(host, error) from error
     connection.settimeout(patience_s)
     return connection
 
 
 def server_at(host: str) -> Server:
     """Find out how the server is verified.  Raises SwarmError."""
-    return _verify(host, _address(host), root_of(token(host)))
+    return _verify(host, _parse_address(host), root_of(token(host)))
 
 
 @functools.cache
 def _verify(host: str, address: tuple[str, int], pin: str) -> Server:
     try:
-        roots = _roots(address)
+        roots = _fetch_roots(address)
         own = [root for root in roots if fingerprint(root) == pin]
         for root in (*own[:1], ""):
             context = ssl.create_default_context(cadata=root or None)
@@ -107,7 +107,7 @@ def _verify(host: str, address: tuple[str, int], pin: str) -> Server:
             else:
                 return server
     except OSError as error:
-        raise _unreachable(host, error) from error
+        raise _make_unreachable_error(host, error) from error
     cause = (
         "The token is for another swarm, or the swarm's root certificate was rotated: ask for a new "
         "token"
@@ -117,7 +117,7 @@ def _verify(host: str, address: tuple[str, int], pin: str) -> Server:
     raise UnavailableError(f"cannot verify the server at {host} ({reason}). {cause}")
 
 
-def _address(host: str) -> tuple[str, int]:
+def _parse_address(host: str) -> tuple[str, int]:
     with contextlib.suppress(ValueError):
         url = urlsplit(host)
         if url.hostname and url.path in ("", "/") and url.username is None:
@@ -125,22 +125,24 @@ def _address(host: str) -> tuple[str, int]:
     raise InvalidArgumentError(f"write the host as https://NAME:PORT, and the token in {VARIABLE}")
 
 
-def _roots(address: tuple[str, int]) -> list[str]:
-    """What an unverified server claims.  It gets nothing."""
+def _fetch_roots(address: tuple[str, int]) -> list[str]:
+    """Fetch the roots that a server claims, without verifying it or sending it the token."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
     with contextlib.closing(
-        HTTPSConnection(*address, timeout=_CONNECT_S, context=context)
-    ) as asked:
-        asked.request("GET", "/_ping")
+        HTTPSConnection(*address, timeout=_CONNECT_TIMEOUT_S, context=context)
+    ) as connection:
+        connection.request("GET", "/_ping")
         try:
-            return _CERTIFICATE.findall(json.loads(asked.getresponse().read(_MOST_BYTES))["Roots"])
+            return _CERTIFICATE.findall(
+                json.loads(connection.getresponse().read(_MAX_RESPONSE_BYTES))["Roots"]
+            )
         except (HTTPException, ValueError, LookupError, TypeError, RecursionError):
             return []
 
 
-def _unreachable(host: str, error: OSError) -> UnavailableError:
+def _make_unreachable_error(host: str, error: OSError) -> UnavailableError:
     return UnavailableError(
         f"Cannot connect to the swarmd daemon at {host} ({error.strerror or error}). Is it a "
         "manager, is the remote API on (`swarmd swarm update --api-listen :2376`), and does its "

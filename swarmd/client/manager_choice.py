@@ -1,4 +1,4 @@
-"""Decides which of the hosts of `node add` a command tries next, and whether it may use one.  Pure."""
+"""Decides which remembered host a command tries next, and whether it may use a host.  Pure."""
 
 from collections.abc import Mapping
 from enum import Enum
@@ -6,7 +6,7 @@ from typing import Any, NamedTuple
 
 from swarmd.wire.errors import NO_LEADER_WARNING
 
-#: For so long a host that has failed comes last, so that not every command waits for it.
+#: A host that has failed is tried last for this long, so that not every command waits for it.
 AVOIDED_S = 120.0
 
 
@@ -15,7 +15,7 @@ class Usability(Enum):
 
     #: a manager of the swarm that has a leader
     MANAGER = "manager"
-    #: a manager of the swarm; if none has a leader, it can say what is wrong
+    #: a manager without a leader, which can still say what is wrong if no manager has one
     LEADERLESS = "leaderless"
     #: the first host, in a state in which it cannot show its swarm
     LAST_RESORT = "last resort"
@@ -28,7 +28,7 @@ class Verdict(NamedTuple):
     """The result of trying a host."""
 
     usability: Usability
-    #: what is wrong, to follow the host's name
+    #: What is wrong, as a phrase that follows the host's name.
     trouble: str = ""
     remedy: str = ""
 
@@ -44,7 +44,7 @@ class Record(NamedTuple):
     manager_ids: tuple[str, ...] = ()
     #: when each host last failed, in seconds since 1970
     failed_at: Mapping[str, float] = {}
-    #: the last login took long, so a short limit would only make the next one fail
+    #: Whether the last login was slow.  A short timeout would then only make the next one fail.
     is_slow: bool = False
 
     @property
@@ -100,7 +100,8 @@ def judge(record: Record, host: str, swarm: Mapping[str, Any], *, knows_first: b
 
     `knows_first` says that its swarm has the node `record.first_id`, although not as a manager.
     """
-    # These two cannot show their swarm.  The user expects the first host, and no other.
+    # A host that is locked or in no swarm cannot prove that it belongs to this swarm.  Only the
+    # first host is used then, because the user expects that one.
     unproven = Usability.LAST_RESORT if host == record.host else Usability.NONE
     if swarm.get("LocalNodeState") == "locked":
         return Verdict(unproven, "is locked", f"run `swarmd -H {host} swarm unlock`")
@@ -110,10 +111,10 @@ def judge(record: Record, host: str, swarm: Mapping[str, Any], *, knows_first: b
         return Verdict(Usability.NONE, "belongs to another swarm")
     if not swarm.get("ControlAvailable") and swarm["NodeID"] not in _list_manager_ids(swarm):
         return Verdict(Usability.WORKER, "is a worker")
-    is_led = swarm.get("ControlAvailable") and NO_LEADER_WARNING not in (
+    has_leader = swarm.get("ControlAvailable") and NO_LEADER_WARNING not in (
         swarm.get("Warnings") or ()
     )
-    if swarm.get("Error") or not is_led:
+    if swarm.get("Error") or not has_leader:
         return Verdict(Usability.LEADERLESS, "has no contact with a leader")
     return Verdict(Usability.MANAGER)
 
@@ -135,7 +136,7 @@ def _list_manager_ids(swarm: Mapping[str, Any]) -> tuple[str, ...]:
 
 
 def learn(record: Record, swarm: Mapping[str, Any]) -> Record:
-    """The record with what a member of the swarm says of it."""
+    """Return the record, updated with the cluster id and the managers that a member reports."""
     return record._replace(
         cluster_id=(swarm.get("Cluster") or {}).get("ID", record.cluster_id),
         manager_ids=_list_manager_ids(swarm) or record.manager_ids,
@@ -143,7 +144,7 @@ def learn(record: Record, swarm: Mapping[str, Any]) -> Record:
 
 
 def describe_choice(record: Record, host: str, verdicts: Mapping[str, Verdict]) -> str:
-    """The note on a manager that stands in, with what is wrong with those that were tried."""
+    """Return the note that names a stand-in manager, and what was wrong with those tried before."""
     troubles = [f"{other} {found.trouble}" for other, found in verdicts.items() if other != host]
     if not troubles and host != record.host:
         troubles = [f"{record.host} failed a moment ago"]

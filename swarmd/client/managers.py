@@ -18,11 +18,12 @@ from swarmd.client.manager_choice import Record, Usability, Verdict
 from swarmd.client.polling import Deadline, is_outage
 from swarmd.errors import ErrorCode, PreconditionError, StateError, SwarmError, UnavailableError
 
-#: Seconds for ssh to connect, and for a daemon to answer: while other hosts are left, and at most.
-_QUICK_S = 3
-_PATIENT_S = 20
-#: After so long without an answer, the manager has to show that it is alive.
-_SILENCE_S = 2.0
+#: The timeout for ssh to connect, and for a daemon to answer, while other hosts are left to try.
+_SHORT_TIMEOUT_S = 3
+#: The same timeout for the only host, or over a slow link.
+_LONG_TIMEOUT_S = 20
+#: After this long without an answer, the manager is pinged to see whether it is alive.
+_LIVENESS_INTERVAL_S = 2.0
 _READS_BY_POST = ("/swarmd/plan", "/swarmd/whatif")
 _SILENT = Verdict(Usability.NONE, "does not answer")
 _CHECK_FIRST = "It may have been carried out: check that before you run the command again"
@@ -31,9 +32,10 @@ _CHECK_FIRST = "It may have been carried out: check that before you run the comm
 def open_swarm(
     say: Callable[[str], None], *, is_pinned: bool = False, record_name: str = "swarm"
 ) -> SwarmHost:
-    """The recorded swarm as a client's host.  Nothing is connected yet.  Raises StateError.
+    """Return the recorded swarm as a client's host, without connecting.  Raises StateError.
 
-    `say` gets the note on a manager that stands in.  With `is_pinned`, none does.
+    `say` is called with a note if another manager stands in.  With `is_pinned`, only the recorded
+    host is used.
     """
     try:
         record = choice.parse_record(remembered.read(record_name), remembered.read("logins"))
@@ -61,11 +63,14 @@ class _TunnelClient(Client):
         return f"unix://{self._tunnel.path}"
 
     def _await_response(self, connection: socket.socket) -> None:
-        """A host that has lost power closes no connection, and ssh notices that after a minute."""
-        if self._is_alive is None or (self._patience_s or _PATIENT_S) <= _SILENCE_S:
+        """Wait for the response while the manager shows that it is alive.
+
+        A host that has lost power closes no connection, and ssh needs a minute to notice.
+        """
+        if self._is_alive is None or (self._patience_s or _LONG_TIMEOUT_S) <= _LIVENESS_INTERVAL_S:
             return
         deadline = Deadline(self._patience_s or float("inf"))
-        while not select.select([connection], [], [], _SILENCE_S)[0]:
+        while not select.select([connection], [], [], _LIVENESS_INTERVAL_S)[0]:
             if deadline.has_passed or not self._is_alive():
                 raise TimeoutError("timed out")
 
@@ -78,18 +83,19 @@ class _Managers:
     ) -> None:
         self._record = self._saved = record
         self._record_name = record_name
-        self._say = say
+        self._notify = say
         self._is_pinned = is_pinned
         self._lock = threading.RLock()
-        #: they stay open after a change of manager, since a stream may still use one
+        #: The tunnels stay open after a change of manager, since a stream may still use one.
         self._tunnels: dict[str, ssh.Tunnel] = {}
         self._current = ""
-        #: the current manager is used without a check, and for a write only until the deadline
+        #: Whether the current manager may be used without probing it again.
         self._is_trusted = False
+        #: After this deadline, a write probes the manager even if it is trusted.
         self._fresh_until = Deadline(0)
         #: the manager that got each write with an unknown outcome
         self._unconfirmed: dict[bytes, str] = {}
-        #: a pinned host that is in no swarm, which the command is about to change
+        #: Whether the pinned host is in no swarm, which this command is about to change.
         self._is_vacant = False
 
     def choose(self, *, is_checked: bool = True) -> ssh.Tunnel:
@@ -147,12 +153,12 @@ class _Managers:
             if is_outage(error):
                 self._is_trusted = False
             raise
-        self._fresh_until = Deadline(_SILENCE_S)
+        self._fresh_until = Deadline(_LIVENESS_INTERVAL_S)
         return response
 
     def _is_alive(self, tunnel: ssh.Tunnel) -> bool:
         try:
-            _TunnelClient(tunnel, self._limit_s()).call("GET", "/_ping").read()
+            _TunnelClient(tunnel, self._choose_timeout_s()).call("GET", "/_ping").read()
         except ApiError:
             return True
         except (SwarmError, OSError):
@@ -165,7 +171,7 @@ class _Managers:
     def _adopt(self, tunnel: ssh.Tunnel) -> None:
         """Follow the first host into the swarm that this command has made it form, join or restore."""
         with contextlib.suppress(SwarmError, OSError):  # the write has succeeded
-            swarm = _TunnelClient(tunnel, _PATIENT_S).get("/info")["Swarm"]
+            swarm = _TunnelClient(tunnel, _LONG_TIMEOUT_S).get("/info")["Swarm"]
             if swarm.get("NodeID"):
                 self._record = choice.learn(Record(self._record.host, self._record.logins), swarm)
                 self._is_vacant = False
@@ -174,7 +180,7 @@ class _Managers:
     # ---- the search
 
     def _list_candidates(self) -> list[str]:
-        """A command stays with its manager while that works."""
+        """Return the hosts to try, in order.  The current manager stays first while it works."""
         if self._is_pinned:
             return [self._record.host]
         now = _now()
@@ -183,25 +189,30 @@ class _Managers:
             return list(dict.fromkeys((self._current, *hosts)))
         return hosts
 
-    def _limit_s(self) -> int:
+    def _choose_timeout_s(self) -> int:
         is_patient = self._record.is_slow or len(self._list_candidates()) == 1
-        return _PATIENT_S if is_patient else _QUICK_S
+        return _LONG_TIMEOUT_S if is_patient else _SHORT_TIMEOUT_S
 
     def _search(self) -> None:
-        """One host at a time, since ssh may ask the user.  Raises UnavailableError."""
+        """Find a usable manager, and switch to it.  Raises UnavailableError.
+
+        The hosts are tried one at a time, since ssh may prompt the user.
+        """
         verdicts: dict[str, Verdict] = {}
-        hurried = []
+        timed_out = []
         # A worker's answer may name further managers.
-        while host := next((h for h in self._list_candidates() if h not in verdicts), ""):
-            limit_s = self._limit_s()
+        while host := next(
+            (candidate for candidate in self._list_candidates() if candidate not in verdicts), ""
+        ):
+            limit_s = self._choose_timeout_s()
             deadline = Deadline(limit_s)
             verdicts[host] = self._probe(host, limit_s)
             if verdicts[host].usability is Usability.MANAGER:
                 break
-            if limit_s < _PATIENT_S and deadline.has_passed:
-                hurried.append(host)
-        if hurried and not self._pick(verdicts):  # this machine's own link may be slow
-            verdicts[hurried[0]] = self._probe(hurried[0], _PATIENT_S)
+            if limit_s < _LONG_TIMEOUT_S and deadline.has_passed:
+                timed_out.append(host)
+        if timed_out and not self._pick(verdicts):  # this machine's own link may be slow
+            verdicts[timed_out[0]] = self._probe(timed_out[0], _LONG_TIMEOUT_S)
         if not (host := self._pick(verdicts)):
             is_logged_in = any(tunnel.is_open for tunnel in self._tunnels.values())
             failure = UnavailableError if is_logged_in else ssh.LoginError
@@ -209,9 +220,15 @@ class _Managers:
         self._switch(host, verdicts)
 
     def _pick(self, verdicts: dict[str, Verdict]) -> str:
+        """Return the most usable host, or an empty string if none is usable."""
         usable = [Usability.MANAGER, Usability.LEADERLESS, Usability.LAST_RESORT]
         usable += [Usability.WORKER] if self._is_pinned else []
-        hosts = (h for kind in usable for h, found in verdicts.items() if found.usability is kind)
+        hosts = (
+            host
+            for kind in usable
+            for host, verdict in verdicts.items()
+            if verdict.usability is kind
+        )
         return next(hosts, "")
 
     def _switch(self, host: str, verdicts: dict[str, Verdict]) -> None:
@@ -222,15 +239,17 @@ class _Managers:
         if is_stand_in or (is_last_resort and not self._current):
             has_failed = self._current and choice.is_avoided(record, self._current, now)
             troubles = {self._current: _SILENT} | verdicts if has_failed else verdicts
-            self._say(choice.describe_choice(record, host, troubles))
+            self._notify(choice.describe_choice(record, host, troubles))
         failed_at = {**record.failed_at, **dict.fromkeys(verdicts, now)}
         failed_at = {
-            h: at for h, at in failed_at.items() if now - at < choice.AVOIDED_S and h != host
+            failed_host: at
+            for failed_host, at in failed_at.items()
+            if now - at < choice.AVOIDED_S and failed_host != host
         }
         self._record = record._replace(failed_at=failed_at)
         self._current = host
         self._is_trusted = True
-        self._fresh_until = Deadline(_SILENCE_S)
+        self._fresh_until = Deadline(_LIVENESS_INTERVAL_S)
         self._save()
 
     def _probe(self, host: str, limit_s: int) -> Verdict:
@@ -256,13 +275,16 @@ class _Managers:
 
     def _log_in(self, host: str, limit_s: int) -> ssh.Tunnel:
         if host not in self._tunnels or not self._tunnels[host].is_open:
-            quick = Deadline(_QUICK_S)
+            quick = Deadline(_SHORT_TIMEOUT_S)
             self._tunnels[host] = ssh.open_tunnel(host, limit_s)
             self._record = self._record._replace(is_slow=quick.has_passed)
         return self._tunnels[host]
 
     def _knows_first(self, client: Client, swarm: Json) -> bool:
-        """A record of version 0.3 tells its swarm only by the first host, which may be a worker now."""
+        """Whether the host's swarm has the recorded first host as a node.
+
+        A record of version 0.3 identifies its swarm only by that host, which may be a worker now.
+        """
         record = self._record
         if record.cluster_id or not (record.first_id and swarm.get("ControlAvailable")):
             return False
@@ -282,7 +304,10 @@ class _Managers:
         )
 
     def _save(self) -> None:
-        """Unless the file was deleted, or names another swarm by now.  A command works without it."""
+        """Save the record, unless its file was deleted or names another swarm by now.
+
+        Errors are ignored, because a command works without the file.
+        """
         if self._record == self._saved:
             return
         with contextlib.suppress(OSError, StateError):

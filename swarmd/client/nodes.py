@@ -1,4 +1,4 @@
-"""Finds, lists and names nodes.  Changes a node's spec, which the leader and other clients also write."""
+"""Finds and lists nodes, and updates a node's spec in spite of concurrent writers."""
 
 from collections.abc import Callable, Iterable
 
@@ -19,7 +19,7 @@ def list_down_nodes(client: Client) -> dict[str, str]:
 
 
 def refer_to_node(nodes: Iterable[Json], node_id: str) -> str:
-    """Return the word for one of the swarm's nodes in a printed command."""
+    """Return the name or id by which a printed command should refer to a node."""
     names = {node["ID"]: node.get("Description", {}).get("Hostname", "") for node in nodes}
     return choose_reference(node_id, names)
 

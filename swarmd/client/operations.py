@@ -15,9 +15,9 @@ from swarmd.errors import (
 from swarmd.lib.golang import moment_ns
 
 OPERATIONS = "/swarmd/operations"
-_POLL_S = 0.2
+_POLL_INTERVAL_S = 0.2
 _BACKUP_ID = "[0-9a-f]{8,64}"
-_ENDED = ("done", "failed")
+_FINAL_PHASES = ("done", "failed")
 _DAYS_AGO = {"today": 0, "yesterday": 1}
 _GOES_ON = "The operation goes on without this command: see `swarmd volume ps`"
 
@@ -28,7 +28,7 @@ def local_time(text: str) -> str:
 
 
 def chosen_backup(backups: Sequence[Json], at: str, what: str) -> Json:
-    """The backup with that id, or the last one up to that time.  Raises SwarmError.
+    """Return the backup with the id `at`, or the last one up to that time.  Raises SwarmError.
 
     `backups` are oldest first.  A day means its end.  Another swarm's backup needs its id.
     """
@@ -79,7 +79,7 @@ def _advise_foreign(backup: Json) -> str:
 def _list_until(backups: Sequence[Json], at: str) -> Sequence[Json]:
     if not at:
         return backups
-    limit = _moment(at.strip().lower())
+    limit = _parse_time(at.strip().lower())
     # Times are shown, and typed, in whole seconds.
     return [
         backup
@@ -94,13 +94,16 @@ def is_backup_id(at: str) -> bool:
 
 
 def pin_time(at: str) -> str:
-    """A value of `--at` that means the same later, unlike `2h`.  Raises SwarmError."""
+    """Turn a value of `--at` such as `2h` into one that means the same later.
+
+    Raises SwarmError.
+    """
     if re.fullmatch(_BACKUP_ID, at):
         return at
-    return f"{datetime.fromtimestamp(int(_moment(at.strip().lower())), UTC):%Y-%m-%dT%H:%M:%SZ}"
+    return f"{datetime.fromtimestamp(int(_parse_time(at.strip().lower())), UTC):%Y-%m-%dT%H:%M:%SZ}"
 
 
-def _moment(text: str) -> float:
+def _parse_time(text: str) -> float:
     now = time.time_ns()
     try:
         if text in _DAYS_AGO or re.fullmatch(r"\d{4}-\d\d-\d\d", text):
@@ -124,17 +127,21 @@ def _moment(text: str) -> float:
 def followed(
     client: Client, begun: Sequence[Json], show: Callable[[Sequence[Json]], None]
 ) -> Iterator[Json]:
-    """Yield each of these operations when it has ended.  `show` gets the open ones at each look."""
+    """Yield each of these operations when it ends.  `show` gets the open ones at each poll."""
     waiting = {operation["ID"]: operation for operation in begun}
-    answers = poll(lambda: client.get(OPERATIONS), interval_s=_POLL_S, advice=_GOES_ON)
+    answers = poll(lambda: client.get(OPERATIONS), interval_s=_POLL_INTERVAL_S, advice=_GOES_ON)
     while waiting:
         listed = {operation["ID"]: operation for operation in next(answers)["Operations"]}
-        for run, last in list(waiting.items()):
+        for operation_id, last in list(waiting.items()):
             lost = {
                 **last,
                 "Phase": "failed",
                 "Text": "a later one took its place: see `swarmd history`",
             }
-            waiting[run] = listed.get(run, lost)
+            waiting[operation_id] = listed.get(operation_id, lost)
         show(list(waiting.values()))
-        yield from (waiting.pop(run) for run in list(waiting) if waiting[run]["Phase"] in _ENDED)
+        yield from (
+            waiting.pop(operation_id)
+            for operation_id in list(waiting)
+            if waiting[operation_id]["Phase"] in _FINAL_PHASES
+        )

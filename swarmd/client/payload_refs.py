@@ -10,7 +10,7 @@ _ID = re.compile(r"[0-9a-z]{25}")
 
 
 def name_of(client: Client, kind: str, reference: str) -> str:
-    """The name of a secret or config that was named by its id; anything else as it is."""
+    """Return the name of the secret or config with this id, or any other reference unchanged."""
     found = client.find(path(f"{kind}s", reference)) if _ID.fullmatch(reference) else None
     return str(found["Spec"]["Name"]) if found else reference
 
@@ -19,7 +19,7 @@ def named(client: Client, kind: str, names: Sequence[str]) -> dict[str, Json]:
     """The existing secrets or configs (`kind`) with these names, by name."""
     if not names:
         return {}
-    # The only filter that Docker has for both kinds; it finds longer names too.
+    # `name` is the only filter that Docker has for both kinds.  It also matches longer names.
     found = client.list(f"/{kind}s", filters({"name": list(names)}))
     return {item["Spec"]["Name"]: item for item in found if item["Spec"]["Name"] in names}
 

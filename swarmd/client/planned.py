@@ -15,7 +15,7 @@ from swarmd.errors import SwarmError
 from swarmd.lib.advice import Advice, decode_advice, merge_steps
 from swarmd.model.storage.writers import describe_taken_network
 
-#: Whose objects the writes before may have changed; all else is asked as ever.
+#: The kinds of objects that the recorded writes may have changed.  Other reads are sent as usual.
 _PLANNED_NOUNS = frozenset({"services", "secrets", "configs", "nodes"})
 
 
@@ -36,8 +36,9 @@ class PlannedClient(Client):
         #: the next writes, each with its answer
         self._foreseen: deque[tuple[Json, Json]] = deque()
         self._seed = os.urandom(12).hex()
-        #: the leader's warnings about the recorded writes, and those that are `Risks`
+        #: The leader's warnings about the recorded writes.
         self.warnings: list[str] = []
+        #: The warnings that the leader lists under `Risks`.
         self.risks: list[str] = []
 
     @property
@@ -53,19 +54,19 @@ class PlannedClient(Client):
         headers: Mapping[str, str] | None = None,
         body: object = None,
     ) -> Response:
-        """As `Client.call`; a refused write is forgotten, as it changes nothing."""
+        """Answer as `Client.call` does, but only plan writes.  A refused write is not recorded."""
         is_write = method not in ("GET", "HEAD")
         noun = path.split("/")[1]
         if not is_write and not (self._written and noun in _PLANNED_NOUNS):
             return super().call(method, path, query, headers, body)
-        asked = _asked(Write(method, path, query, headers, body))
+        request = _encode_write(Write(method, path, query, headers, body))
         if path == "/networks/create":
             self._check_engine(body)
-        if self._foreseen and self._foreseen[0][0] == asked:
+        if self._foreseen and self._foreseen[0][0] == request:
             _, answer = self._foreseen.popleft()
         else:
             self._foreseen.clear()
-            (answer,) = self._answers([asked])
+            (answer,) = self._fetch_answers([request])
         if answer["Status"] >= 400:
             # A caller learns of all its missing rights at once.
             later = [
@@ -74,31 +75,31 @@ class PlannedClient(Client):
             self._foreseen.clear()  # without this write, later ones make other ids
             raise _merge_refusals([answer, *later])
         if is_write:
-            self._written.append(asked)
-            told = answer["Body"] if isinstance(answer["Body"], dict) else {}
-            self.warnings += told.get("Warnings") or ()
-            self.risks += told.get("Risks") or ()
+            self._written.append(request)
+            answer_body = answer["Body"] if isinstance(answer["Body"], dict) else {}
+            self.warnings += answer_body.get("Warnings") or ()
+            self.risks += answer_body.get("Risks") or ()
         return JsonResponse(answer)
 
     def foresee(self, writes: Sequence[Write]) -> None:
-        """Get the answers to the next calls in one request.  They stay the same.
+        """Fetch the answers to the next writes in one request.  The answers do not change by this.
 
         Every request repeats all earlier writes, so one for each write takes quadratic time.
         """
-        asked = list(map(_asked, writes))
+        asked = list(map(_encode_write, writes))
         if not asked:
             return
         try:
-            self._foreseen = deque(zip(asked, self._answers(asked), strict=True))
+            self._foreseen = deque(zip(asked, self._fetch_answers(asked), strict=True))
         except SwarmError:
             self._foreseen.clear()  # `call` meets the error again, at the write that causes it
 
-    def _answers(self, asked: Sequence[Json]) -> list[Json]:
+    def _fetch_answers(self, asked: Sequence[Json]) -> list[Json]:
         answers: list[Json] = self._plan([*self._written, *asked], {"answers": "1"})["Answers"]
         return answers[-len(asked) :]
 
     def _check_engine(self, body: object) -> None:
-        """The leader does not know the networks of this host's engine, whose names are taken too."""
+        """Refuse a new network whose name this host's engine uses, which the leader cannot know."""
         name = body["Name"] if isinstance(body, dict) else ""
         for network in self.list("/networks"):
             if network["Name"] == name and name not in self._freed_networks:
@@ -122,7 +123,7 @@ class PlannedClient(Client):
     def save(
         self, stack: str, files: Sequence[Json], warn: Callable[[str], None] = warnings.warn
     ) -> Json:
-        """As `outcome`, and the cluster keeps the plan.  If it cannot, a warning says why."""
+        """Return the `outcome`, and let the cluster keep the plan.  Warn if it cannot."""
         body = {**self.describe_writes(), "Files": files, "Warnings": self.warnings}
         try:
             answer = super().call("POST", path("swarmd", "stacks", stack, "plan"), body=body)
@@ -144,14 +145,16 @@ class PlannedClient(Client):
 def _merge_refusals(answers: Sequence[Json]) -> ApiError:
     message = "\n".join(dict.fromkeys(answer["Body"]["message"] for answer in answers))
     grants = [grant for answer in answers for grant in answer.get("MissingGrants", ())]
-    parts = [decode_advice(one["Body"]) or Advice(one["Body"]["message"]) for one in answers]
+    parts = [
+        decode_advice(answer["Body"]) or Advice(answer["Body"]["message"]) for answer in answers
+    ]
     steps = merge_steps(step for part in parts for step in part.steps)
     cause = "\n".join(dict.fromkeys(part.cause for part in parts))
     advice = Advice(cause, steps) if steps else None
     return ApiError(answers[0]["Status"], message, answers[0].get("Code", ""), grants, advice)
 
 
-def _asked(write: Write) -> Json:
+def _encode_write(write: Write) -> Json:
     return {
         "Method": write.method,
         "Path": write.path,
@@ -162,7 +165,7 @@ def _asked(write: Write) -> Json:
 
 
 class JsonResponse(Response):
-    """An answer that came as a part of another."""
+    """A response that was embedded in the answer to a plan."""
 
     def __init__(self, answer: Json) -> None:
         self.status = answer["Status"]
@@ -170,5 +173,5 @@ class JsonResponse(Response):
         self._body = answer["Body"]
 
     def chunks(self) -> Iterator[bytes]:
-        """The body, at once."""
+        """Yield the whole body as one chunk."""
         yield b"" if self._body is None else json.dumps(self._body).encode()

@@ -93,5 +93,5 @@ def poll(
 
 
 def pause(seconds: float) -> None:
-    """Wait once, for something that cannot be asked.  A loop uses `poll`."""
+    """Sleep once, for something that cannot be polled.  A loop should use `poll`."""
     time.sleep(seconds)

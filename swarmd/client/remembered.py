@@ -13,7 +13,7 @@ from typing import Any
 from swarmd.defaults import API_HOST
 from swarmd.errors import StateError
 
-#: A daemon that is stopped has no socket, but its state.
+#: The paths that reveal a local daemon.  A stopped one has no socket, but still has its state.
 _OWN_DAEMON = (API_HOST.removeprefix("unix://"), "/var/lib/swarmd")
 
 
@@ -24,7 +24,7 @@ def file(name: str) -> str:
 
 
 def read(name: str) -> dict[str, Any]:
-    """Its content; empty if it is not there.  Raises StateError."""
+    """Return a file's content, which is empty if the file is missing.  Raises StateError."""
     try:
         with open(file(name), encoding="utf-8") as opened:  # noqa: PTH123
             return dict(json.load(opened))
@@ -35,7 +35,7 @@ def read(name: str) -> dict[str, Any]:
 
 
 def keep(name: str, content: dict[str, Any]) -> None:
-    """Replace its content at once.  Only the user can read it."""
+    """Replace a file's content atomically.  Only the user can read the file."""
     from pathlib import Path  # noqa: PLC0415 - slow to import
 
     new = Path(f"{file(name)}.{os.getpid()}")

@@ -1,7 +1,7 @@
 """Reaches a daemon at `ssh://[USER@]HOST[:PORT][/SOCKET]` through the system's ssh.
 
-One ssh forwards a local socket for all of a command's calls, so a password is asked for once.  It
-ends with its standard input, and so with this process.
+One ssh process forwards a local socket for all of a command's calls, so a password is asked for
+only once.  It exits when its standard input closes, and therefore with this process.
 """
 
 import atexit
@@ -20,7 +20,7 @@ from typing import NamedTuple
 from swarmd.defaults import API_HOST
 from swarmd.errors import InvalidArgumentError, UnavailableError
 
-#: No part can begin with a hyphen, or has what ssh would expand.
+#: No part of an address may begin with a hyphen, or contain a character that ssh would expand.
 _ADDRESS = re.compile(
     r"ssh://(?P<user>\w[\w.@-]*@)?(?:(?P<name>\w[\w.-]*)|\[(?P<ipv6>[0-9a-fA-F:]+)\])"
     r"(?::(?P<port>[0-9]{1,5}))?(?P<socket>/[\w./-]*)?",
@@ -34,16 +34,17 @@ _OPTIONS = (
     *("-oControlPath=none", "-oClearAllForwardings=no", "-oExitOnForwardFailure=no"),
     *("-oRemoteCommand=none", "-oServerAliveInterval=15"),
 )
-#: The path of a socket is short, and ssh reads a colon as a separator.
+#: A folder that suits the socket: its path must be short, and ssh reads a colon as a separator.
 _FITTING_FOLDER = re.compile(r"[\w./+-]{1,80}", re.ASCII)
-#: Ctrl-C is for the command, which may still have something to ask.
-_UNINTERRUPTED = ("sh", "-c", "trap '' INT; exec \"$@\"", "sh")
-#: Listens on a new socket, and greets one client or ends with ssh.  Debian and Ubuntu always have Perl.
+#: ssh ignores Ctrl-C, because the command may still need the tunnel after an interrupt.
+_IGNORE_SIGINT = ("sh", "-c", "trap '' INT; exec \"$@\"", "sh")
+#: A Perl script that listens on a new socket, and greets one client or exits with ssh.  Debian and
+#: Ubuntu always have Perl.
 _GREETER = (
     '$s = IO::Socket::UNIX->new(Local => $ARGV[0], Listen => 1) or exit 1; $| = 1; print "$ARGV[1]\\n"; '
     '$_ == $s and print {$s->accept} "." for IO::Select->new($s, \\*STDIN)->can_read; unlink $ARGV[0]'
 )
-_GREETING_S = 30.0
+_GREETING_TIMEOUT_S = 30.0
 
 
 class LoginError(UnavailableError):
@@ -63,7 +64,7 @@ class Tunnel(NamedTuple):
         return self.process.poll() is None
 
 
-def _parsed(host: str) -> re.Match[str]:
+def _parse_address(host: str) -> re.Match[str]:
     found = _ADDRESS.fullmatch(host)
     if found is None:
         raise InvalidArgumentError(
@@ -73,8 +74,8 @@ def _parsed(host: str) -> re.Match[str]:
 
 
 def destination(host: str) -> tuple[str, ...]:
-    """The last arguments of ssh before its command; the very last is USER@HOST.  Raises SwarmError."""
-    found = _parsed(host)
+    """Return ssh's arguments that name the host, ending with USER@HOST.  Raises SwarmError."""
+    found = _parse_address(host)
     if sys.platform == "win32":
         raise UnavailableError(
             "ssh:// needs Unix sockets, which Python lacks on Windows: run swarmd in WSL"
@@ -120,18 +121,18 @@ def _close_shared(folder: str, where: tuple[str, ...]) -> None:
 def forwarded(host: str) -> str:
     """The path of a local socket that leads to the daemon.  Raises SwarmError.
 
-    What ssh has to say, it prints itself.
+    ssh prints its own messages and prompts.
     """
     return open_tunnel(host).path
 
 
 def open_tunnel(host: str, connect_s: int | None = None) -> Tunnel:
-    """A new tunnel to the daemon.  `connect_s` does not limit a prompt.  Raises SwarmError."""
+    """Open a tunnel to the daemon.  `connect_s` does not limit a prompt.  Raises SwarmError."""
     target = destination(host)[-1]
-    remote = (_parsed(host)["socket"] or "").rstrip("/") or API_HOST.removeprefix("unix://")
+    remote = (_parse_address(host)["socket"] or "").rstrip("/") or API_HOST.removeprefix("unix://")
     script = f"if test -w {remote}; then echo {_READY}; exec cat; else echo {_CLOSED}; fi"
     limit = (f"-oConnectTimeout={connect_s}",) if connect_s else ()
-    if tunnel := _tunnel(host, remote, script, *limit):
+    if tunnel := _start_tunnel(host, remote, script, *limit):
         return tunnel
     raise LoginError(
         f"{target} cannot use {remote}: start swarmd there, and log in as root or as a member of "
@@ -146,11 +147,11 @@ def forwards_sockets(host: str) -> bool:
     """
     remote = f"/tmp/swarmd-{os.urandom(8).hex()}"  # noqa: S108 - nobody can guess it
     greeter = ("perl", "-MIO::Socket::UNIX", "-MIO::Select", "-e", _GREETER, remote, _READY)
-    tunnel = _tunnel(host, remote, f"{shlex.join(greeter)} 2>/dev/null || echo {_CLOSED}")
+    tunnel = _start_tunnel(host, remote, f"{shlex.join(greeter)} 2>/dev/null || echo {_CLOSED}")
     if tunnel is None:
         return True
     with socket.socket(socket.AF_UNIX) as connection:
-        connection.settimeout(_GREETING_S)
+        connection.settimeout(_GREETING_TIMEOUT_S)
         try:
             connection.connect(tunnel.path)
             return bool(connection.recv(1))
@@ -158,8 +159,11 @@ def forwards_sockets(host: str) -> bool:
             return False
 
 
-def _tunnel(host: str, remote: str, script: str, *options: str) -> Tunnel | None:
-    """A tunnel to `remote` while the script runs; None if that says `_CLOSED`."""
+def _start_tunnel(host: str, remote: str, script: str, *options: str) -> Tunnel | None:
+    """Forward a local socket to `remote` while the script runs.
+
+    Return None if it prints `_CLOSED`.
+    """
     *where, target = destination(host)
     fits = _FITTING_FOLDER.fullmatch(tempfile.gettempdir())
     folder = tempfile.mkdtemp(prefix="swarmd-", dir=None if fits else "/tmp")  # noqa: S108 - the new folder is private
@@ -169,9 +173,9 @@ def _tunnel(host: str, remote: str, script: str, *options: str) -> Tunnel | None
         *("-L", f"{folder}/api:{remote}", *where, target, shlex.join(("sh", "-c", script))),
     )
     process = subprocess.Popen(
-        [*_UNINTERRUPTED, *argv], stdin=subprocess.PIPE, stdout=subprocess.PIPE
+        [*_IGNORE_SIGINT, *argv], stdin=subprocess.PIPE, stdout=subprocess.PIPE
     )
-    atexit.register(_end, process)
+    atexit.register(_terminate, process)
     # A login script may print something first.
     for line in process.stdout or ():
         if line.strip().endswith(_READY.encode()):
@@ -181,6 +185,6 @@ def _tunnel(host: str, remote: str, script: str, *options: str) -> Tunnel | None
     raise LoginError(f"cannot connect to {host}: check that `ssh {target}` works")
 
 
-def _end(process: "subprocess.Popen[bytes]") -> None:
+def _terminate(process: "subprocess.Popen[bytes]") -> None:
     with process:
         process.terminate()

@@ -1,4 +1,4 @@
-"""Says what the rollbacks with and without data cost, and follows the former to its end."""
+"""Describes what a rollback costs with and without data, and follows one with data to its end."""
 
 from collections.abc import Callable, Sequence
 
@@ -8,11 +8,14 @@ from swarmd.client.polling import poll
 from swarmd.errors import PreconditionError
 
 GOES_ON = "The rollback goes on without this command: see `swarmd volume ps`"
-_POLL_S = 0.2
+_POLL_INTERVAL_S = 0.2
 
 
 def describe_loss(plan: Json) -> str:
-    """The writes that go.  Raises PreconditionError if the leader would leave the data alone."""
+    """Describe the writes that a rollback with data loses.
+
+    Raises PreconditionError if the leader is too old, and would leave the data alone.
+    """
     if "Data" not in plan:
         raise PreconditionError("this swarm cannot roll back data: upgrade its managers")
     return (
@@ -32,7 +35,7 @@ def _describe_writes(plan: Json) -> str:
 
 
 def describe_ways_back(client: Client, stack: str, revision: int) -> list[str]:
-    """Lines with both rollbacks and their costs; none unless the one with data would begin now."""
+    """Return lines that compare both rollbacks, or none unless one with data could begin now."""
     query = {"to": str(revision), "with-data": "1"}
     try:
         plan = client.get(path("swarmd", "stacks", stack, "rollback"), query)
@@ -57,7 +60,7 @@ def await_undo(client: Client, stack: str, show: Callable[[Sequence[str]], None]
     Raises PreconditionError if it has failed.
     """
     target = path("swarmd", "stacks", stack, "progress")
-    answers = poll(lambda: client.get(target), interval_s=_POLL_S, advice=GOES_ON)
+    answers = poll(lambda: client.get(target), interval_s=_POLL_INTERVAL_S, advice=GOES_ON)
     while undo := next(answers).get("Undo"):
         if undo["State"] == "done":
             return list(undo["Lines"])

@@ -55,7 +55,7 @@ def test_who_may_not_use_the_socket_is_told_who_may(monkeypatch: pytest.MonkeyPa
     def connect(*_: object) -> None:
         raise PermissionError
 
-    monkeypatch.setattr("swarmd.client.http._connected_unix", connect)
+    monkeypatch.setattr("swarmd.client.http._open_unix_socket", connect)
     with pytest.raises(
         UnavailableError, match=r"/run/swarmd\.sock: run this as root, or as a member of its group$"
     ):

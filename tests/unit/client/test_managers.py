@@ -99,7 +99,7 @@ def laptop(
     monkeypatch.delenv("SWARMD_HOST", raising=False)
     monkeypatch.setattr(remembered, "_OWN_DAEMON", ())
     monkeypatch.setattr(polling, "_RETRY_INTERVAL_S", 0)
-    monkeypatch.setattr(managers, "_QUICK_S", 10)  # for a busy machine
+    monkeypatch.setattr(managers, "_SHORT_TIMEOUT_S", 10)  # for a busy machine
     monkeypatch.setattr("socketserver.BaseServer.handle_error", lambda *_: None)
     answers = {
         "GET /secrets": Answer([]),
@@ -239,8 +239,8 @@ def test_a_wait_goes_on_when_its_manager_dies(laptop: Laptop) -> None:
 def test_a_read_does_not_wait_for_a_host_that_has_lost_power(
     laptop: Laptop, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(managers, "_SILENCE_S", 0.05)
-    monkeypatch.setattr(managers, "_QUICK_S", 1)
+    monkeypatch.setattr(managers, "_LIVENESS_INTERVAL_S", 0.05)
+    monkeypatch.setattr(managers, "_SHORT_TIMEOUT_S", 1)
     end = threading.Event()
     laptop.dies_at("h1", "GET /secrets", end.wait)
     try:
@@ -261,7 +261,7 @@ def test_a_slow_answer_of_a_live_manager_is_awaited(
             time.sleep(0.01)
         return answer(asked)
 
-    monkeypatch.setattr(managers, "_SILENCE_S", 0.01)
+    monkeypatch.setattr(managers, "_LIVENESS_INTERVAL_S", 0.01)
     answer = laptop.hosts["h1"].answer
     laptop.hosts["h1"].answer = delay
     assert (laptop("secret", "ls").err, laptop.receivers("GET /secrets")) == ("", ["h1"])
@@ -285,7 +285,7 @@ def test_not_even_a_wait_repeats_it_on_another_manager(laptop: Laptop) -> None:
 def test_a_write_after_a_pause_is_not_sent_to_a_manager_that_has_died(
     laptop: Laptop, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(managers, "_SILENCE_S", 0)
+    monkeypatch.setattr(managers, "_LIVENESS_INTERVAL_S", 0)
     client = Client(managers.open_swarm(print))
     assert resolve_host(client.host) == "ssh://h1"
     laptop.dies_at("h1", "GET /info")
@@ -333,7 +333,7 @@ def test_commands_follow_the_first_host_into_a_swarm_that_they_make_it_form(lapt
 def test_a_slow_link_gets_time_and_is_remembered(
     laptop: Laptop, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(managers, "_QUICK_S", 0.2)
+    monkeypatch.setattr(managers, "_SHORT_TIMEOUT_S", 0.2)
     for name in NAMES:
         (laptop.folder / name / "slow").touch()
     assert (laptop("secret", "ls").err, laptop.logins()[-1]) == ("", "h1 20")
