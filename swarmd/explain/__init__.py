@@ -1,5 +1,8 @@
 """Answers to "why?" and "what if?", computed from the records.  All modules are pure.
 
+An answer never changes the swarm.  The functions get a view or the history's events, and a forecast
+applies its changes to a copy of the state.
+
 `cli.commands.explain` lays out the text of `service explain` and `task explain`.
 
 service       why a service has not converged

@@ -1,6 +1,6 @@
 """Compares the state before changes, after them, and after convergence.  Pure.
 
-`forecast` makes the last of the three.  Objects are compared by their names, as people know them.
+`forecast` computes the converged state.  Objects are compared by name, as users know them.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -27,7 +27,10 @@ from swarmd.store.view import View
 
 
 class FieldChange(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
-    """One key of a spec; None where it is not there.  An item of a list is its own text."""
+    """A changed key of a spec.  A value is None where the key is absent.
+
+    For an item of a list, the value is the item's own text.
+    """
 
     field: str
     before: str | None = None
@@ -37,10 +40,11 @@ class FieldChange(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
 class TaskChange(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     """A slot whose task changes."""
 
-    #: `web.3`; of a global service the service's name
+    #: The task's short name, such as `web.3`, or the service's name for a global service.
     task: str
-    #: hostnames; None where no task runs
+    #: The hostname of the task's node before the change, or None if no task runs.
     before: str | None = None
+    #: The same after the change.
     after: str | None = None
 
 
@@ -53,7 +57,7 @@ class Capacity(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
 
 
 class Difference(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
-    """One object that is changed, or a service whose tasks are."""
+    """A changed object, or a service whose tasks change."""
 
     #: service | network | secret | config | node
     kind: str
@@ -62,31 +66,35 @@ class Difference(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     action: str = ""
     fields: tuple[FieldChange, ...] = ()
     tasks: tuple[TaskChange, ...] = ()
-    #: tasks for which there is no node, why, and, if the service itself changes, the commands that help
+    #: The number of tasks that find no node.
     waiting: int = 0
+    #: Why those tasks wait.
     reason: str = ""
+    #: The commands that would help them.  Empty unless the service itself changes.
     remedy: str = ""
-    #: tasks that run on as they are, because the update waits for others
+    #: The number of tasks that keep running unchanged, because the update waits for others.
     outdated: int = 0
-    #: for a moment none of its tasks runs, though some did and some will
+    #: Whether there is a moment when none of its tasks runs, although some run before and after.
     has_gap: bool = False
-    #: it writes to a volume, so start-first is no remedy for a gap
+    #: Whether the service writes to a volume, in which case start-first is no remedy for a gap.
     has_data: bool = False
     is_sticky: bool = False
     #: volumes of single nodes that a task leaves behind as it moves
     left_volumes: tuple[str, ...] = ()
-    #: of the nodes where its tasks start, fullest first; empty if it reserves nothing
+    #: The free resources of the nodes where its tasks start, fullest first.  Empty if the service
+    #: reserves nothing.
     capacity: tuple[Capacity, ...] = ()
     #: what its stack would have booked of its quota; empty without one
     quota: str = ""
     #: the percentage of connections for its canary; None without one
     canary_share: int | None = None
-    #: it is a server that ran and stays in the swarm, but none of its tasks would run
+    #: Whether the service ran and stays in the swarm, but none of its tasks would run.  Jobs never
+    #: count.
     goes_down: bool = False
 
 
 def beyond(found: Sequence[Difference], usual: Sequence[Difference]) -> list[Difference]:
-    """`found` without the task moves in `usual`, which would happen anyway, as in an update."""
+    """Return `found` without the task moves in `usual`, which would happen anyway."""
     known = {difference.name: difference.tasks for difference in usual}
     left = []
     for difference in found:
@@ -104,7 +112,7 @@ class _Kind(msgspec.Struct, frozen=True, kw_only=True):
     """How objects of a kind are compared."""
 
     name: str
-    #: key → current object; users see records with the same key as one object
+    #: Returns the current objects by key.  Users see records with the same key as one object.
     records: Callable[[View], Mapping[Any, Any]]
     title: Callable[[Any], str]
     fields: Callable[[Any], Fields]
@@ -119,7 +127,7 @@ def _node_fields(node: Node) -> Fields:
     return {**fields.of_node(node), ("membership", ""): membership}
 
 
-#: In the order in which services need them.
+#: The kinds other than services, in the order in which services need them.
 _KINDS = (
     _Kind(
         name="network",
@@ -163,7 +171,7 @@ def differences(
             old = former.get(key)
             new = other.get(key)
             if old is not new:
-                yield _of_object(kind, old, new)
+                yield _compare_object(kind, old, new)
     names = {found.name: found.id for view in (before, asked) for found in view.services().values()}
     for name in sorted(names):
         identity = names[name]
@@ -171,11 +179,11 @@ def differences(
         if is_same and before.tasks_of(identity) is after.tasks_of(identity):
             yield None
         else:
-            service = _Service(before, asked, after, identity)
+            service = _ServiceComparison(before, asked, after, identity)
             yield service.difference(name, least.get(identity, 1))
 
 
-def _of_object(kind: _Kind, old: Any, new: Any) -> Difference | None:
+def _compare_object(kind: _Kind, old: Any, new: Any) -> Difference | None:
     changes = field_changes(
         kind.name, kind.fields(old) if old else None, kind.fields(new) if new else None
     )
@@ -196,7 +204,7 @@ def _action(old: object, new: object) -> str:
 
 
 def field_changes(kind: str, was: Fields | None, is_: Fields | None) -> tuple[FieldChange, ...]:
-    """Keys in order; of an object that is made, what is not so by default."""
+    """Return the changed keys in order.  For a new object, leave out those with default values."""
     if is_ is None:
         return ()
     if was is None:
@@ -205,43 +213,46 @@ def field_changes(kind: str, was: Fields | None, is_: Fields | None) -> tuple[Fi
         was = {}
     return tuple(
         FieldChange(field=key[0], before=fields.shown(was, key), after=fields.shown(is_, key))
-        for key in sorted({**was, **is_}, key=_order)
+        for key in sorted({**was, **is_}, key=_sort_key)
         if was.get(key) != is_.get(key)
     )
 
 
-def _order(key: tuple[str, str]) -> tuple[bool, bool, tuple[str, str]]:
-    """As people write them: what runs first, how it is deployed last."""
+def _sort_key(key: tuple[str, str]) -> tuple[bool, bool, tuple[str, str]]:
+    """Order keys as people write them: the image first, and `deploy.*` last."""
     return key[0] != "image", key[0].startswith("deploy."), key
 
 
-class _Service:
-    """One service in the three states; lives for one call."""
+class _ServiceComparison:
+    """Compares one service across the three states."""
 
     def __init__(self, before: View, asked: View, after: View, identity: ServiceID) -> None:
         self._before = before
         self._asked = asked
         self._after = after
         self._id = identity
-        self._was = _wanted(before, identity)
-        self._is = {**_newly_completed(before, after, identity), **_wanted(after, identity)}
+        self._old_tasks = _wanted_tasks_by_slot(before, identity)
+        self._new_tasks = {
+            **_newly_completed(before, after, identity),
+            **_wanted_tasks_by_slot(after, identity),
+        }
 
     def difference(self, name: str, least: int) -> Difference | None:
-        """None if it stays as it is, with all its tasks."""
+        """Return the difference, or None if the service and all its tasks stay as they are."""
         old = self._before.service(self._id)
         new = self._asked.service(self._id)
-        changes = self._changes(old, new) or _new_run(old, new)
+        changes = self._compare_specs(old, new) or _new_run(old, new)
         is_changed = not (old and new) or bool(changes)
-        tasks = self._tasks(name)
+        tasks = self._compare_tasks(name)
         if not is_changed and not tasks:
             return None
         found = self._after.service(self._id)
         spec = self._after.spec(found) if found else None
         named = spec or (old and self._before.spec(old))
         all_after = self._after.tasks_of(self._id).values()
-        waiting = [task for task in all_after if task.is_wanted and _waits(task)]
-        has_run = any(task.is_running for task in self._was.values())
-        runs = any(task.is_running for task in self._is.values())
+        waiting = [task for task in all_after if task.is_wanted and _is_pending(task)]
+        has_run = any(task.is_running for task in self._old_tasks.values())
+        runs = any(task.is_running for task in self._new_tasks.values())
         return Difference(
             kind="service",
             name=name,
@@ -250,13 +261,14 @@ class _Service:
             tasks=tasks,
             waiting=len(waiting),
             reason=waiting[0].status.err if waiting else "",
-            # Of a mere consequence it would often undo what is asked for.
+            # If the tasks wait only as a side effect, the remedy would often undo the requested
+            # change.
             remedy=explain(self._after, found).remedy if waiting and found and is_changed else "",
-            outdated=self._outdated(found) if found and changes else 0,
+            outdated=self._count_outdated(found) if found and changes else 0,
             has_gap=has_run and runs and not least,
             has_data=spec is not None and any(volume.keeps_data for volume in volumes_of(spec)),
             is_sticky=spec is not None and is_sticky(spec.labels),
-            left_volumes=self._left_volumes(tasks),
+            left_volumes=self._list_left_volumes(tasks),
             capacity=self._capacity(found, tasks) if found else (),
             quota=summary(self._after, stack_of(named)) if named else "",
             canary_share=canary_share(self._after, found) if found else None,
@@ -268,50 +280,56 @@ class _Service:
         if not (reserved.nano_cpus or reserved.memory_bytes):
             return ()
         chosen = {task.after for task in tasks}
-        found = []
-        for node_id in {task.node_id for task in self._is.values()}:
+        capacities = []
+        for node_id in {task.node_id for task in self._new_tasks.values()}:
             node = self._after.node(node_id)
             used = self._after.usage(node_id)
             if node is not None and node.description is not None and node.hostname in chosen:
-                has = node.description.resources
-                cpus = has.nano_cpus - used.nano_cpus
-                memory = has.memory_bytes - used.memory_bytes
-                found.append(Capacity(hostname=node.hostname, nano_cpus=cpus, memory_bytes=memory))
+                total = node.description.resources
+                cpus = total.nano_cpus - used.nano_cpus
+                memory = total.memory_bytes - used.memory_bytes
+                capacities.append(
+                    Capacity(hostname=node.hostname, nano_cpus=cpus, memory_bytes=memory)
+                )
         scarce = "memory_bytes" if reserved.memory_bytes else "nano_cpus"
-        return tuple(sorted(found, key=attrgetter(scarce, "hostname")))
+        return tuple(sorted(capacities, key=attrgetter(scarce, "hostname")))
 
-    def _left_volumes(self, tasks: Sequence[TaskChange]) -> tuple[str, ...]:
+    def _list_left_volumes(self, tasks: Sequence[TaskChange]) -> tuple[str, ...]:
         service = self._before.service(self._id)
-        if service is None or not any(t.before and t.after and t.before != t.after for t in tasks):
+        if service is None or not any(
+            task.before and task.after and task.before != task.after for task in tasks
+        ):
             return ()
         mounted = volumes_of(self._before.spec(service))
         return tuple(volume.name for volume in mounted if volume.name and volume.is_local)
 
-    def _outdated(self, service: Service) -> int:
+    def _count_outdated(self, service: Service) -> int:
         clean = Cleanliness(self._after, service)
-        return sum(not clean.is_clean(task) for task in self._is.values() if task.is_running)
+        return sum(not clean.is_clean(task) for task in self._new_tasks.values() if task.is_running)
 
-    def _changes(self, old: Service | None, new: Service | None) -> tuple[FieldChange, ...]:
+    def _compare_specs(self, old: Service | None, new: Service | None) -> tuple[FieldChange, ...]:
         if new is None or (old is not None and old.spec_version == new.spec_version):
             return ()
         was = fields.of_spec(self._before, self._before.spec(old)) if old else None
         return field_changes("service", was, fields.of_spec(self._asked, self._asked.spec(new)))
 
-    def _tasks(self, name: str) -> tuple[TaskChange, ...]:
-        was = self._was
-        is_ = self._is
-        numbers = [key for key in {**was, **is_} if isinstance(key, int)]
-        nodes = [key for key in {**was, **is_} if not isinstance(key, int)]
+    def _compare_tasks(self, name: str) -> tuple[TaskChange, ...]:
+        old_tasks = self._old_tasks
+        new_tasks = self._new_tasks
+        numbers = [key for key in {**old_tasks, **new_tasks} if isinstance(key, int)]
+        nodes = [key for key in {**old_tasks, **new_tasks} if not isinstance(key, int)]
         keys: list[SlotKey] = [*sorted(numbers), *sorted(nodes, key=self._hostname)]
         changes = (
             TaskChange(
-                task=(is_.get(key) or was[key]).short_name(name) if isinstance(key, int) else name,
-                before=_place(self._before, was.get(key)),
-                after=_place(self._after, is_.get(key)),
+                task=(new_tasks.get(key) or old_tasks[key]).short_name(name)
+                if isinstance(key, int)
+                else name,
+                before=_find_hostname(self._before, old_tasks.get(key)),
+                after=_find_hostname(self._after, new_tasks.get(key)),
             )
             for key in keys
-            # One that waited may have got a node.
-            if _identity(was.get(key)) != _identity(is_.get(key))
+            # A task that was pending may have got a node.
+            if _identity(old_tasks.get(key)) != _identity(new_tasks.get(key))
         )
         return tuple(change for change in changes if change.before or change.after)
 
@@ -327,8 +345,11 @@ def _new_run(old: Service | None, new: Service | None) -> tuple[FieldChange, ...
     return (FieldChange(field="run", before=str(old.job.iteration), after=str(new.job.iteration)),)
 
 
-def _wanted(view: View, identity: ServiceID) -> Mapping[SlotKey, Task]:
-    """Of each slot the wanted task that runs, or else the newest: another may wait to follow it."""
+def _wanted_tasks_by_slot(view: View, identity: ServiceID) -> Mapping[SlotKey, Task]:
+    """Return each slot's wanted task: the running one, or else the newest.
+
+    A second task may be waiting to replace the running one.
+    """
     tasks = [task for task in view.tasks_of(identity).values() if task.is_wanted]
     tasks.sort(key=lambda task: (task.is_running, task.created_at))
     return {key_of(task): task for task in tasks}
@@ -337,18 +358,25 @@ def _wanted(view: View, identity: ServiceID) -> Mapping[SlotKey, Task]:
 def _newly_completed(before: View, after: View, identity: ServiceID) -> Mapping[SlotKey, Task]:
     ended = {task.id for task in before.tasks_of(identity).values() if task.is_terminal}
     tasks = after.tasks_of(identity).values()
-    return {key_of(t): t for t in tasks if t.state is TaskState.COMPLETE and t.id not in ended}
+    return {
+        key_of(task): task
+        for task in tasks
+        if task.state is TaskState.COMPLETE and task.id not in ended
+    }
 
 
-def _waits(task: Task) -> bool:
+def _is_pending(task: Task) -> bool:
     return task.status.state is TaskState.PENDING
 
 
 def _identity(task: Task | None) -> tuple[str, str] | None:
-    """None while it waits, although a global service's task has its node by then."""
-    return (task.id, task.node_id) if task and not _waits(task) else None
+    """Return the task's id and node, or None while it is pending.
+
+    A global service's task has its node even while it is pending.
+    """
+    return (task.id, task.node_id) if task and not _is_pending(task) else None
 
 
-def _place(view: View, task: Task | None) -> str | None:
-    node = view.node(task.node_id) if task and not _waits(task) else None
-    return node.hostname or node.id if node else None
+def _find_hostname(view: View, task: Task | None) -> str | None:
+    node = view.node(task.node_id) if task and not _is_pending(task) else None
+    return (node.hostname or node.id) if node else None

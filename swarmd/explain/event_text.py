@@ -104,7 +104,7 @@ REASONS: Mapping[Cause, str] = {
     Cause.EXPIRY: "{0}",
 }
 #: The texts of events that change nothing, with the object's name and its node's.
-_ACCESSES = {
+_ACCESS_TEXTS = {
     Cause.TERMINAL: "terminal opened in {0} on {1}",
     Cause.EXEC: "command run in {0} on {1}",
     Cause.BACKUP: "backup taken",
@@ -174,7 +174,12 @@ def shown(view: View, event: Event, hostnames: Mapping[str, str] | None = None) 
     if after and getattr(before, "spec", None) != getattr(after, "spec", None):
         was = fields_of(view, before) if before else None
         changes = field_changes(subject.kind, was, fields_of(view, after))
-    action = "remove" if after is None else "update" if before else "create"
+    if after is None:
+        action = "remove"
+    elif before:
+        action = "update"
+    else:
+        action = "create"
     if reason and event.is_access:
         action = reason.cause.value
         reason = None
@@ -209,13 +214,13 @@ def fields_of(view: View, summary: Summary) -> fields.Fields:
         case PayloadSummary():
             return fields.of_payload(summary)
         case ClusterSummary():
-            return dict(_settings("", summary.spec))
+            return dict(_flatten_settings("", summary.spec))
         case TaskSummary() | OperationSummary() | CertificateSummary():
             return {}
 
 
-def _settings(key: str, value: Any) -> Iterator[tuple[tuple[str, str], str]]:
-    """Flatten the cluster's spec.  Options of log drivers and CAs may be credentials."""
+def _flatten_settings(key: str, value: Any) -> Iterator[tuple[tuple[str, str], str]]:
+    """Flatten the cluster's spec, without the options of log drivers and CAs: they may be secret."""
     if isinstance(value, msgspec.Struct):
         value = msgspec.structs.asdict(value)
     if isinstance(value, tuple):
@@ -223,7 +228,7 @@ def _settings(key: str, value: Any) -> Iterator[tuple[tuple[str, str], str]]:
     if isinstance(value, Mapping):
         for name, part in value.items():
             if name not in ("options", "ca_cert"):
-                yield from _settings(f"{key}.{name}".removeprefix("."), part)
+                yield from _flatten_settings(f"{key}.{name}".removeprefix("."), part)
     elif key.endswith(("_period", "_expiry")) and isinstance(value, int):
         yield (key, ""), duration_text(value)
     elif value is not None:
@@ -233,30 +238,32 @@ def _settings(key: str, value: Any) -> Iterator[tuple[tuple[str, str], str]]:
 def event_text(event: Event) -> str:
     """What happened, without the object's name, the changed fields and the reason."""
     if isinstance(event.after, OperationSummary):
-        return _operation(event.after, event.subject.hostname)
+        return _describe_operation(event.after, event.subject.hostname)
     if event.reason and event.is_access:
-        return _ACCESSES[event.reason.cause].format(event.reason.subject, event.subject.hostname)
+        return _ACCESS_TEXTS[event.reason.cause].format(
+            event.reason.subject, event.subject.hostname
+        )
     match event.before, event.after:
         case PayloadSummary(revision=revision), None:
             parts = iter([f"revision {revision} removed"])
         case _, None:
             return "removed"
         case (TaskSummary() | None) as task, TaskSummary() as after:
-            parts = _task(task, after, event.subject.hostname or event.subject.node_id)
+            parts = _describe_task(task, after, event.subject.hostname or event.subject.node_id)
         case None, new:
             return "joined" if isinstance(new, NodeSummary) else "created"
         case ServiceSummary() as service, ServiceSummary() as new_service:
-            parts = _service(service, new_service)
+            parts = _describe_service(service, new_service)
         case NodeSummary() as node, NodeSummary() as new_node:
-            parts = _node(node, new_node)
+            parts = _describe_node(node, new_node)
         case ClusterSummary() as cluster, ClusterSummary() as new_cluster:
-            parts = _cluster(cluster, new_cluster)
+            parts = _describe_cluster(cluster, new_cluster)
         case _:
             return "updated"
     return ", ".join(parts) or "updated"
 
 
-def _operation(operation: OperationSummary, node: str) -> str:
+def _describe_operation(operation: OperationSummary, node: str) -> str:
     if operation.phase is Phase.FAILED:
         return f"{operation.title} failed: {operation.problem}"
     outcome = f"done on {node}" if operation.phase is Phase.DONE else "requested"
@@ -265,7 +272,7 @@ def _operation(operation: OperationSummary, node: str) -> str:
     )
 
 
-def _task(before: TaskSummary | None, after: TaskSummary, node: str) -> Iterator[str]:
+def _describe_task(before: TaskSummary | None, after: TaskSummary, node: str) -> Iterator[str]:
     error = f": {after.error}" if after.error else ""
     where = f" on {node}" if node else ""
     if before is None:
@@ -286,9 +293,11 @@ def _task(before: TaskSummary | None, after: TaskSummary, node: str) -> Iterator
         yield f"still {after.state}{where}{error}"
 
 
-def _service(before: ServiceSummary, after: ServiceSummary) -> Iterator[str]:
-    is_told = before.update_message != after.update_message
-    if after.update and (before.update is not after.update or before.spec != after.spec or is_told):
+def _describe_service(before: ServiceSummary, after: ServiceSummary) -> Iterator[str]:
+    has_new_message = before.update_message != after.update_message
+    if after.update and (
+        before.update is not after.update or before.spec != after.spec or has_new_message
+    ):
         yield after.update_message or after.update
     if before.run != after.run:
         yield f"run {after.run} began"
@@ -302,7 +311,7 @@ def _service(before: ServiceSummary, after: ServiceSummary) -> Iterator[str]:
         yield f"cannot grow: {new.bound}"
 
 
-def _node(before: NodeSummary, after: NodeSummary) -> Iterator[str]:
+def _describe_node(before: NodeSummary, after: NodeSummary) -> Iterator[str]:
     if (before.state, before.message) != (after.state, after.message):
         yield f"{after.state}: {after.message}" if after.message else after.state
     if before.engine_reachable != after.engine_reachable:
@@ -311,7 +320,7 @@ def _node(before: NodeSummary, after: NodeSummary) -> Iterator[str]:
         yield f"renamed from {before.hostname}"
 
 
-def _cluster(before: ClusterSummary, after: ClusterSummary) -> Iterator[str]:
+def _describe_cluster(before: ClusterSummary, after: ClusterSummary) -> Iterator[str]:
     if before.worker_token_hash != after.worker_token_hash:
         yield "worker join token rotated"
     if before.manager_token_hash != after.manager_token_hash:
@@ -322,11 +331,11 @@ def _cluster(before: ClusterSummary, after: ClusterSummary) -> Iterator[str]:
         yield "unlock key changed"
     if before.begun_at != after.begun_at:
         yield "recovered or restored"
-    yield from _quotas(before.quotas, after.quotas)
-    yield from _accounts(before, after)
+    yield from _describe_quotas(before.quotas, after.quotas)
+    yield from _describe_accounts(before, after)
 
 
-def _accounts(before: ClusterSummary, after: ClusterSummary) -> Iterator[str]:
+def _describe_accounts(before: ClusterSummary, after: ClusterSummary) -> Iterator[str]:
     yield from (f"user {name} removed" for name in before.users if name not in after.users)
     for name, (role, mark) in after.users.items():
         old_role, old_mark = before.users.get(name, ("", mark))
@@ -340,7 +349,7 @@ def _accounts(before: ClusterSummary, after: ClusterSummary) -> Iterator[str]:
             yield f"token {name} {'given' if name in before.tokens else 'created with'} {rights}"
 
 
-def _quotas(before: Mapping[str, Quota], after: Mapping[str, Quota]) -> Iterator[str]:
+def _describe_quotas(before: Mapping[str, Quota], after: Mapping[str, Quota]) -> Iterator[str]:
     yield from (f"quota of stack {stack} removed" for stack in before if stack not in after)
     for stack, quota in after.items():
         if quota != before.get(stack):

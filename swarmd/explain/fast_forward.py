@@ -19,12 +19,12 @@ from swarmd.ports import Timestamp
 from swarmd.store.entry import PutSpec
 from swarmd.store.view import View
 
-#: Looks at nodes that take about half a second.
-_LOOKS = 50_000
+#: The budget of node checks for a forecast, which takes about half a second.
+_MAX_NODE_CHECKS = 50_000
 
 
 class _Update(msgspec.Struct, frozen=True, kw_only=True):
-    """One that is to come."""
+    """An update that has tasks left to replace."""
 
     stored: StoredSpec
     config: UpdateConfig
@@ -38,22 +38,26 @@ class _Update(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def steps(self) -> int:
-        """One after the other."""
+        """The number of batches, which run one after the other."""
         return math.ceil(self.count / self.at_once)
 
     @property
     def duration(self) -> int:
-        """Nanoseconds, if programs start at once."""
+        """The update's duration in nanoseconds, if programs start at once."""
         return self.steps * (self.config.delay + UPDATE_MONITOR)
 
 
 def fast_forwarded(view: View, horizon: Timestamp) -> tuple[Sequence[PutSpec], bool]:
-    """Specs changed to update faster, and whether the forecast's placement stays exact."""
-    updates = [found for service in view.services().values() if (found := _update(view, service))]
-    looks = sum(update.steps for update in updates) * len(view.nodes())
-    factor = math.ceil(looks / _LOOKS)
+    """Return specs changed to update faster, and whether the forecast's placement stays exact."""
+    updates = [
+        found
+        for service in view.services().values()
+        if (found := _find_pending_update(view, service))
+    ]
+    node_checks = sum(update.steps for update in updates) * len(view.nodes())
+    factor = math.ceil(node_checks / _MAX_NODE_CHECKS)
     shorter = [
-        _shorter(update, factor, has_delay=update.duration < horizon)
+        _shorten(update, factor, has_delay=update.duration < horizon)
         for update in updates
         if factor > 1 or update.duration >= horizon
     ]
@@ -67,7 +71,7 @@ def fast_forwarded(view: View, horizon: Timestamp) -> tuple[Sequence[PutSpec], b
     ], factor <= 1
 
 
-def _update(view: View, service: Service) -> _Update | None:
+def _find_pending_update(view: View, service: Service) -> _Update | None:
     status = service.update_status
     if status is not None and status.state.is_paused:
         return None
@@ -84,12 +88,15 @@ def _update(view: View, service: Service) -> _Update | None:
     return _Update(stored=stored, config=config, count=count)
 
 
-def _shorter(update: _Update, factor: int, *, has_delay: bool) -> PutSpec:
-    """One task runs on where one would."""
-    most = max(update.at_once, update.count - 1)
+def _shorten(update: _Update, factor: int, *, has_delay: bool) -> PutSpec:
+    """Return the spec with a faster update.
+
+    If the real update would keep a task running throughout, this one does too.
+    """
+    max_parallelism = max(update.at_once, update.count - 1)
     config = msgspec.structs.replace(
         update.config,
-        parallelism=min(update.at_once * factor, most),
+        parallelism=min(update.at_once * factor, max_parallelism),
         delay=update.config.delay if has_delay else 0,
     )
     spec = msgspec.structs.replace(update.stored.spec, update_config=config, rollback_config=config)

@@ -32,32 +32,34 @@ from swarmd.store.view import View
 from swarmd.wire.codec import to_docker
 from swarmd.wire.service import with_defaults
 
-#: (key, item of a list or empty) → text
+#: Texts by key and item.  The item is empty unless the key holds a list.
 Fields: TypeAlias = Mapping[tuple[str, str], str]
-_Found: TypeAlias = Iterator[tuple[tuple[str, str], str]]
+_FieldEntries: TypeAlias = Iterator[tuple[tuple[str, str], str]]
 
 _NANO = 1e9
-#: So many consecutive ports are shown as a range.
-_WIDE = 10
-#: What `stack deploy` notes for itself.
-_OF_STACKS = "com.docker.stack."
-_WORD = re.compile(r"(?<=[a-z])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])")
+#: At least this many consecutive ports are shown as a range.
+_MIN_RANGE_PORTS = 10
+#: The prefix of the labels that `stack deploy` adds for its own use.
+_STACK_LABEL_PREFIX = "com.docker.stack."
+_WORD_BOUNDARY = re.compile(r"(?<=[a-z])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])")
 #: What comes before the password in a URL: `://USER:`, or `://` before a token.
 _BEFORE_PASSWORD = re.compile(r"://[^:/\s]*+:|https?://(?=[^:/@]++@)")
 #: What follows the password in an address of Go's MySQL driver, which has no scheme.
 _MYSQL = re.compile(r"@(?:tcp[46]?|unix)\(|@[/(]")
 #: Keys below which users choose the names.
 _FREE_NAMES = ("environment.", "labels.", "deploy.labels.", "logging.options.", "driver_opts.")
-#: The start of `NAME=VALUE`, `"NAME": "VALUE"` or `--NAME VALUE`, and such a value.
+#: Matches the start of `NAME=VALUE`, `"NAME": "VALUE"` or `--NAME VALUE`.
 _ASSIGNMENT = re.compile(r"""(?<![\w.-])(?:[\w.-]++(?==|": ")|--[\w.-]++(?= [^-]))(?:=|": | )""")
+#: Matches the value of such an assignment.
 _VALUE = re.compile(r""""(?:\\.|[^"\\])*"|'[^']*'|(?:\$\([^)]*\)|`[^`]*`|[^\s"'])+""")
 #: Values that only say where the password is: a secret or its file, a shell's variable, a file's content.
 _POINTER = re.compile(
     r"""("?)(?:/run/secrets/[\w./-]+|\$[A-Z_]+|\$\{\w+\}|\$\((?:cat |< ?)[\w./$"{}-]+\)|`cat [\w./-]+`)\1;?"""
     r"""|"?\{\{ ?secret \\?"[\w./-]+\\?"(?: ?\| ?urlquery)? ?\}\}"?"""
 )
-#: The same for any path, under a name such as POSTGRES_PASSWORD_FILE or --key-path.
-_OF_A_FILE = re.compile(r"(file|path|dir)$", re.IGNORECASE)
+#: Under a name such as POSTGRES_PASSWORD_FILE or --key-path, any path only says where the password
+#: is.
+_FILE_NAME_SUFFIX = re.compile(r"(file|path|dir)$", re.IGNORECASE)
 _PATH = re.compile(r'"?\.?/[\w./-]+"?')
 _HIDDEN = "(hidden)"
 _ADDED_BY_CLIENTS = frozenset({"TaskTemplate.Runtime", "TaskTemplate.Placement.Platforms", "Name"})
@@ -106,22 +108,29 @@ def shown(of: Fields, key: tuple[str, str]) -> str | None:
     name, item = key
     if name.startswith(_FREE_NAMES) and of[key] and CONFIDENTIAL_NAME.search(name):
         return of[key] if _is_pointer(name, of[key]) else _HIDDEN
-    text = re.sub(r"\S+", lambda word: _in_address(word[0]), item or of[key])
+    text = re.sub(r"\S+", lambda word: _hide_url_password(word[0]), item or of[key])
     return text if name.startswith("deploy.placement.") else _without_passwords(text)
 
 
-def _in_address(word: str) -> str:
+def _hide_url_password(word: str) -> str:
     """Hide from the colon after the user to the last `@`: a password may have any character."""
     end = word.rfind("@")
     if end < 0:
         return word
     found = _BEFORE_PASSWORD.search(word, 0, end + 1)
-    start = found.end() if found else word.find(":", 0, end) + 1 if _MYSQL.search(word) else 0
+    if found:
+        start = found.end()
+    elif _MYSQL.search(word):
+        start = word.find(":", 0, end) + 1
+    else:
+        start = 0
     return f"{word[:start]}{_HIDDEN}{word[end:]}" if 0 < start < end else word
 
 
 def _is_pointer(name: str, value: str) -> bool:
-    return bool(_POINTER.fullmatch(value) or (_OF_A_FILE.search(name) and _PATH.fullmatch(value)))
+    return bool(
+        _POINTER.fullmatch(value) or (_FILE_NAME_SUFFIX.search(name) and _PATH.fullmatch(value))
+    )
 
 
 def _without_passwords(text: str) -> str:
@@ -138,8 +147,8 @@ def _without_passwords(text: str) -> str:
     return "".join([*parts, text[end:]])
 
 
-def _walk(view: View, value: Any, path: str, key: str) -> _Found:
-    """What stands at a path of a spec in Docker's shape; `key` is its name in a Compose file."""
+def _walk(view: View, value: Any, path: str, key: str) -> _FieldEntries:
+    """Yield the fields below a path of a spec in Docker's JSON.  `key` is its Compose name."""
     if path in _ADDED_BY_CLIENTS or value in (None, "", [], {}):
         return
     if path in _FILES:
@@ -151,21 +160,21 @@ def _walk(view: View, value: Any, path: str, key: str) -> _Found:
     elif isinstance(value, dict):
         for name, part in value.items():
             below = f"{path}.{name}" if path else name
-            yield from _walk(view, part, below, _KEYS.get(below, _below(key, name)))
+            yield from _walk(view, part, below, _KEYS.get(below, _child_key(key, name)))
     elif isinstance(value, list | tuple):
         for item in value:
-            yield (key, _plain(item)), ""
+            yield (key, _format_value(item)), ""
     else:
-        yield (key, ""), _plain(value)
+        yield (key, ""), _format_value(value)
 
 
-def _below(key: str, name: str) -> str:
+def _child_key(key: str, name: str) -> str:
     """`Limits` in `deploy.resources` → `deploy.resources.limits`."""
-    word = _WORD.sub("_", name).lower()
+    word = _WORD_BOUNDARY.sub("_", name).lower()
     return f"{key}.{word}" if key else word
 
 
-def _plain(value: Any) -> str:
+def _format_value(value: Any) -> str:
     match value:
         case bool():
             return "true" if value else "false"
@@ -177,49 +186,50 @@ def _plain(value: Any) -> str:
             return json.dumps(value, ensure_ascii=False)
 
 
-# ---- rules for what Compose writes otherwise
+# ---- rules for the fields that Compose writes in another form
 
 
-def _labels(key: str, value: Mapping[str, str]) -> _Found:
+def _labels(key: str, value: Mapping[str, str]) -> _FieldEntries:
     for name, text in value.items():
-        if not name.startswith(_OF_STACKS):
+        if not name.startswith(_STACK_LABEL_PREFIX):
             yield (f"{key}.{name}", ""), text
 
 
-def _environment(key: str, value: list[str]) -> _Found:
+def _environment(key: str, value: list[str]) -> _FieldEntries:
     for line in value:
         name, _, text = line.partition("=")
         yield (f"{key}.{name}", ""), text
 
 
-def _one(text: Callable[[Any], str]) -> Callable[[str, Any], _Found]:
-    """A rule for a single value."""
+def _single_value_rule(text: Callable[[Any], str]) -> Callable[[str, Any], _FieldEntries]:
+    """Make a rule that formats a single value with `text`."""
 
-    def rule(key: str, value: Any) -> _Found:
+    def rule(key: str, value: Any) -> _FieldEntries:
         yield (key, ""), text(value)
 
     return rule
 
 
-def _words(value: list[str]) -> str:
+def _format_command(value: list[str]) -> str:
     """A command as people type it."""
-    return " ".join(map(_quoted, value))
+    return " ".join(map(_quote_word, value))
 
 
-def _quoted(word: str) -> str:
+def _quote_word(word: str) -> str:
     marks = [mark for mark in "'\"" if mark not in word]
-    is_plain = shlex.quote(word) == word
-    return word if is_plain else f"{marks[0]}{word}{marks[0]}" if marks else shlex.quote(word)
+    if shlex.quote(word) == word:
+        return word
+    return f"{marks[0]}{word}{marks[0]}" if marks else shlex.quote(word)
 
 
-def _if_true(key: str, value: bool) -> _Found:
+def _if_true(key: str, value: bool) -> _FieldEntries:
     if value:
         yield (key, ""), "true"
 
 
-def _mode(_key: str, value: Mapping[str, Any]) -> _Found:
+def _mode(_key: str, value: Mapping[str, Any]) -> _FieldEntries:
     for name, parts in value.items():
-        yield ("deploy.mode", ""), _WORD.sub("-", name).lower()
+        yield ("deploy.mode", ""), _WORD_BOUNDARY.sub("-", name).lower()
         if name in ("Replicated", "ReplicatedJob"):
             count = parts.get("Replicas", parts.get("TotalCompletions", 1))
             yield ("deploy.replicas", ""), str(count)
@@ -227,7 +237,7 @@ def _mode(_key: str, value: Mapping[str, Any]) -> _Found:
             yield ("deploy.max_concurrent", ""), str(parts["MaxConcurrent"])
 
 
-def _ports(key: str, value: list[dict[str, Any]]) -> _Found:
+def _ports(key: str, value: list[dict[str, Any]]) -> _FieldEntries:
     """One item for each port, or for a wide range of them."""
     kinds: dict[tuple[str, str, int | None], set[int]] = {}
     for port in value:
@@ -239,30 +249,30 @@ def _ports(key: str, value: list[dict[str, Any]]) -> _Found:
         kinds.setdefault(kind, set()).add(target)
     for (address, suffix, shift), targets in kinds.items():
         for first, last in _ranges(targets):
-            text = _numbers(first, last)
+            text = _format_range(first, last)
             if shift is not None:
-                text = f"{_numbers(first + shift, last + shift)}:{text}"
+                text = f"{_format_range(first + shift, last + shift)}:{text}"
             if address:
                 text = f"{bracketed(address)}:{':' if shift is None else ''}{text}"
             yield (key, text + suffix), ""
 
 
 def _ranges(numbers: set[int]) -> Iterator[tuple[int, int]]:
-    """The first and the last of each wide range; any other number is both."""
+    """Yield the first and last number of each wide range, and any other number as both."""
     for first in sorted(number for number in numbers if number - 1 not in numbers):
         end = next(number for number in itertools.count(first) if number not in numbers)
-        if end - first >= _WIDE:
+        if end - first >= _MIN_RANGE_PORTS:
             yield first, end - 1
         else:
             yield from ((number, number) for number in range(first, end))
 
 
-def _numbers(first: int, last: int) -> str:
+def _format_range(first: int, last: int) -> str:
     return f"{first}-{last}" if last > first else str(first)
 
 
-def _mounts(key: str, value: list[dict[str, Any]]) -> _Found:
-    """The short syntax, and whatever options it does not have."""
+def _mounts(key: str, value: list[dict[str, Any]]) -> _FieldEntries:
+    """Yield each mount in the short syntax, followed by the options that this syntax lacks."""
     for mount in value:
         source = mount.get("Source", "")
         target = mount.get("Target", "")
@@ -271,7 +281,7 @@ def _mounts(key: str, value: list[dict[str, Any]]) -> _Found:
         options = {
             name: _omit_stack_labels(part)
             for name, part in mount.items()
-            if name not in ("Type", "Source", "Target", "ReadOnly") and _says_more(part)
+            if name not in ("Type", "Source", "Target", "ReadOnly") and _has_own_options(part)
         }
         volume = source.removesuffix(STORE_SUFFIX)
         version = target.rpartition("/")[2]
@@ -279,27 +289,29 @@ def _mounts(key: str, value: list[dict[str, Any]]) -> _Found:
         if is_version and options == {"VolumeOptions": {"NoCopy": True}}:
             yield (f"files.{volume}", ""), f"version {version}"
         else:
-            more = f" {_plain(options)}" if options else ""
+            more = f" {_format_value(options)}" if options else ""
             yield (f"{key}.{target}", ""), ":".join(parts) + more
 
 
 def _omit_stack_labels(options: Any) -> Any:
     labels = options.get("Labels") if isinstance(options, dict) else None
-    if labels and all(name.startswith(_OF_STACKS) for name in labels):
+    if labels and all(name.startswith(_STACK_LABEL_PREFIX) for name in labels):
         return {name: part for name, part in options.items() if name != "Labels"}
     return options
 
 
-def _says_more(options: Any) -> bool:
-    """Than a stack's own label on a volume."""
+def _has_own_options(options: Any) -> bool:
+    """Whether the options hold more than a stack's own label on a volume."""
     if not isinstance(options, dict):
         return bool(options)
     return any(
-        _says_more(part) for name, part in options.items() if not name.startswith(_OF_STACKS)
+        _has_own_options(part)
+        for name, part in options.items()
+        if not name.startswith(_STACK_LABEL_PREFIX)
     )
 
 
-def _preferences(key: str, value: list[dict[str, Any]]) -> _Found:
+def _preferences(key: str, value: list[dict[str, Any]]) -> _FieldEntries:
     yield (
         (key, ""),
         ", ".join(
@@ -310,7 +322,7 @@ def _preferences(key: str, value: list[dict[str, Any]]) -> _Found:
     )
 
 
-def _networks(view: View, value: list[dict[str, Any]]) -> _Found:
+def _networks(view: View, value: list[dict[str, Any]]) -> _FieldEntries:
     for attachment in value:
         network = view.network(attachment["Target"])
         name = network.spec.name if network else attachment["Target"]
@@ -318,12 +330,12 @@ def _networks(view: View, value: list[dict[str, Any]]) -> _Found:
             key: part for key, part in attachment.items() if key not in ("Target", "Aliases")
         }
         aliases = ", ".join(attachment.get("Aliases") or ())
-        more = f" {_plain(options)}" if options else ""
+        more = f" {_format_value(options)}" if options else ""
         yield (f"networks.{name}", ""), (f"aliases: {aliases}" if aliases else "") + more
 
 
-def _files(view: View, value: list[dict[str, Any]], key: str) -> _Found:
-    """Secrets and configs: where they are, and which revision of them."""
+def _files(view: View, value: list[dict[str, Any]], key: str) -> _FieldEntries:
+    """Yield each secret or config with its target, owner, mode and revision."""
     for reference in value:
         noun = "Secret" if "SecretID" in reference or "SecretName" in reference else "Config"
         identity = reference.get(f"{noun}ID", "")
@@ -343,7 +355,7 @@ def _files(view: View, value: list[dict[str, Any]], key: str) -> _Found:
 _CONTAINER = "TaskTemplate.ContainerSpec"
 _RESOURCES = "TaskTemplate.Resources"
 _FILES = frozenset({f"{_CONTAINER}.Secrets", f"{_CONTAINER}.Configs"})
-#: Where a key is not its path in small letters.
+#: The Compose keys that are not simply the field's path in lower case.
 _KEYS: Mapping[str, str] = {
     "Labels": "deploy.labels",
     "TaskTemplate": "deploy",
@@ -375,10 +387,10 @@ _KEYS: Mapping[str, str] = {
         for name, key in (("NanoCPUs", "cpus"), ("MemoryBytes", "memory"))
     },
 }
-_duration = _one(duration_text)
-_size = _one(size_text)
-_cores = _one(lambda value: number_text(value / _NANO))
-_RULES: Mapping[str, Callable[[str, Any], _Found]] = {
+_duration = _single_value_rule(duration_text)
+_size = _single_value_rule(size_text)
+_cores = _single_value_rule(lambda value: number_text(value / _NANO))
+_RULES: Mapping[str, Callable[[str, Any], _FieldEntries]] = {
     "Mode": _mode,
     "Labels": _labels,
     "EndpointSpec.Ports": _ports,
@@ -389,7 +401,7 @@ _RULES: Mapping[str, Callable[[str, Any], _Found]] = {
     f"{_CONTAINER}.Privileges.NoNewPrivileges": _if_true,
     **dict.fromkeys(
         (f"{_CONTAINER}.Command", f"{_CONTAINER}.Args", f"{_CONTAINER}.Healthcheck.Test"),
-        _one(_words),
+        _single_value_rule(_format_command),
     ),
     **dict.fromkeys(
         (
@@ -401,8 +413,8 @@ _RULES: Mapping[str, Callable[[str, Any], _Found]] = {
             "TaskTemplate.RestartPolicy.Delay",
             "TaskTemplate.RestartPolicy.Window",
             *(
-                f"{way}Config.{name}"
-                for way in ("Update", "Rollback")
+                f"{action}Config.{name}"
+                for action in ("Update", "Rollback")
                 for name in ("Delay", "Monitor")
             ),
         ),

@@ -29,10 +29,11 @@ from swarmd.store.entry import Change, Entry, Kind, PatchTask, PutService
 from swarmd.store.tables import Tables
 from swarmd.store.view import View
 
-#: Long enough for a rolling update with pauses; a restart policy may go on for ever.
+#: How far a forecast looks ahead.  It is long enough for a rolling update with pauses, and needed
+#: because a restart policy may go on for ever.
 HORIZON = 3600 * SECOND
-#: Reports of agents that are taken in between two turns: a few milliseconds.
-_AT_ONCE = 200
+#: How many agent reports are applied between two yields: a few milliseconds' worth.
+_REPORTS_PER_STEP = 200
 
 
 def next_state(task: Task) -> TaskState | None:
@@ -54,13 +55,14 @@ class Forecast:
         self._end = now + HORIZON
         self._work_queue = WorkQueue()
         self._work_queue.everything(view)
-        #: tasks that their agents may have something to do with
+        #: The tasks that their agents may have to act on.
         self._touched: dict[TaskID, None] = dict.fromkeys(task.id for task in view.tasks())
         #: the lowest number of running tasks, for each service whose tasks changed
         self.least: dict[ServiceID, int] = {}
         self._uncounted: set[ServiceID] = set()
-        #: services that others wait to complete; None after a spec has changed
-        self._finite: set[str | None] | None = None
+        #: The services whose completion others wait for, or None if a spec has changed since they
+        #: were listed.
+        self._awaited_services: set[str | None] | None = None
         self._completed: set[tuple[ServiceID, Version, str, int | None]] = set()
 
     @property
@@ -97,12 +99,12 @@ class Forecast:
         touched = apply(self._tables, Version(self._tables.index + 1), entry)
         self._work_queue.touched(self._tables, touched)
         if any(change.kind is Kind.SPEC for change in touched):
-            self._finite = None
+            self._awaited_services = None
         self._touched.update(dict.fromkeys(TaskID(change.id) for change in touched))
         self._uncounted.update(change.service_id for change in touched if change.kind is Kind.TASK)
 
-    def _count(self) -> None:
-        """All that happens at one moment has happened."""
+    def _update_least(self) -> None:
+        """Update `least`.  Call this only when all changes of one moment are applied."""
         for service_id in self._uncounted:
             service = self._tables.service(service_id)
             if service is not None:
@@ -113,21 +115,21 @@ class Forecast:
     def decide(self) -> Iterator[None]:
         """Run the control rounds that are due before any agent acts; yields after each."""
         while self._work_queue.is_due(self._now):
-            self._round()
+            self._run_control_round()
             yield
 
     def run(self) -> Iterator[None]:
         """Simulate until nothing changes any more; yields between steps so other work can run."""
         while True:
             yield from self.decide()
-            if not (yield from self._agents()):
+            if not (yield from self._run_agents()):
                 wake = self._work_queue.next_wake()
                 if wake is None or wake > self._end:
                     return
                 self._now = max(self._now, wake)
             yield
 
-    def _round(self) -> None:
+    def _run_control_round(self) -> None:
         taken = self._work_queue.take(self._tables, self._now)
         taken = msgspec.structs.replace(taken, starts_runs=False)
         plan = control(self._tables.view(), taken, self._now)
@@ -137,20 +139,20 @@ class Forecast:
         for put in plan.changes:
             if isinstance(put, PutService) and (ended := pre_pull_ended(self._tables, put.record)):
                 self.change(*ended)  # simulated nodes pull at once
-        self._count()
+        self._update_least()
 
-    def _agents(self) -> Generator[None, None, bool]:
-        """Each does what it has to; whether any had anything."""
-        reports = self._reports()
+    def _run_agents(self) -> Generator[None, None, bool]:
+        """Let each agent report on its tasks, and return whether any had something to report."""
+        reports = self._make_reports()
         has_moved = False
-        while some := tuple(itertools.islice(reports, _AT_ONCE)):
-            self.change(*some)
+        while batch := tuple(itertools.islice(reports, _REPORTS_PER_STEP)):
+            self.change(*batch)
             has_moved = True
             yield
-        self._count()
+        self._update_least()
         return has_moved
 
-    def _reports(self) -> Iterator[Change]:
+    def _make_reports(self) -> Iterator[Change]:
         touched = self._touched
         self._touched = {}
         for task_id in touched:
@@ -164,9 +166,12 @@ class Forecast:
                 yield PatchTask(id=task.id, status=status)
 
     def _completion(self, task: Task) -> TaskState | None:
-        """COMPLETE for a running task that others wait for; once, in case it is restarted."""
-        if self._finite is None:
-            self._finite = {
+        """Return COMPLETE for a running task that is meant to finish, or that others wait for.
+
+        A slot completes only once per spec version, because its task may be restarted.
+        """
+        if self._awaited_services is None:
+            self._awaited_services = {
                 self._tables.id_by_name("service", name)
                 for stored in self._tables.all_specs()
                 for name, condition in dependencies(stored.spec).items()
@@ -174,7 +179,7 @@ class Forecast:
             }
         spec = self._tables.spec_of(task)
         is_one_shot = spec.runs_to_completion and task.job_iteration is None
-        if not (task.service_id in self._finite or is_one_shot) or not task.is_running:
+        if not (task.service_id in self._awaited_services or is_one_shot) or not task.is_running:
             return None
         work = (task.service_id, task.spec_version, task.slot_key, task.job_iteration)
         is_first = work not in self._completed
@@ -193,25 +198,26 @@ class Move(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     #: hostname → running tasks
     before: dict[str, int]
     after: dict[str, int]
-    #: tasks for which there is no node, and why
+    #: The number of tasks that find no node.
     waiting: int = 0
+    #: Why those tasks wait.
     reason: str = ""
     #: slots that run before and after, on different nodes
     moves: int = 0
 
 
 def compared(before: View, after: View) -> list[Move]:
-    """Services whose tasks would be elsewhere, or have no place, by name."""
+    """List the services whose tasks would move or find no node, sorted by name."""
     found = []
     for service in {**before.services(), **after.services()}.values():
         tasks = [task for task in after.tasks_of(service.id).values() if task.is_wanted]
         waiting = [task for task in tasks if task.status.state is TaskState.PENDING]
-        was = _slots(before, service)
-        will_be = _slots(after, service)
+        was = _nodes_by_slot(before, service)
+        will_be = _nodes_by_slot(after, service)
         move = Move(
             service=service.name,
-            before=_places(before, service),
-            after=_places(after, service),
+            before=_count_by_hostname(before, service),
+            after=_count_by_hostname(after, service),
             waiting=len(waiting),
             reason=waiting[0].status.err if waiting else "",
             moves=sum(was.get(slot, node) != node for slot, node in will_be.items()),
@@ -221,12 +227,12 @@ def compared(before: View, after: View) -> list[Move]:
     return sorted(found, key=lambda move: move.service)
 
 
-def _slots(view: View, service: Service) -> dict[str, str]:
+def _nodes_by_slot(view: View, service: Service) -> dict[str, str]:
     tasks = view.tasks_of(service.id).values()
     return {task.slot_key: task.node_id for task in tasks if task.is_wanted and task.is_running}
 
 
-def _places(view: View, service: Service) -> dict[str, int]:
+def _count_by_hostname(view: View, service: Service) -> dict[str, int]:
     tasks = view.tasks_of(service.id).values()
     nodes = [view.node(task.node_id) for task in tasks if task.is_wanted and task.is_running]
     return dict(sorted(Counter(node.hostname for node in nodes if node).items()))

@@ -18,7 +18,7 @@ from swarmd.store.recording import SUMMARIES, subject_of
 from swarmd.store.rows import ROW_OF
 from swarmd.store.view import View
 
-#: A shorter text is not taken for the prefix of an id.
+#: A shorter text does not count as the prefix of an id.
 _MIN_PREFIX = 8
 #: Records summarized between two yields.
 _BATCH = 1_000
@@ -89,7 +89,7 @@ def _has_id(identity: str, reference: str) -> bool:
 
 
 def search(view: View, query: EventQuery, limit: int) -> Iterator[list[Event]]:
-    """Yield selected events in batches, in no order; the newest `limit` are among them."""
+    """Yield selected events in batches, in no order.  The newest `limit` are among them."""
     if query.kinds != {Kind.TASK}:
         yield from _search(view.object_history, query, limit)
     routine = () if query.skips_routine else (Kind.SERVICE, Kind.CLUSTER)

@@ -1,7 +1,7 @@
 """The runs of a job and how each ended, read from the history.  Pure.
 
 The store keeps few ended tasks, so it knows only the last runs.  An event does not name its task's
-run, but a task belongs to the run that had begun last when it was created.
+run.  A task therefore counts for the last run that had begun when the task was created.
 """
 
 import bisect
@@ -15,7 +15,7 @@ from swarmd.model.task import TaskState
 from swarmd.wire.times import rfc3339
 
 _FAILED = (TaskState.FAILED, TaskState.REJECTED, TaskState.ORPHANED)
-#: A run has the first of these states that the last task of one of its slots has.
+#: A run's state is the first of these that any of its slots is in, judged by the slot's last task.
 _STATES = ("running", "waiting", "failed", "stopped", "complete")
 
 
@@ -29,14 +29,14 @@ class Run(msgspec.Struct, frozen=True, kw_only=True, rename=docker_name):
     ended_at: str | None = None
     completed: int = 0
     failures: int = 0
-    #: these are of the last task that failed, or else of the last task
+    #: The last task that failed, or else the last task.  `hostname` and `error` describe it too.
     task_id: str = ""
     hostname: str = ""
     error: str = ""
 
 
 def beginnings(events: Iterable[Event]) -> list[Event]:
-    """Those of a service's events with which a run began."""
+    """Return those of a service's events with which a run began."""
     return [
         event
         for event in events
@@ -46,53 +46,59 @@ def beginnings(events: Iterable[Event]) -> list[Event]:
 
 
 def runs(begun: Sequence[Event], of_tasks: Sequence[Event], known_from: int) -> list[Run]:
-    """A run for each beginning.  All events of tasks from the number `known_from` on are given."""
+    """Return a run for each event in `begun`.
+
+    `of_tasks` has all task events from the number `known_from` on.  Earlier runs get the state
+    "unknown".
+    """
     numbers = [event.number for event in begun]
     tasks: list[dict[str, Event]] = [{} for _ in begun]
-    home: dict[str, dict[str, Event]] = {}
+    run_of_task: dict[str, dict[str, Event]] = {}
     for event in of_tasks:
         task_id = event.subject.id
         if event.before is None and (place := bisect.bisect(numbers, event.number)):
-            home[task_id] = tasks[place - 1]
+            run_of_task[task_id] = tasks[place - 1]
         has_ended = isinstance(event.before, TaskSummary) and event.before.state.is_terminal
-        if task_id in home and not has_ended:
-            home[task_id][task_id] = event
+        if task_id in run_of_task and not has_ended:
+            run_of_task[task_id][task_id] = event
     found = (
-        _run(began, list(own.values())) if began.number >= known_from else _bare(began, "unknown")
+        _summarize_run(began, list(own.values()))
+        if began.number >= known_from
+        else _make_empty_run(began, "unknown")
         for began, own in zip(begun, tasks, strict=True)
     )
     # A scheduled job starts with a run 0 that does no work.
     return [run for run in found if run.number or run.task_id]
 
 
-def _bare(began: Event, state: str) -> Run:
+def _make_empty_run(began: Event, state: str) -> Run:
     assert isinstance(began.after, ServiceSummary)
     number = began.after.run or 0
     at = rfc3339(began.time)
     return Run(number=number, began_at=at, principal=began.principal, state=state)
 
 
-def _run(began: Event, tasks: Sequence[Event]) -> Run:
-    """`tasks` has the last event of each task, in the order of their creation."""
+def _summarize_run(began: Event, tasks: Sequence[Event]) -> Run:
+    """Summarize a run.  `tasks` has the last event of each task, in the order of creation."""
     if not tasks:
-        return _bare(began, "no tasks")
-    slots = {event.subject.name: _state(event) for event in tasks}
+        return _make_empty_run(began, "no tasks")
+    slots = {event.subject.name: _task_state(event) for event in tasks}
     state = min(slots.values(), key=_STATES.index)
-    failed = [event for event in tasks if _state(event) == "failed"]
-    told = (failed or tasks)[-1]
+    failed = [event for event in tasks if _task_state(event) == "failed"]
+    shown_event = (failed or tasks)[-1]
     has_ended = state not in ("running", "waiting")
     return msgspec.structs.replace(
-        _bare(began, state),
+        _make_empty_run(began, state),
         ended_at=rfc3339(max(event.time for event in tasks)) if has_ended else None,
         completed=list(slots.values()).count("complete"),
         failures=len(failed),
-        task_id=told.subject.id,
-        hostname=told.subject.hostname,
-        error=told.after.error if isinstance(told.after, TaskSummary) else "",
+        task_id=shown_event.subject.id,
+        hostname=shown_event.subject.hostname,
+        error=shown_event.after.error if isinstance(shown_event.after, TaskSummary) else "",
     )
 
 
-def _state(event: Event) -> str:
+def _task_state(event: Event) -> str:
     task = event.after
     if not isinstance(task, TaskSummary):
         return "stopped"

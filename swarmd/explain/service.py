@@ -1,6 +1,6 @@
 """Explains why a service has not converged: node refusals, failures and a remedy.  Pure.
 
-It asks the scheduler's own filters, so what it says is what keeps the tasks waiting.
+It runs the scheduler's own filters, so the reasons that it gives are those that keep tasks waiting.
 """
 
 import re
@@ -38,22 +38,24 @@ from swarmd.ports import Timestamp
 from swarmd.store.view import View
 from swarmd.wire.times import rfc3339
 
-#: So many different failures are told: those of the current spec first, then the most frequent.
-_FAILURES = 5
-#: A task that has been starting for so long is a cause.
+#: The most distinct failures that are shown: those of the current spec first, then the most
+#: frequent.
+_MAX_FAILURES = 5
+#: A task that has been starting for this long is reported as the cause.
 _SLOW_START = 5 * SECOND
-#: So many alternative changes are suggested.
-_CHANGES = 3
-#: What is another for each container in an engine's words: its name as a task (`web.3.<id>`), ids, the
-#: ends of its links, the source port of a query.  Digests say which image.
-_OF_ONE = re.compile(
+#: The most alternative changes that are suggested.
+_MAX_CHANGES = 3
+#: Matches the parts of an engine's error that differ from container to container: the task's name
+#: (`web.3.<id>`), ids, veth names, and the source port of a query.  Digests are kept, because they
+#: identify the image.
+_CONTAINER_SPECIFIC = re.compile(
     r"(\.\d+)?\.[0-9a-z]{25}\b|\b[0-9a-z]{25}\b|(?<!sha256:)\b[0-9a-f]{12,64}\b|\bveth[0-9a-f]{7}\b"
     r"|:\d+(?=->)"
 )
 
 
 class NodeSays(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
-    """A node, and all that keeps it from taking one more task."""
+    """A node, with all its reasons to refuse one more task."""
 
     hostname: str
     refusals: tuple[Refusal, ...]
@@ -70,10 +72,12 @@ class Failure(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     #: the latest error text; texts that differ only in the container count as one
     text: str
     count: int
-    #: the node and the time of the latest failure
+    #: The node of the latest failure.
     hostname: str
+    #: The time of the latest failure.
     time: str
-    #: of a spec that has been replaced since, or of a job's earlier run
+    #: Whether the failure belongs to a spec that has been replaced since, or to a job's earlier
+    #: run.
     is_replaced: bool
     #: the latest task, if it failed after its container was made
     task: str = ""
@@ -99,9 +103,9 @@ class Explanation(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     running: int
     #: tasks without a node
     waiting: int
-    #: of the update, if it has stopped
+    #: The update's message if it has stopped.
     update: str = ""
-    #: the figures of its canary, and what follows from them
+    #: The canary's statistics, and what follows from them.
     canary: str = ""
     #: the service runs its previous spec again, after an update
     is_rolled_back: bool = False
@@ -109,7 +113,7 @@ class Explanation(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     rollback_cause: str = ""
     #: tasks of a job's latest run that have completed; None if it is no job
     completed: int | None = None
-    #: asked only where tasks wait
+    #: Each node's reasons to refuse a task.  Empty unless tasks are waiting.
     nodes: tuple[NodeSays, ...] = ()
     failures: tuple[Failure, ...] = ()
     #: commands after which a node would take a task, or that undo a paused update; empty if no commands can do it
@@ -119,11 +123,11 @@ class Explanation(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     #: what to fix first; empty if the service has converged, or its tasks are just starting
     cause: str = ""
     autoscaling: Autoscaled | None = None
-    #: of a scheduled job, in its time zone
+    #: When a scheduled job runs next, in its time zone.
     next_run: str = ""
     #: the next run cannot start before the current one has ended
     is_next_run_blocked: bool = False
-    #: it does its work once, but is no job
+    #: Whether the service runs to completion although it is not a job.
     is_one_shot: bool = False
     #: its operations under way, its last backups, and what is wrong with them
     data: tuple[str, ...] = ()
@@ -131,7 +135,7 @@ class Explanation(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     quota: str = ""
     #: the addresses of its HTTP routes
     routes: tuple[str, ...] = ()
-    #: each that an engine has given about a current task's container, with the nodes
+    #: The engines' warnings about the containers of current tasks, each with its nodes.
     warnings: tuple[str, ...] = ()
 
 
@@ -143,7 +147,7 @@ def explain(view: View, service: Service, now: Timestamp = 0) -> Explanation:
     nodes = refusing_nodes(view, service, waiting)
     status = service.update_status
     state = status.state if status is not None else None
-    blocked = _blocked(view, service, waiting)
+    blocked = _describe_blocker(view, service, waiting)
     troubled = [task for task in tasks if not task.is_running and task.status.err != blocked]
     is_stopped = status and status.shown_state.is_paused and status.awaits is not Awaited.PROMOTION
     return Explanation(
@@ -152,12 +156,12 @@ def explain(view: View, service: Service, now: Timestamp = 0) -> Explanation:
         running=sum(task.is_running for task in wanted),
         waiting=len(waiting),
         update=status.message if status is not None and is_stopped else "",
-        canary=_canary(service),
+        canary=_describe_canary(service),
         is_rolled_back=state is UpdateState.ROLLBACK_COMPLETED,
-        completed=_completed(view, service),
+        completed=_count_completed(view, service),
         is_one_shot=service.job is None and view.spec(service).runs_to_completion,
         nodes=nodes,
-        autoscaling=_autoscaled(view, service),
+        autoscaling=_describe_autoscaling(view, service),
         quota=summary(view, stack_of(view.spec(service))),
         changes=cheapest_changes(nodes),
         rollback_cause=status.failure.cause
@@ -166,13 +170,13 @@ def explain(view: View, service: Service, now: Timestamp = 0) -> Explanation:
         cause=_describe_stop(service)
         or blocked
         or _describe_answers(view, service)
-        or _cause(view, service, now or view.time)
-        or _unready(view, wanted)
-        or _no_run(view, service),
-        failures=_failures(view, service, troubled),
+        or _find_cause(view, service, now or view.time)
+        or _describe_unready(view, wanted)
+        or _describe_missing_run(view, service),
+        failures=_list_failures(view, service, troubled),
         warnings=_list_warnings(view, wanted),
         remedy=shortest_remedy(nodes)
-        or (_way_back(view, service) if state is UpdateState.PAUSED else ""),
+        or (_suggest_rollback(view, service) if state is UpdateState.PAUSED else ""),
     )
 
 
@@ -195,7 +199,7 @@ def _describe_answers(view: View, service: Service) -> str:
     return "its new tasks have failed requests, so the update waits for more" if is_doubted else ""
 
 
-def _way_back(view: View, service: Service) -> str:
+def _suggest_rollback(view: View, service: Service) -> str:
     """The command that takes a paused update back; empty if there is no safe one."""
     to = judge_rollback(view, service, is_guarded=bool(view.current(service).answers_failed_at)).to
     if to is None:
@@ -213,7 +217,7 @@ def with_next_run(found: Explanation, labels: Mapping[str, str], now: Timestamp)
     return msgspec.structs.replace(found, next_run=plan.told(due), is_next_run_blocked=is_blocked)
 
 
-def _no_run(view: View, service: Service) -> str:
+def _describe_missing_run(view: View, service: Service) -> str:
     """Why a job that has or had a schedule starts no run."""
     labels = view.spec(service).labels
     if service.job and service.job.awaits_run:
@@ -223,27 +227,33 @@ def _no_run(view: View, service: Service) -> str:
     return ""
 
 
-def _cause(view: View, service: Service, now: Timestamp) -> str:
-    """The error in the slots that lack a running task of the current spec.
+def _find_cause(view: View, service: Service, now: Timestamp) -> str:
+    """Return the error in the slots that lack a running task of the current spec.
 
     A failure comes before a lack of nodes, because more nodes would only fail the same way.
     """
     tasks = current_tasks(view, service)
-    good = {key_of(t) for t in tasks if t.is_wanted and t.is_running} | _done(view, service)
+    settled_slots = {
+        key_of(task) for task in tasks if task.is_wanted and task.is_running
+    } | _completed_slots(view, service)
     latest = {
         key_of(task): task
         for task in sorted(tasks, key=lambda task: task.created_at)
-        if key_of(task) not in good
+        if key_of(task) not in settled_slots
         and task.status.err
         and (task.is_wanted or task.state in FAILED_STATES)
     }
-    slow = [t for t in tasks if key_of(t) not in good and _is_slow(t, latest.get(key_of(t)), now)]
+    slow = [
+        task
+        for task in tasks
+        if key_of(task) not in settled_slots and _is_slow(task, latest.get(key_of(task)), now)
+    ]
     for task in slow:
         latest.pop(key_of(task), None)
-    if failures := _failures(view, service, list(latest.values())):
+    if failures := _list_failures(view, service, list(latest.values())):
         return _failure_text(view, service, failures[0], list(latest.values()))
     if slow:
-        return _slow_start(view, slow, now)
+        return _describe_slow_start(view, slow, now)
     if not latest and service.job is None and _restarts_after_success(tasks):
         return (
             "its command exits with status 0 and is restarted. "
@@ -259,7 +269,9 @@ def _failure_text(view: View, service: Service, failure: Failure, tasks: Sequenc
         if task.status.err == failure.text and (holder := describe_port_holder(view, task)):
             return f"{text}. {holder}"
     # What a process or its check prints may speak of logins too.
-    is_refused = any(t.status.err == failure.text and not t.status.container for t in tasks)
+    is_refused = any(
+        task.status.err == failure.text and not task.status.container for task in tasks
+    )
     image = view.spec(service).image
     has_login = bool(service.registry_auth)
     scope = login.scope if (login := login_of(view, image)) else ""
@@ -283,7 +295,7 @@ def _is_slow(task: Task, before: Task | None, now: Timestamp) -> bool:
     return now - task.observed_at >= max(_SLOW_START, lasted)
 
 
-def _slow_start(view: View, tasks: Sequence[Task], now: Timestamp) -> str:
+def _describe_slow_start(view: View, tasks: Sequence[Task], now: Timestamp) -> str:
     """How long tasks have been starting, and what the health check of the oldest one says."""
     task = min(tasks, key=lambda task: (not task.has_process, task.observed_at, task.id))
     node = view.node(task.node_id)
@@ -307,7 +319,10 @@ def _slow_start(view: View, tasks: Sequence[Task], now: Timestamp) -> str:
 
 
 def _describe_wait(spec: ServiceSpec, where: str) -> str:
-    """Only the node knows whether the image has a health check, which replaces the wait for a port."""
+    """Describe what a starting task waits for.
+
+    Only the node knows whether the image has a health check, which replaces the wait for a port.
+    """
     container = spec.task_template.container_spec
     ports = list_probed_ports(spec)
     test = container.healthcheck.test if container and container.healthcheck else ()
@@ -317,7 +332,7 @@ def _describe_wait(spec: ServiceSpec, where: str) -> str:
     return why if test else f"{why}, or has not passed its image's health check, if there is one"
 
 
-def _unready(view: View, wanted: Sequence[Task]) -> str:
+def _describe_unready(view: View, wanted: Sequence[Task]) -> str:
     """How many running tasks get no traffic, and what the probe of the first one says."""
     tasks = [task for task in wanted if task.status.is_unready]
     if not tasks:
@@ -332,8 +347,12 @@ def _unready(view: View, wanted: Sequence[Task]) -> str:
 def _restarts_after_success(tasks: Sequence[Task]) -> bool:
     """Whether a task is about to replace one that exited with status 0."""
     ended = {key_of(t): t for t in sorted(tasks, key=lambda task: task.created_at) if t.is_terminal}
-    starting = {key_of(t) for t in tasks if t.is_wanted and not (t.is_running or t.is_terminal)}
-    return any(t.state is TaskState.COMPLETE for key, t in ended.items() if key in starting)
+    starting = {
+        key_of(task)
+        for task in tasks
+        if task.is_wanted and not (task.is_running or task.is_terminal)
+    }
+    return any(task.state is TaskState.COMPLETE for key, task in ended.items() if key in starting)
 
 
 def _list_warnings(view: View, tasks: Sequence[Task]) -> tuple[str, ...]:
@@ -347,8 +366,8 @@ def _list_warnings(view: View, tasks: Sequence[Task]) -> tuple[str, ...]:
     )
 
 
-def _canary(service: Service) -> str:
-    """A rollback has the figures in its cause."""
+def _describe_canary(service: Service) -> str:
+    """Describe the canary.  After a rollback this is empty, as its cause has the statistics."""
     status = service.update_status
     if status is None or status.failure:
         return ""
@@ -356,13 +375,15 @@ def _canary(service: Service) -> str:
     return "; ".join(filter(None, (waits, status.trial.text if status.trial else "")))
 
 
-def _blocked(view: View, service: Service, waiting: Sequence[Task]) -> str:
+def _describe_blocker(view: View, service: Service, waiting: Sequence[Task]) -> str:
     """Which other service holds up the pending tasks or the update; empty if none does."""
     if not waiting:
         status = service.update_status
         is_open = status is not None and (status.state.is_under_way or status.is_held)
         return unmet(view, service, status.started_at) if status and is_open else ""
-    holders = {i: node.hostname for node in view.nodes().values() for i in node.nominees}
+    holders = {
+        task_id: node.hostname for node in view.nodes().values() for task_id in node.nominees
+    }
     if priority_of(view, service.id) and all(task.id in holders for task in waiting):
         names = ", ".join(sorted({holders[task.id] for task in waiting}))
         return f"waiting for tasks to stop on {names}, where room is held for this service"
@@ -371,7 +392,7 @@ def _blocked(view: View, service: Service, waiting: Sequence[Task]) -> str:
     return unmet(view, service, since) or next((task.status.err for task in sharing), "")
 
 
-def _autoscaled(view: View, service: Service) -> Autoscaled | None:
+def _describe_autoscaling(view: View, service: Service) -> Autoscaled | None:
     spec = view.spec(service)
     if (policy := policy_of(spec)) is None:
         return None
@@ -379,23 +400,23 @@ def _autoscaled(view: View, service: Service) -> Autoscaled | None:
     return Autoscaled(**decision, declared=spec.replicas, min=policy.minimum, max=policy.maximum)
 
 
-def _completed(view: View, service: Service) -> int | None:
-    return len(_done(view, service)) if view.spec(service).runs_to_completion else None
+def _count_completed(view: View, service: Service) -> int | None:
+    return len(_completed_slots(view, service)) if view.spec(service).runs_to_completion else None
 
 
-def _done(view: View, service: Service) -> set[SlotKey]:
-    """The slots whose work is done; none of a server."""
+def _completed_slots(view: View, service: Service) -> set[SlotKey]:
+    """Return the slots whose work is done.  A service that runs for ever has none."""
     tasks = current_tasks(view, service) if view.spec(service).runs_to_completion else ()
     return {key_of(task) for task in tasks if task.state is TaskState.COMPLETE}
 
 
 def refusing_nodes(view: View, service: Service, waiting: Sequence[Task]) -> tuple[NodeSays, ...]:
     """Each node's reasons to refuse the first waiting task; for a global task, its own node's."""
-    if not waiting or _blocked(view, service, waiting):
+    if not waiting or _describe_blocker(view, service, waiting):
         return ()
-    beyond = waiting_for_room(view, service, waiting)
-    task = min(waiting, key=lambda task: (task.id in beyond, task.slot, task.id))
-    if task.id in beyond:
+    over_quota = waiting_for_room(view, service, waiting)
+    task = min(waiting, key=lambda task: (task.id in over_quota, task.slot, task.id))
+    if task.id in over_quota:
         return ()  # its error names the quota
     if doubt(view, service, task.slot) or (homes(view, task) and is_restorable(view, task)):
         return ()  # its error says how to decide
@@ -404,19 +425,21 @@ def refusing_nodes(view: View, service: Service, waiting: Sequence[Task]) -> tup
     spec = view.spec_of(task)
     filters = pipeline(view, task)
     needs = Needs.of(spec)
-    own = own_counts(view, service.id)
+    task_counts = own_counts(view, service.id)
     found = []
     for node in view.nodes().values():
         if task.node_id in ("", node.id):
-            mine = task if task.node_id else None
-            count = own.get(node.id, 0) - (mine is not None)
-            place = candidate(view, node, needs, own=count, excluding=mine)
-            refusals = tuple(each.tell(place) for each in filters if not each.passes(place))
+            placed_task = task if task.node_id else None
+            count = task_counts.get(node.id, 0) - (placed_task is not None)
+            place = candidate(view, node, needs, own=count, excluding=placed_task)
+            refusals = tuple(
+                node_filter.tell(place) for node_filter in filters if not node_filter.passes(place)
+            )
             found.append(NodeSays(hostname=node.hostname or node.id, refusals=refusals))
     return tuple(sorted(found, key=lambda says: (says.cost, says.hostname)))
 
 
-def _failures(view: View, service: Service, tasks: Sequence[Task]) -> tuple[Failure, ...]:
+def _list_failures(view: View, service: Service, tasks: Sequence[Task]) -> tuple[Failure, ...]:
     clean = Cleanliness(view, service)
     found: dict[tuple[str, bool], Failure] = {}
     for task in sorted(tasks, key=lambda task: task.observed_at):
@@ -425,7 +448,7 @@ def _failures(view: View, service: Service, tasks: Sequence[Task]) -> tuple[Fail
         if text and (task.status.state in FAILED_STATES or is_stuck):
             node = view.node(task.node_id)
             is_replaced = not clean.is_clean(task)
-            kind = _OF_ONE.sub("…", text), is_replaced
+            kind = _CONTAINER_SPECIFIC.sub("…", text), is_replaced
             found[kind] = Failure(
                 text=task.status.full_error,
                 count=found[kind].count + 1 if kind in found else 1,
@@ -434,11 +457,8 @@ def _failures(view: View, service: Service, tasks: Sequence[Task]) -> tuple[Fail
                 is_replaced=is_replaced,
                 task=task.id if task.state is TaskState.FAILED and task.status.container else "",
             )
-    return tuple(
-        sorted(found.values(), key=lambda failure: (failure.is_replaced, -failure.count))[
-            :_FAILURES
-        ]
-    )
+    ranked = sorted(found.values(), key=lambda failure: (failure.is_replaced, -failure.count))
+    return tuple(ranked[:_MAX_FAILURES])
 
 
 def cheapest_changes(nodes: Sequence[NodeSays]) -> tuple[str, ...]:
@@ -453,7 +473,7 @@ def cheapest_changes(nodes: Sequence[NodeSays]) -> tuple[str, ...]:
             seen <= filters for seen in found
         ):
             found[filters] = f"{says.hostname}: {' and '.join(gap.change for gap in gaps)}"
-    return tuple(found.values())[:_CHANGES]
+    return tuple(found.values())[:_MAX_CHANGES]
 
 
 def shortest_remedy(nodes: Sequence[NodeSays]) -> str:

@@ -49,7 +49,7 @@ class TaskExplanation(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"
     hostname: str
     #: why it has this node, in sentences
     placement: tuple[str, ...]
-    #: of a pending task, as in the explanation of a service
+    #: For a pending task, this and the next two fields are as in a service's `Explanation`.
     nodes: tuple[NodeSays, ...]
     remedy: str
     changes: tuple[str, ...]
@@ -65,23 +65,29 @@ def explain_task(view: View, task: Task, history: Sequence[Event] = ()) -> TaskE
     service = view.service(task.service_id)
     is_waiting = task.is_wanted and task.state is TaskState.PENDING
     nodes = refusing_nodes(view, service, [task]) if service and is_waiting else ()
-    slot = [t for t in view.tasks_of(task.service_id).values() if t.slot_key == task.slot_key]
+    slot = [
+        other
+        for other in view.tasks_of(task.service_id).values()
+        if other.slot_key == task.slot_key
+    ]
     slot.sort(key=lambda member: member.created_at)
     recorded = {event.subject.id for event in history}
-    hostnames = {e.subject.node_id: e.subject.hostname for e in history if e.subject.hostname}
+    hostnames = {
+        event.subject.node_id: event.subject.hostname for event in history if event.subject.hostname
+    }
     events = [
         (at, SlotEvent(time=rfc3339(at), task=member.id, text=text))
         for before, member in zip([None, *slot], slot, strict=False)
-        for at, text in _events(view, member, before, hostnames)
+        for at, text in _derive_events(view, member, before, hostnames)
         if member.id not in recorded or at < history[0].time
     ]
-    events += [(event.time, _recorded(view, event, hostnames)) for event in history]
+    events += [(event.time, _to_slot_event(view, event, hostnames)) for event in history]
     return TaskExplanation(
         id=task.id,
         name=task.short_name(view.spec_of(task).name),
         state=task.state,
         hostname=_hostname(view, task.node_id, hostnames),
-        placement=tuple(_placement(view, task)) if task.node_id else (),
+        placement=tuple(_explain_placement(view, task)) if task.node_id else (),
         nodes=nodes,
         changes=cheapest_changes(nodes),
         remedy=shortest_remedy(nodes),
@@ -89,19 +95,19 @@ def explain_task(view: View, task: Task, history: Sequence[Event] = ()) -> TaskE
     )
 
 
-def _recorded(view: View, event: Event, hostnames: Mapping[str, str]) -> SlotEvent:
+def _to_slot_event(view: View, event: Event, hostnames: Mapping[str, str]) -> SlotEvent:
     entry = shown(view, event, hostnames)
     text = f"{entry.text}, because {entry.reason.text}" if entry.reason else entry.text
     return SlotEvent(time=rfc3339(event.time), task=TaskID(event.subject.id), text=text)
 
 
 def _hostname(view: View, node_id: NodeID, recorded: Mapping[str, str]) -> str:
-    """`recorded` has the names in the history, which outlast a node's removal."""
+    """Return a node's hostname.  `recorded` has the history's names, which outlast a removal."""
     node = view.node(node_id)
     return node.hostname if node and node.hostname else recorded.get(node_id, node_id)
 
 
-def _placement(view: View, task: Task) -> Iterator[str]:
+def _explain_placement(view: View, task: Task) -> Iterator[str]:
     placement = view.spec_of(task).task_template.placement or Placement()
     if task.preempted_by:
         yield f"It replaces a task that {task.preempted_by} preempted."
@@ -116,10 +122,10 @@ def _placement(view: View, task: Task) -> Iterator[str]:
         return
     if any(node.id == task.node_id for node in homes(view, task)):
         yield "The service is sticky, and this node has the slot's data."
-    yield from _ranking(view, task, placement)
+    yield from _explain_ranking(view, task, placement)
 
 
-def _ranking(view: View, task: Task, placement: Placement) -> Iterator[str]:
+def _explain_ranking(view: View, task: Task, placement: Placement) -> Iterator[str]:
     if task.choice is None:
         yield "The reason was not recorded: a manager ran an older version of swarmd then."
         return
@@ -145,12 +151,12 @@ def _ranking(view: View, task: Task, placement: Placement) -> Iterator[str]:
         yield f"{at_least}{task.choice.candidates} nodes{among} could run the task."
         other = view.node(task.choice.runner_up)
         name = (other.hostname or other.id) if other else "a node that was removed since"
-        yield _comparison(task.choice, name)
+        yield _compare_with_runner_up(task.choice, name)
     else:
         yield f"No other node{among} could run the task."
 
 
-def _comparison(choice: Choice, other: str) -> str:
+def _compare_with_runner_up(choice: Choice, other: str) -> str:
     (faults, own, active) = choice.rank
     (their_faults, their_own, their_active) = choice.runner_up_rank
     if faults != their_faults:
@@ -164,7 +170,7 @@ def _comparison(choice: Choice, other: str) -> str:
     return f"It was as good as {other}, and joined the swarm earlier."
 
 
-def _events(
+def _derive_events(
     view: View, task: Task, before: Task | None, hostnames: Mapping[str, str]
 ) -> Iterator[tuple[Timestamp, str]]:
     is_updated = before is not None and (

@@ -28,7 +28,7 @@ class PastTask(msgspec.Struct, frozen=True, kw_only=True, rename=docker_name):
     id: str
     name: str
     node_id: str
-    #: None if that was before the first of the events
+    #: None if the task was created before the first of the events.
     created_at: str | None
     ended_at: str
     state: str
@@ -36,7 +36,7 @@ class PastTask(msgspec.Struct, frozen=True, kw_only=True, rename=docker_name):
 
 
 def find_deployments(events: Iterable[Event]) -> Iterator[Deployment]:
-    """Find the deployments among a service's events.  Scaling is none."""
+    """Find the deployments among a service's events.  Scaling does not count as one."""
     for event in events:
         before = event.before
         after = event.after
@@ -75,7 +75,7 @@ def find_past_tasks(events: Iterable[Event], stored_ids: Container[str]) -> list
 
 
 def _find_final_state(event: Event) -> str:
-    """How the task ended with this event; empty if it did not."""
+    """Return the state in which this event ended the task, or "" if it did not end it."""
     before = event.before
     after = event.after
     if isinstance(before, TaskSummary) and before.state.is_terminal:
