@@ -1,7 +1,9 @@
 """The web console: a process of its own that sees only the daemon's HTTP API.
 
-The browser never reaches that API.  It gets the few calls of `server`, each with a required role.
-For a user who is limited to stacks or has the role deploy, it asks with that user's rights.
+The browser never reaches that API, and can do no more than its user's rights allow.  It gets only
+the few calls of `server`, each with a required role.  For a user who is limited to stacks or has
+the role deploy, the console asks the daemon with that user's rights, so the daemon's checks apply
+too.
 
     main       binds the port, limits its connections, and runs until it is stopped
     server     the table of routes, with the guards in front of them

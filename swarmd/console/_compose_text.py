@@ -1,7 +1,7 @@
 """Changes one value in the text of a Compose file, and keeps its comments and layout.  Pure.
 
-The new text is parsed again.  It counts only if it has the old values but for that one, so an anchor
-or a merge never spreads the change to another service.
+The new text is parsed again, and accepted only if no other value has changed.  So a YAML anchor or
+merge never spreads the change to another service.
 """
 
 import json
@@ -17,7 +17,7 @@ _PLAIN = re.compile(r"[A-Za-z][\w./:@-]*\w")
 
 
 def set_value(texts: Mapping[str, str], path: Sequence[str], value: int | str) -> dict[str, str]:
-    """Return the changed file, by its name.  Raises PreconditionError with a clause that says why not.
+    """Return the changed file by its name.  Raises PreconditionError with the reason as a clause.
 
     `path` begins with `services` and a service's name.  A later one of `texts` overrides an earlier one.
     """
@@ -47,7 +47,10 @@ def _look_up(values: Json, path: Sequence[str]) -> Json:
 
 
 def _rewrite(text: str, node: yaml.Node, path: Sequence[str], value: int | str) -> str:
-    """The text stays as it is if the path leads through something other than a mapping with keys."""
+    """Return the text with the value set at `path`.
+
+    The text stays unchanged if the path leads through anything but a non-empty mapping.
+    """
     if not path:
         is_plain = isinstance(node, yaml.ScalarNode) and not node.style
         written = _format_scalar(value) if is_plain else json.dumps(value)
@@ -71,7 +74,11 @@ def _format_scalar(value: int | str) -> str:
 
 
 def _append(text: str, end: int, added: Sequence[str]) -> str:
-    """A block ends where the next key begins, so the blank lines and comments before that stay there."""
+    """Append lines to the block that ends at `end`.
+
+    A block ends where the next key begins.  The blank lines and comments before that key stay with
+    it.
+    """
     lines = text[:end].splitlines(keepends=True)
     while lines and (not lines[-1].strip() or lines[-1].lstrip().startswith("#")):
         lines.pop()

@@ -1,7 +1,8 @@
 """The swarm's first repository for backups, as an administrator enters it.
 
-The browser makes the password, and the plan returns the file for a rebuild.  Nothing keeps either
-until the plan is applied, so the file is with its user before any backup depends on it.
+The browser generates the password, and the plan returns the file that is needed for a rebuild.
+Neither is stored until the plan is applied, so the user has the file before any backup depends on
+it.
 """
 
 import msgspec
@@ -33,7 +34,7 @@ class NewRepository(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
         return "NewRepository(...)"
 
     def make_options(self) -> Options:
-        """Raises InvalidArgumentError."""
+        """Turn the form into the options of a protection.  Raises InvalidArgumentError."""
         location = LOCATION.parse("Location", self.location.strip())
         variables = {PASSWORD: self.password.strip()}
         if location.startswith("s3:"):
@@ -53,10 +54,10 @@ class NewRepository(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
 
 
 def has_repository(swarm: Json) -> bool:
-    """`swarm` is the answer of `GET /swarm`."""
+    """Whether the swarm has a backup repository.  `swarm` is the answer of `GET /swarm`."""
     return bool((swarm["Spec"].get("Labels") or {}).get(BACKUP_TO))
 
 
 async def describe_repository(client: Client) -> Json:
-    """Whether a protection has to ask for a location."""
+    """Tell the page whether a repository is set, or a protection has to ask for one."""
     return {"isSet": has_repository(await client.get("/swarm"))}

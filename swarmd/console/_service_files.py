@@ -25,16 +25,16 @@ _KEPT_SETTINGS = (
 
 
 class RunChore(Protocol):
-    """`applications.run`, within the user's share of planners."""
+    """Calls `applications.run`, within the user's limit of planner processes."""
 
     def __call__(
         self, client: Client, user: User, chore: Chore, *, is_applied: bool
     ) -> Awaitable[Json]:
-        """Raises HttpError."""
+        """Plan or apply the chore.  Raises HttpError."""
 
 
 async def plan(client: Client, user: User, action: Action, run_chore: RunChore) -> Json:
-    """What the action would change, in the files if it can."""
+    """Plan the action, as an edit of the stack's files if that is possible."""
     planned = await actions.plan(client, user, action)
     if not isinstance(action, Scale | Update | Rollback):
         return planned
@@ -63,7 +63,7 @@ async def apply(client: Client, user: User, action: Action, run_chore: RunChore)
 
 
 def _describe_undoing(spec: Json, action: Scale | Update | Rollback) -> str:
-    """What the stack's next deployment does to the change; empty if it does nothing to it."""
+    """Describe how the stack's next deployment would undo the change, or return ""."""
     labels = spec.get("Labels") or {}
     stack = labels.get(NAMESPACE_LABEL)
     if not stack or STACK_IMAGE_LABEL not in labels:  # no file has deployed the service
@@ -85,7 +85,7 @@ def _describe_undoing(spec: Json, action: Scale | Update | Rollback) -> str:
 
 
 def _find_new_image(old: Json, new: Json) -> str:
-    """The image of the new spec, if that is its only change; else empty."""
+    """Return the image of the new spec if that is its only change, and otherwise ""."""
     template = old["TaskTemplate"]
     container = template.get("ContainerSpec", {})
     match new:
@@ -97,7 +97,7 @@ def _find_new_image(old: Json, new: Json) -> str:
 
 
 def _make_chore(spec: Json, action: Action, version: str = "") -> Chore | None:
-    """The same change as an edit of the files, if the service is of a project and there is one."""
+    """Return the action as an edit of the project's files, or None if it cannot be one."""
     labels = spec.get("Labels") or {}
     stack = labels.get(NAMESPACE_LABEL, "")
     if labels.get(COMPOSE) != "yes" or not re.fullmatch(ID, stack):

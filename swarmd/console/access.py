@@ -30,7 +30,8 @@ class Authenticator:
         self._links = Tokens(LINK_S)
         self._sessions = Tokens(SESSION_S)
         self._attempts = Attempts()
-        #: one hash at a time bounds the memory and CPU that strangers can take
+        #: Hashing one password at a time bounds the memory and CPU that unauthenticated clients can
+        #: use.
         self._hashing = asyncio.Lock()
 
     @property
@@ -58,7 +59,7 @@ class Authenticator:
         if not self._attempts.admit(address, now):
             raise HttpError(429, "Too many failed logins. Try again in a minute.")
         try:
-            user = await self._stored(name)
+            user = await self._fetch_user(name)
         except HttpError:
             self._attempts.withdraw(address, now)  # no password was checked
             raise
@@ -79,7 +80,7 @@ class Authenticator:
         return self._issue(self._sessions, user)
 
     async def _check_daemon(self, user: User) -> None:
-        """An older daemon would ignore the header that limits the user."""
+        """Refuse a daemon that is so old that it would ignore the header that limits the user."""
         try:
             await self._client.of(user).get("/swarmd/caller")
         except HttpError as error:
@@ -96,7 +97,7 @@ class Authenticator:
     async def authorize(self, token: str, needed: UserRole) -> User:
         """The session's user.  Any change of the account ends its sessions."""
         user = self._sessions.find(token, self._clock())
-        if user is None or (self.uses_passwords and user != await self._stored(user.name)):
+        if user is None or (self.uses_passwords and user != await self._fetch_user(user.name)):
             self.log_out(token)
             raise HttpError(401, "Your session has ended.")
         require(user, needed)
@@ -107,7 +108,7 @@ class Authenticator:
         tokens.add(token, user, self._clock())
         return token
 
-    async def _stored(self, name: str) -> User | None:
+    async def _fetch_user(self, name: str) -> User | None:
         for user in await self._client.get("/swarmd/users"):
             if user["Name"] == name:
                 return User(

@@ -1,6 +1,7 @@
-"""Changes of services and nodes.  The console builds each request, so a role limits what it can say.
+"""Plans and applies changes of services and nodes.
 
-Planning returns the object's version, and applying requires it.  So the daemon refuses a plan that
+The console builds each request itself, so a user's role limits what a request can contain. Planning
+returns the object's version, and applying requires it.  The daemon therefore refuses a plan that
 somebody else's change has made stale.
 """
 
@@ -60,12 +61,12 @@ Action: TypeAlias = Scale | Restart | Rollback | Steer | Update | Availability
 
 
 async def plan(client: Client, user: User, action: Action) -> Json:
-    """What the action would change."""
-    request = await _request(client, user, action)
+    """Return what the action would change."""
+    request = await _build_request(client, user, action)
     planned = await client.post("/swarmd/plan", {"Requests": [request]})
     (answer,) = planned["Answers"]
     if answer["Status"] >= 400:
-        raise _explained(
+        raise _reword_conflict(
             HttpError(answer["Status"], answer["Body"]["message"], answer.get("Code", ""))
         )
     notes = (answer["Body"] or {}).get("Warnings") or []
@@ -80,24 +81,24 @@ async def plan(client: Client, user: User, action: Action) -> Json:
 
 async def apply(client: Client, user: User, action: Action) -> None:
     """Carry out an action that was planned."""
-    request = await _request(client, user, action)
+    request = await _build_request(client, user, action)
     if action.version is None:
         raise HttpError(400, "Plan the change first, and send the plan's version.")
     try:
         await client.post(request["Path"], request["Body"], request["Query"])
     except HttpError as error:
-        raise _explained(error) from None
+        raise _reword_conflict(error) from None
     verb = action.verb if isinstance(action, Steer) else type(action).__name__.lower()
     log.info("%s applied %s to %s", user.name, verb, action.id)
 
 
-def _explained(error: HttpError) -> HttpError:
+def _reword_conflict(error: HttpError) -> HttpError:
     if error.code is ErrorCode.OUT_OF_SEQUENCE:
         return HttpError(409, "Somebody else has changed this meanwhile. Cancel and start again.")
     return error
 
 
-async def _request(client: Client, user: User, action: Action) -> Json:
+async def _build_request(client: Client, user: User, action: Action) -> Json:
     require(user, UserRole.DEPLOY if isinstance(action, Update) else UserRole.OPERATE)
     path = f"/{'nodes' if isinstance(action, Availability) else 'services'}/{action.id}"
     found = await client.get(path)
@@ -115,11 +116,11 @@ async def _request(client: Client, user: User, action: Action) -> Json:
         }
     if isinstance(action, Rollback):
         query["rollback"] = "previous"
-    body = _changed(found["Spec"], action)
+    body = _change_spec(found["Spec"], action)
     return {"Method": "POST", "Path": f"{path}/update", "Query": query, "Body": body}
 
 
-def _changed(spec: Json, action: Scale | Restart | Rollback | Update | Availability) -> Json:
+def _change_spec(spec: Json, action: Scale | Restart | Rollback | Update | Availability) -> Json:
     match action:
         case Scale():
             if "Replicated" not in spec["Mode"]:

@@ -22,7 +22,7 @@ from swarmd.model.user import User, UserRole
 
 log = logging.getLogger(__name__)
 
-#: Of the actions that need another role than deploy.
+#: The roles for the actions that do not need the role deploy.
 _ROLES = {
     **dict.fromkeys(("stop", "start"), UserRole.OPERATE),
     **dict.fromkeys(("protect", "unprotect", "trial"), UserRole.ADMINISTER),
@@ -35,7 +35,7 @@ _REPOSITORY = re.compile(
 class ServiceEdit(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """A new value for one service in its project's files."""
 
-    #: its full name
+    #: The service's full name.
     service: str
     #: a number of replicas, or an image
     value: int | str
@@ -53,17 +53,17 @@ class Chore(StackChange, frozen=True, kw_only=True, forbid_unknown_fields=True):
     #: identifies the files from which the edit began
     base: str = ""
     service_edit: ServiceEdit | None = None
-    #: for a protection in a swarm that has none
+    #: The repository to create, if a protection is asked for in a swarm that has none.
     repository: NewRepository | None = None
 
 
 def identify_files(deployed: DeployedProject) -> str:
-    """The `base` of an edit."""
+    """Return a digest of the deployed files, which serves as the `base` of an edit."""
     return hashlib.sha256(msgspec.json.encode(deployed.files, order="sorted")).hexdigest()
 
 
 def _link_repository(url: str) -> str:
-    """The address at which forges show a repository; empty for a path."""
+    """Return the web address of a git repository, or "" for a local path."""
     if not (match := _REPOSITORY.fullmatch(url)):
         return ""
     scheme, host, port, path = match.groups("")
@@ -114,7 +114,7 @@ async def load_revision_files(client: Client, stack: str, number: str) -> Json:
 
 
 async def _find_failed_revision(client: Client, stack: str) -> int | None:
-    """The last deployment of files, if it was taken back."""
+    """Return the number of the last deployment of files, if that was rolled back."""
     try:
         revisions = await client.get(f"/swarmd/stacks/{stack}/revisions")
     except HttpError as error:

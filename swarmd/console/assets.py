@@ -48,7 +48,10 @@ def load() -> dict[str, Asset]:
 
 
 def security_headers() -> dict[str, str]:
-    """The page runs only its own scripts, talks only to the console, and cannot be framed."""
+    """Return the headers that confine the page.
+
+    It runs only its own scripts, talks only to the console, and cannot be framed.
+    """
     (import_map,) = re.findall(rb'"importmap">(.*?)<', (STATIC / "index.html").read_bytes())
     digest = base64.b64encode(hashlib.sha256(import_map).digest()).decode()
     policy = (

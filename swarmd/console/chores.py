@@ -43,24 +43,25 @@ from swarmd.model.spec import SECOND
 from swarmd.model.storage.credentials import KEY_ID
 from swarmd.model.storage.protection import Options
 
-#: In the order of their removal.
+#: The kinds of objects in a stack, in the order of their removal.
 _KINDS = ("service", "secret", "config", "network")
 _POLL_INTERVAL_S = 0.3
-#: What a plan shows of a new number of replicas, and of a new image.
+#: The fields that a plan shows for a new number of replicas.
 _REPLICA_FIELDS = frozenset({"deploy.replicas"})
+#: The fields that a plan shows for a new image.
 _IMAGE_FIELDS = frozenset({"image", f"deploy.labels.{STACK_IMAGE_LABEL}"})
 
 
 @dataclass(frozen=True, kw_only=True)
 class _Plan:
-    #: may return a list of sentences for the user
+    #: Carries out the plan.  It may return a list of sentences for the user.
     apply: Callable[[], object]
     risks: Sequence[str] = ()
     lines: Sequence[str] = ()
     differences: Sequence[Json] = ()
     #: further fields for the page
     extras: Json = field(default_factory=dict)
-    #: what the user agrees to
+    #: What the user agrees to.  The plan's version is a hash of it.
     terms: object
 
 
@@ -103,10 +104,10 @@ def _plan_deployment(client: Client, chore: Chore) -> _Plan:
     plan = plan_stored(client, chore.stack, edit, request, warnings.append)
     outcome = plan.preview(warnings.append).outcome(needs_of=chore.stack)
     message = "edited in the console" if is_edit else "pulled in the console"
-    return _word_deployment(plan, outcome, warnings, message)
+    return _describe_deployment(plan, outcome, warnings, message)
 
 
-def _word_deployment(
+def _describe_deployment(
     plan: ProjectPlan, outcome: Json, warnings: Sequence[str], message: str
 ) -> _Plan:
     differences = outcome["Differences"]
@@ -132,7 +133,8 @@ def _plan_service_edit(client: Client, chore: Chore) -> _Plan:
     deployed = _fetch_project(client, chore.stack)
     edit = Edit(texts=_write_value(chore.stack, deployed, change))
     _check_grants(client, chore.stack)
-    # Another deployment would end its watch, and so its rollback.
+    # A new deployment would end the leader's watch over this one, and with it the automatic
+    # rollback.
     if watched := (fetch_progress(client, chore.stack) or {}).get("Revision"):
         raise PreconditionError(f"the deployment of revision {watched['Number']} has not ended yet")
     warnings = list[str]()
@@ -140,7 +142,9 @@ def _plan_service_edit(client: Client, chore: Chore) -> _Plan:
     outcome = plan.preview(warnings.append).outcome(needs_of=chore.stack)
     _check_only_change(plan, outcome["Differences"], change)
     verb = "updated" if isinstance(change.value, str) else "scaled"
-    worded = _word_deployment(plan, outcome, warnings, f"{change.service} {verb} in the console")
+    worded = _describe_deployment(
+        plan, outcome, warnings, f"{change.service} {verb} in the console"
+    )
     return replace(worded, extras={"editedFile": min(edit.texts)})
 
 
@@ -168,7 +172,11 @@ def _write_value(stack: str, deployed: DeployedProject, change: ServiceEdit) -> 
 
 
 def _check_grants(client: Client, stack: str) -> None:
-    """Scaling needs no grant, but the leader trusts only the files of one who may remove the services."""
+    """Raise PreconditionError unless the user has the grants for all services of the stack.
+
+    Scaling needs no grant, but the leader trusts only the files of a user who may remove the
+    services.
+    """
     if not client.is_limited():
         return
     planned = PlannedClient(client.host)
@@ -206,7 +214,7 @@ def _check_only_change(plan: ProjectPlan, differences: Sequence[Json], change: S
         raise PreconditionError(f"deploying them would also change {', '.join(others)}")
 
 
-def _list_needs(service: Json) -> list[str]:
+def _list_dependencies(service: Json) -> list[str]:
     texts = (
         service["Spec"]["Labels"].get(label, "") for label in (DEPENDS_ON, DEPENDS_ON_OPTIONAL)
     )
@@ -215,10 +223,14 @@ def _list_needs(service: Json) -> list[str]:
 
 def _list_in_start_order(client: Client, stack: str) -> list[Json]:
     members = _list_members(client, stack, "service")
-    services = {name_of(s): s for s in members if not is_one_off(s["Spec"]["Labels"])}
+    services = {
+        name_of(service): service
+        for service in members
+        if not is_one_off(service["Spec"]["Labels"])
+    }
     if not services:
         raise PreconditionError(f"{stack} has no services.")
-    needs = {name: _list_needs(service) for name, service in sorted(services.items())}
+    needs = {name: _list_dependencies(service) for name, service in sorted(services.items())}
     try:
         order = list(graphlib.TopologicalSorter(needs).static_order())
     except graphlib.CycleError:
@@ -226,9 +238,15 @@ def _list_in_start_order(client: Client, stack: str) -> list[Json]:
     return [services[name] for name in order if name in services]
 
 
-def _describe_anonymous(client: Client, services: Sequence[Json], state: str = "") -> list[str]:
+def _describe_anonymous_volumes(
+    client: Client, services: Sequence[Json], state: str = ""
+) -> list[str]:
     listed = client.get("/swarmd/volumes")
-    volumes = (v for v in listed["Volumes"] if v["IsAnonymous"] and state in ("", v["State"]))
+    volumes = (
+        volume
+        for volume in listed["Volumes"]
+        if volume["IsAnonymous"] and state in ("", volume["State"])
+    )
     users = {task.partition(".")[0] for volume in volumes for task in volume["UsedBy"]}
     risks = [
         f"{name} loses the data of a volume without a name, because its next task gets an empty one."
@@ -242,7 +260,10 @@ def _describe_anonymous(client: Client, services: Sequence[Json], state: str = "
 
 
 def _await_stop(client: Client, service: Json) -> None:
-    """So that it can finish with what it depends on.  A silent node must not keep the rest running."""
+    """Wait until a service has stopped, so that it can use its dependencies until then.
+
+    The wait is limited, because a silent node must not keep the other services running.
+    """
     grace = service["Spec"]["TaskTemplate"]["ContainerSpec"].get("StopGracePeriod", STOP_GRACE)
     for tasks in poll(
         lambda: client.list("/tasks", filters({"service": [service["ID"]]})),
@@ -253,10 +274,10 @@ def _await_stop(client: Client, service: Json) -> None:
             return
 
 
-def _plan_order(client: Client, chore: Chore) -> _Plan:
+def _plan_stop_or_start(client: Client, chore: Chore) -> _Plan:
     services = _list_in_start_order(client, chore.stack)
     is_stop = chore.action == "stop"
-    risks = _describe_anonymous(client, services, "" if is_stop else "idle")
+    risks = _describe_anonymous_volumes(client, services, "" if is_stop else "idle")
     if is_stop:
         services.reverse()
         risks += [
@@ -272,7 +293,7 @@ def _plan_order(client: Client, chore: Chore) -> _Plan:
     def apply() -> None:
         for service, target in zip(services, targets, strict=True):
             client.post(target)
-            if is_stop and _list_needs(service):
+            if is_stop and _list_dependencies(service):
                 _await_stop(client, service)
 
     differences = planned.outcome()["Differences"]
@@ -284,9 +305,9 @@ def _plan_removal(client: Client, chore: Chore) -> _Plan:
     external = external_objects(load_stored(chore.stack, deployed))
     members = {
         kind: [
-            m
-            for m in _list_members(client, chore.stack, kind)
-            if (kind, name_of(m)) not in external
+            member
+            for member in _list_members(client, chore.stack, kind)
+            if (kind, name_of(member)) not in external
         ]
         for kind in _KINDS
     }
@@ -300,7 +321,7 @@ def _plan_removal(client: Client, chore: Chore) -> _Plan:
     planned = PlannedClient(client.host)
     remove(planned, _KINDS[:-1])  # the leader cannot plan the removal of a network
     differences = [{**found, "Fields": []} for found in planned.outcome()["Differences"]]
-    risks = _describe_anonymous(client, members["service"])
+    risks = _describe_anonymous_volumes(client, members["service"])
     if secrets := [found["Name"] for found in differences if found["Kind"] == "secret"]:
         risks.append(f"No rollback brings these secrets back: {', '.join(secrets)}.")
     if deployed.source is Source.BRANCH:
@@ -366,8 +387,8 @@ def _plan_protection_end(client: Client, chore: Chore) -> _Plan:
 
 
 _PLANNERS: Mapping[str, Callable[[Client, Chore], _Plan]] = {
-    "stop": _plan_order,
-    "start": _plan_order,
+    "stop": _plan_stop_or_start,
+    "start": _plan_stop_or_start,
     "remove": _plan_removal,
     "protect": _plan_protection,
     "unprotect": _plan_protection_end,

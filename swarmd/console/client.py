@@ -98,7 +98,7 @@ class Client:
     async def hijack(
         self, path: str, body: object
     ) -> AsyncIterator[tuple[asyncio.StreamReader, asyncio.StreamWriter]]:
-        """Post JSON, then use the connection as a raw stream, which aiohttp's client cannot."""
+        """Post JSON, then use the connection as a raw stream, which aiohttp's client cannot do."""
         data = msgspec.json.encode(body)
         own = "".join(f"{name}: {value}\r\n" for name, value in self.headers.items())
         head = (

@@ -13,8 +13,8 @@ from swarmd.model.user import User, UserRole
 from swarmd.wire.times import parse_rfc3339
 
 _EVENTS_PER_PAGE = 30
-_DEPLOYMENTS = 5
-#: Such a task has the state failed, though nothing went wrong.
+_MAX_DEPLOYMENTS = 5
+#: A task that ends with one of these errors has the state failed, although nothing went wrong.
 _PLANNED_ENDS = (STOPPED, VACATED)
 #: The phases of up-to-date tasks that are no longer changing.
 _PHASES = {
@@ -56,7 +56,7 @@ async def tasks(client: Client, service: str) -> list[Json]:
 
 
 def _phases(listed: Sequence[ListedTask], current: Collection[str]) -> dict[str, str]:
-    """How far an update is in each slot, by the id of the task that stands for the slot.
+    """Return how far an update is in each slot, by the id of the task that represents the slot.
 
     A slot counts even if its last task has ended by itself, but not if the swarm has stopped it.
     """
@@ -175,7 +175,7 @@ async def deployments(client: Client, user: User) -> list[Json]:
     revised.sort(key=lambda stack: parse_rfc3339(stack["RevisedAt"]))
     found = [
         {**revision, "Stack": stack["Name"]}
-        for stack in revised[-_DEPLOYMENTS:]
+        for stack in revised[-_MAX_DEPLOYMENTS:]
         for revision in (await revisions(client, user, quote(stack["Name"], safe="")))[-1:]
     ]
     found.sort(

@@ -1,4 +1,4 @@
-"""One copy of the swarm's state for all open pages.  Without a page it makes no request."""
+"""Keeps one copy of the swarm's state for all open pages.  Without a page it makes no request."""
 
 import asyncio
 from collections.abc import AsyncGenerator
@@ -12,16 +12,18 @@ from swarmd.console.summary import Tables, delta, limited, summarize
 from swarmd.lib.bell import Bell
 from swarmd.model.user import Rights
 
-_POLL_S = 0.5
+_POLL_INTERVAL_S = 0.5
 #: After a reload the feed pauses for this multiple of its duration, to spare a large swarm's leader.
 _PAUSE_FACTOR = 4
 _MAX_PAUSE_S = 10.0
-#: The daemon waits longer for a leader, but the page should say early that it is out of date.
-_LEADER_S = 3.0
+#: The timeout for the leader.  The daemon waits longer, but the page should say early that it is
+#: out of date.
+_LEADER_TIMEOUT_S = 3.0
 #: A page that hears nothing for much longer knows that its connection is dead.
 _KEEPALIVE_S = 10.0
-#: Problems also come with time, and from disks, while the state's index stays.
-_PROBLEMS_S = 10.0
+#: Problems are also reloaded on a timer, because time and disks cause some without changing the
+#: state's index.
+_PROBLEMS_INTERVAL_S = 10.0
 _LISTS = {
     "services": {"status": "1"},
     "networks": {"filters": '{"scope":["swarm"]}'},
@@ -41,8 +43,10 @@ class Feed:
         self._index: object = None
         self._tables: Tables = {}
         self._problems: list[Json] = []
-        #: when they were last asked for, and how long that took
-        self._asked_at = self._asked_s = 0.0
+        #: When the problems were last requested.
+        self._problems_loaded_at = 0.0
+        #: How long that request took.
+        self._problems_load_s = 0.0
         self._error = ""
         #: counts the changes
         self._serial = 0
@@ -57,16 +61,18 @@ class Feed:
                 self._mirror = Mirror(self._client)
                 await self._wanted.wait()
             try:
-                taken_s = await self._poll()
+                duration_s = await self._poll()
             except HttpError as error:
                 # The daemon may come back with another state, such as a backup's.
-                taken_s = 0
+                duration_s = 0
                 self._mirror = Mirror(self._client)
                 self._publish(self._tables, self._problems, str(error))
-            await asyncio.sleep(min(max(_POLL_S, taken_s * _PAUSE_FACTOR), _MAX_PAUSE_S))
+            await asyncio.sleep(
+                min(max(_POLL_INTERVAL_S, duration_s * _PAUSE_FACTOR), _MAX_PAUSE_S)
+            )
 
     async def messages(self, rights: Rights) -> AsyncGenerator[str, None]:
-        """The state as far as `rights` show it, then its changes."""
+        """Yield the state as far as `rights` allow, and then its changes."""
         bell = Bell()
         seen = None
         sent: Tables = {}
@@ -77,25 +83,25 @@ class Feed:
                 if seen != self._serial and (self._tables or self._error):
                     seen = self._serial
                     before = sent
-                    sent = self._seen_with(rights)
+                    sent = self._filter_tables(rights)
                     news = {"changes": delta(before, sent)} if before else {"tables": sent or None}
                     del before  # a whole copy of the state
-                    yield _json(**news, error=self._error)
+                    yield _encode_message(**news, error=self._error)
                 if not await bell.wait(_KEEPALIVE_S):
                     yield "{}"
         finally:
             self._pages.remove(bell)
 
-    def _seen_with(self, rights: Rights) -> Tables:
+    def _filter_tables(self, rights: Rights) -> Tables:
         if not self._tables:
             return {}
         tables = limited(self._tables, rights.stacks) if rights.stacks else self._tables
         return {**tables, "problems": problems.table(self._problems, rights)}
 
     async def _poll(self) -> float:
-        """Returns how long the reload took."""
+        """Reload what has changed, and return how long that took."""
         try:
-            async with asyncio.timeout(_LEADER_S):
+            async with asyncio.timeout(_LEADER_TIMEOUT_S):
                 index = await self._client.get("/swarmd/index")
         except TimeoutError:
             raise HttpError(
@@ -109,15 +115,15 @@ class Feed:
             await self._mirror.update()
             lists["nodes"] = list(self._mirror.nodes.values())
             tables = summarize(lists, list(self._mirror.tasks.values()))
-        elif began < self._asked_at + _PROBLEMS_S:
+        elif began < self._problems_loaded_at + _PROBLEMS_INTERVAL_S:
             return 0
         self._index = index
-        self._asked_at = clock()
+        self._problems_loaded_at = clock()
         self._publish(tables, await problems.load(self._client), "")
         # One slow answer is no sign of load: now and then the leader waits for the nodes' disks.
-        earlier_s = self._asked_s
-        self._asked_s = clock() - self._asked_at
-        return self._asked_at - began + min(earlier_s, self._asked_s)
+        earlier_s = self._problems_load_s
+        self._problems_load_s = clock() - self._problems_loaded_at
+        return self._problems_loaded_at - began + min(earlier_s, self._problems_load_s)
 
     def _publish(self, tables: Tables, found: list[Json], error: str) -> None:
         if (tables, found, error) == (self._tables, self._problems, self._error):
@@ -130,5 +136,5 @@ class Feed:
             bell.ring()
 
 
-def _json(**message: object) -> str:
+def _encode_message(**message: object) -> str:
     return msgspec.json.encode(message).decode()

@@ -21,7 +21,7 @@ from swarmd.deploy.messages import SILENT
 from swarmd.deploy.request import Request
 from swarmd.errors import InvalidArgumentError, NotPermittedError, PreconditionError, SwarmError
 
-#: advice for the command line → the same for the form
+#: Rewrites advice for the command line as advice for the form.
 _FORM_ADVICE = {
     r"add --domain HOST": "fill in the domain",
     r"add --set (\S+)=(?:VALUE|HASH)": r"fill in \1",
@@ -53,7 +53,7 @@ def _reword(message: str) -> str:
 
 
 def _list_parameters(entry: Entry) -> list[Json]:
-    """Leave out those that only repeat another, so that the form asks once for each value."""
+    """List the form's parameters, without aliases, so that it asks only once for each value."""
     template = parse(entry)
     aliases = {f"${{{name}}}" for name in template.variables}
     return [
@@ -64,7 +64,10 @@ def _list_parameters(entry: Entry) -> list[Json]:
 
 
 def _configure(entry: Entry, job: Json) -> App:
-    """An installation takes the time of its plan, since a template may use `${timestamp}`."""
+    """Configure the app.
+
+    An installation uses its plan's time, since `${timestamp}` may be used.
+    """
     app = new_app(entry, job["stack"], Choices(domain=job["domain"], settings=job["settings"]))
     if not job["version"]:
         return app

@@ -10,12 +10,12 @@ from swarmd.model.labels import SERVICE_ID_LABEL, TASK_ID_LABEL
 from swarmd.model.names import NAMESPACE_LABEL
 
 _QUERY = dict.fromkeys(("follow", "stdout", "stderr", "timestamps", "details"), "1")
-#: Earlier lines, of all replicas together.
-_BACKLOG = 1000
-#: The lines beside a problem.
-_TAIL = 8
+#: How many earlier lines are shown, for all replicas together.
+_BACKLOG_LINES = 1000
+#: How many lines are shown beside a problem.
+_TAIL_LINES = 8
 _HEADER_BYTES = 8
-_LAST_STREAM = 3
+_MAX_STREAM_NUMBER = 3
 _MAX_LINE_BYTES = 16 * 1024
 
 
@@ -34,23 +34,23 @@ class Decoder:
         """The lines that `data` completes."""
         self._buffer += data
         if self._has_frames is None and data:
-            self._has_frames = data[0] <= _LAST_STREAM
-        parts = self._frames() if self._has_frames else self._lines()
-        return [_line(part) for part in parts]
+            self._has_frames = data[0] <= _MAX_STREAM_NUMBER
+        parts = self._split_frames() if self._has_frames else self._split_lines()
+        return [_parse_line(part) for part in parts]
 
-    def _frames(self) -> Iterator[bytearray]:
+    def _split_frames(self) -> Iterator[bytearray]:
         buffer = self._buffer
         while len(buffer) >= (end := _HEADER_BYTES + int.from_bytes(buffer[4:_HEADER_BYTES])):
             yield buffer[_HEADER_BYTES:end]
             del buffer[:end]
 
-    def _lines(self) -> Iterator[bytearray]:
+    def _split_lines(self) -> Iterator[bytearray]:
         *lines, rest = self._buffer.split(b"\n")
         self._buffer = rest[:_MAX_LINE_BYTES]
         yield from lines
 
 
-def _line(data: bytearray) -> Json:
+def _parse_line(data: bytearray) -> Json:
     whole = data[:_MAX_LINE_BYTES].decode(errors="replace").rstrip("\r\n")
     time, details, text = [*whole.split(" ", 2), "", ""][:3]
     task, service = (
@@ -64,12 +64,12 @@ def _line(data: bytearray) -> Json:
 
 
 def messages(client: Client, service: str) -> AsyncGenerator[str, None]:
-    """Recent lines, then new ones as they are written."""
+    """Yield a service's recent lines, then new ones as they are written."""
     return _follow(client, {"id": [service]}, f"/services/{service}/logs", {})
 
 
 def stack_messages(client: Client, stack: str) -> AsyncGenerator[str, None]:
-    """The same for all services of a stack."""
+    """Yield the lines of all services of a stack, as `messages` does."""
     members = {"label": [f"{NAMESPACE_LABEL}={stack}"]}
     return _follow(client, members, "/swarmd/logs", {"stack": stack})
 
@@ -79,7 +79,7 @@ async def _follow(
 ) -> AsyncGenerator[str, None]:
     listed = await client.get("/services", {"status": "1", "filters": json.dumps(services)})
     replicas = sum(service["ServiceStatus"]["DesiredTasks"] for service in listed)
-    count = max(5, _BACKLOG // (replicas or 10))
+    count = max(5, _BACKLOG_LINES // (replicas or 10))
     async with client.stream(path, {**_QUERY, **query, "tail": str(count)}) as response:
         yield '{"reset":true}'
         decoder = Decoder()
@@ -90,19 +90,19 @@ async def _follow(
 
 async def tail(kind: str, client: Client, name: str) -> list[str]:
     """The last lines of a service or task."""
-    query = {**_QUERY, kind: name, "follow": "0", "tail": str(_TAIL)}
+    query = {**_QUERY, kind: name, "follow": "0", "tail": str(_TAIL_LINES)}
     decoder = Decoder()
     lines: list[Json] = []
     async with client.stream("/swarmd/logs", query) as response:
         async for data in response.content.iter_any():
-            lines = sorted(lines + decoder.feed(data), key=lambda line: line.get("time", ""))[
-                -_TAIL:
-            ]
+            lines += decoder.feed(data)
+            lines.sort(key=lambda line: line.get("time", ""))
+            lines = lines[-_TAIL_LINES:]
     return [line["text"] for line in lines]
 
 
 async def tail_failure(client: Client, service: str) -> list[str]:
-    """The last lines of the service's task that failed last, which its successor's would bury."""
+    """Return the last lines of the service's latest failed task, which its successor's would bury."""
     tasks = await client.get("/tasks", {"filters": json.dumps({"service": [service]})})
     failed = [
         (task["CreatedAt"], task["ID"]) for task in tasks if task["Status"]["State"] == "failed"
@@ -112,7 +112,7 @@ async def tail_failure(client: Client, service: str) -> list[str]:
 
 async def tail_node(client: Client, node: str) -> list[str]:
     """The last lines of a node's daemon."""
-    found = await client.get(f"/swarmd/nodes/{node}/logs", {"tail": str(_TAIL)})
+    found = await client.get(f"/swarmd/nodes/{node}/logs", {"tail": str(_TAIL_LINES)})
     return [
         " ".join([entry["Event"], *map("=".join, entry["Fields"].items())])
         for entry in found["Entries"]

@@ -20,7 +20,7 @@ log = logging.getLogger(__name__)
 class Decision(msgspec.Struct, frozen=True, kw_only=True):
     """What a page asks for."""
 
-    #: those of the step
+    #: The command-line arguments of the advised step.
     args: tuple[str, ...]
     version: str = ""
 

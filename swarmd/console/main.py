@@ -21,7 +21,7 @@ from swarmd.errors import InvalidArgumentError, StateError
 from swarmd.lib.clients import network_of
 from swarmd.lib.http_log import server_logger
 
-#: Each may need one more to the daemon, and a process usually may open 1,024 files.
+#: Each connection may need a second one to the daemon, and a process may usually open 1,024 files.
 MAX_CONNECTIONS = 400
 
 
@@ -79,7 +79,7 @@ def tls_context(certificate: str, key: str) -> ssl.SSLContext:
 
 
 def _uptime() -> float:
-    """Includes suspended time, so that sessions also expire on a sleeping laptop.
+    """Return a clock that includes suspended time, so that sessions expire on a sleeping laptop.
 
     On macOS, CLOCK_MONOTONIC does that, but the clock behind `time.monotonic` does not.
     """

@@ -24,7 +24,7 @@ class Mirror:
         self.tasks: dict[str, ListedTask] = {}
 
     async def update(self) -> None:
-        """Catch up.  Starts over if the log is another one, as after a restore."""
+        """Fetch the changes.  Start over if the daemon has another log now, as after a restore."""
         if not await self._load(self._index):
             await self._load(0)
 

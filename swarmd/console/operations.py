@@ -16,7 +16,7 @@ from swarmd.model.user import User
 log = logging.getLogger(__name__)
 
 _PATH = "/swarmd/operations"
-#: The lists of its answer from which pages build the table of slots.
+#: The lists in the daemon's answer from which pages build the table of slots.
 SLOT_LISTS = ("Homes", "Losses", "Mirrors", "Operations")
 _PLANNED_FIELDS = ("Source", "Node", "Volumes", "Sharers", "StopsTask")
 #: A slot's name that is safe in a path.
@@ -36,7 +36,7 @@ class SlotChange(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Cancellation(msgspec.Struct, frozen=True, kw_only=True):
-    """The end of an operation that is queued or under way."""
+    """A request to cancel an operation that is queued or under way."""
 
     id: Annotated[str, msgspec.Meta(pattern=rf"\A{ID}\Z")]
 
@@ -70,7 +70,7 @@ async def apply(client: Client, user: User, change: SlotChange) -> None:
 
 
 async def plan_cancellation(client: Client, _user: User, cancellation: Cancellation) -> Json:
-    """Raises HttpError if the operation has ended."""
+    """Return an empty plan.  Raises HttpError if the operation has ended."""
     for operation in (await list_slots(client))["Operations"]:
         if operation["ID"] == cancellation.id and operation["Phase"] not in ("done", "failed"):
             return {"differences": [], "notes": ""}
@@ -78,7 +78,10 @@ async def plan_cancellation(client: Client, _user: User, cancellation: Cancellat
 
 
 async def cancel(client: Client, user: User, cancellation: Cancellation) -> None:
-    """End an operation.  The API would also agree if it had replaced the data by now."""
+    """Cancel an operation unless it has ended.
+
+    The check is needed because the API would also accept if the data had been replaced by now.
+    """
     await plan_cancellation(client, user, cancellation)
     await client.delete(f"{_PATH}/{cancellation.id}")
     log.info("%s cancelled the operation %s", user.name, cancellation.id)

@@ -1,7 +1,8 @@
 """Handles one upload or app, in a process that limits its memory and that the console can kill.
 
-A thread would not do.  `compose.reading.budget` bounds the load, but not the specs: a few lines can name a
-large file thousands of times.  And a file on the host, such as a named pipe, can block for ever.
+A thread would not do.  `compose.reading.budget` bounds the loading, but not the specs: a few lines
+can name a large file thousands of times.  A file on the host, such as a named pipe, can also block
+for ever.
 """
 
 import json
@@ -24,7 +25,7 @@ from swarmd.model.deployment.project import Source
 
 
 def main() -> None:
-    """Read `memory_bytes`, `host`, `headers` and a job; write the outcome.  As JSON.
+    """Read `memory_bytes`, `host`, `headers` and a job from stdin, and print the outcome, as JSON.
 
     The job is an `app` for `installer`, a `chore`, or the options for the upload in the current
     directory.  After an error the plan is null, and the last note says why.
@@ -73,8 +74,8 @@ def _handle_upload(client: Client, warn: Callable[[str], None], job: Json) -> Js
     return _plan(PlannedClient(client.host), warn, **job)
 
 
-def _uploaded(name: str) -> str:
-    """The path of a file in the upload, which has no links.  Raises InvalidArgumentError."""
+def _resolve_in_upload(name: str) -> str:
+    """Return the path of a file in the upload, which has no links.  Raises InvalidArgumentError."""
     path = Path(os.path.normpath(Path.cwd() / name))
     if not path.is_relative_to(Path.cwd()):
         raise InvalidArgumentError(
@@ -96,7 +97,7 @@ def _plan(
     """Save the plan.  It uses no variables and no registry logins of this host."""
     messages = Messages(progress=lambda _: None, warn=warn)
     folder = Path(file).absolute().parent
-    checked: Callable[[str], str] = str if may_read_host else _uploaded
+    checked: Callable[[str], str] = str if may_read_host else _resolve_in_upload
     loaded, files = load_files(
         [file], (), variables={}, folder=folder, read_text=lambda name: text(checked(name))
     )

@@ -1,4 +1,4 @@
-"""The leader's list of problems.  It is loaded once for all pages, so each user's share is cut here."""
+"""Loads the leader's list of problems once for all pages, and filters it for each user."""
 
 from collections.abc import Sequence
 
@@ -10,12 +10,15 @@ from swarmd.old_errors import drop_rpc_prefix
 #: The kind of the console's own entry, which stands in for a list that it cannot load.
 _UNKNOWN = "unknown"
 _TOO_OLD = "the swarmd of this manager or of the leader is too old: upgrade it on all managers"
-#: Where a problem of no service, node or stack leads.
+#: The page to link to for a problem that has no service, node or stack.
 _PAGES = {"managers": "nodes", "network": "nodes", "backup": "volumes"}
 
 
 async def load(client: Client) -> list[Json]:
-    """The worst first, each followed by its effects.  A failure is an entry, never an empty list."""
+    """Load the problems, worst first, each followed by its effects.
+
+    A failure to load is returned as an entry, never as an empty list.
+    """
     try:
         found: list[Json] = await client.get("/swarmd/problems")
     except HttpError as error:

@@ -1,7 +1,7 @@
 """Deploys an upload to a stack that `swarmd up` has made, in the process of `planner`.
 
-It takes the steps of `up`.  As with an app, applying plans again, and goes on only if it arrives at
-the plan that the user has seen.
+It takes the same steps as `up`.  As with an app, applying makes the plan again, and goes on only if
+that is the plan that the user has seen.
 """
 
 import contextlib
@@ -60,7 +60,10 @@ def run(client: Client, job: Json, deployed: DeployedProject, warn: Callable[[st
 
 
 def _find_project(stack: str, file: Path, warn: Callable[[str], None]) -> Project:
-    """The files that `up` would find in the chosen one's folder, if that is the first of them."""
+    """Find the project as `up` would in the chosen file's folder, if that file comes first there.
+
+    Otherwise the project consists of the chosen file alone.
+    """
     root = Path.cwd().resolve()
     with contextlib.suppress(NoProjectError):
         project = find(Asked(directory=str(file.parent), name=stack), {}, warn, root=root)
@@ -70,7 +73,11 @@ def _find_project(stack: str, file: Path, warn: Callable[[str], None]) -> Projec
 
 
 def compute_version(differences: list[Json]) -> str:
-    """Hash the changes.  The nodes of tasks are only a forecast, and a folder's version has times."""
+    """Hash the changes that a user agrees to.
+
+    This leaves out the nodes of tasks, which are only a forecast, and the versions of folders,
+    which depend on the times of their files.
+    """
     changes = sorted(
         [difference[key] for key in ("Kind", "Name", "Action")]
         + [str(field) for field in difference["Fields"] if not field["Field"].startswith("files.")]

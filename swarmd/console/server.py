@@ -42,15 +42,15 @@ _Stream: TypeAlias = Callable[[web.Request, User, web.WebSocketResponse], Awaita
 _MAX_BODY_BYTES = 8 << 20
 _MAX_LOGIN_BYTES = 4096
 _MAX_MESSAGE_BYTES = 64 << 10
-#: Open log streams of one user.
+#: The most log streams that one user may have open.
 MAX_LOG_STREAMS = 16
 #: How long a client may take to send its credentials.
-_LOGIN_S = 10
+_LOGIN_TIMEOUT_S = 10
 #: How often an open stream checks that its session still exists.
-_RECHECK_S = 2
+_SESSION_CHECK_INTERVAL_S = 2
 #: How long a stream stays open while the daemon cannot confirm its user.
-_UNCONFIRMED_S = 60
-#: With any port, for `ssh -L`.
+_UNCONFIRMED_TIMEOUT_S = 60
+#: Any port is allowed, because `ssh -L` may forward another one.
 _LOOPBACK = re.compile(r"(localhost|127\.0\.0\.1|\[::1\])(:\d+)?")
 _ROLES = (UserRole.READ, UserRole.OPERATE, UserRole.DEPLOY, UserRole.ADMINISTER)
 _ID = f"{{id:{ID}}}"
@@ -113,9 +113,9 @@ class Console:
             ("GET", "/tokens", root, self._list(tokens.listed)),
             ("POST", "/tokens/plan", root, self._change(tokens.plan, tokens.Revocation)),
             ("POST", "/tokens/apply", root, self._change(tokens.revoke, tokens.Revocation)),
-            ("GET", "/volumes", read, _of_swarm(volumes.listed.get)),
-            ("GET", "/volumes/sizes", read, _of_swarm(volumes.measured.get)),
-            ("GET", "/operations", read, _of_swarm(volumes.operations.get)),
+            ("GET", "/volumes", read, _swarm_wide_call(volumes.listed.get)),
+            ("GET", "/volumes/sizes", read, _swarm_wide_call(volumes.measured.get)),
+            ("GET", "/operations", read, _swarm_wide_call(volumes.operations.get)),
             ("GET", "/slots", read, self._list(operations.list_slots)),
             ("GET", f"/slots/{slot}/backups", deploy, self._detail(operations.list_backups)),
             ("POST", "/slots/plan", deploy, self._change(operations.plan, operations.SlotChange)),
@@ -185,9 +185,9 @@ class Console:
             app.router.add_get(path, asset.serve)
         app.router.add_post("/login", self._log_in)
         for method, path, role, call in (*self._list_calls(), *self._list_stack_calls()):
-            app.router.add_route(method, f"/api{path}", self._authorized(role, call))
+            app.router.add_route(method, f"/api{path}", self._json_handler(role, call))
         for path, role, stream in streams:
-            app.router.add_route("GET", f"/stream{path}", self._upgraded(role, stream))
+            app.router.add_route("GET", f"/stream{path}", self._websocket_handler(role, stream))
         return app
 
     # ---- guards
@@ -198,26 +198,31 @@ class Console:
             _check_origin(request)
             return await handler(request)
         except HttpError as error:
-            return _json({"message": drop_rpc_prefix(str(error))}, error.status)
+            return _json_response({"message": drop_rpc_prefix(str(error))}, error.status)
 
     async def _add_headers(self, _request: web.Request, response: web.StreamResponse) -> None:
         for name, value in self._headers.items():
             response.headers.setdefault(name, value)
 
-    def _authorized(self, role: UserRole, call: _Call) -> Handler:
+    def _json_handler(self, role: UserRole, call: _Call) -> Handler:
         async def handle(request: web.Request) -> web.Response:
-            return _json(await call(request, await self._access.authorize(_token(request), role)))
+            return _json_response(
+                await call(request, await self._access.authorize(_read_token(request), role))
+            )
 
         return handle
 
-    def _upgraded(self, role: UserRole, stream: _Stream) -> Handler:
-        """A browser cannot set a WebSocket's headers, so the first message is the token."""
+    def _websocket_handler(self, role: UserRole, stream: _Stream) -> Handler:
+        """Make the handler of a stream.
+
+        A browser cannot set a WebSocket's headers, so the first message is the token.
+        """
 
         async def handle(request: web.Request) -> web.WebSocketResponse:
             page = web.WebSocketResponse(heartbeat=30, max_msg_size=_MAX_MESSAGE_BYTES)
             await page.prepare(request)
             try:
-                async with asyncio.timeout(_LOGIN_S):
+                async with asyncio.timeout(_LOGIN_TIMEOUT_S):
                     first = await page.receive()
                 token = first.data if first.type is WSMsgType.TEXT else ""
                 user = await self._access.authorize(token, role)
@@ -226,7 +231,7 @@ class Console:
                     await stream(request, user, page)
                     watch.cancel()
             except* HttpError as errors:
-                await _report(page, errors)
+                await _send_error(page, errors)
             except* (ConnectionError, TimeoutError, msgspec.DecodeError):
                 pass  # the client has gone, or is not the page
             await page.close()
@@ -237,9 +242,9 @@ class Console:
     async def _watch_session(self, token: str, role: UserRole) -> None:
         """Raises HttpError when the session ends, or cannot be confirmed for too long."""
         while True:
-            await asyncio.sleep(_RECHECK_S)
+            await asyncio.sleep(_SESSION_CHECK_INTERVAL_S)
             try:
-                async with asyncio.timeout(_UNCONFIRMED_S):
+                async with asyncio.timeout(_UNCONFIRMED_TIMEOUT_S):
                     await self._confirm(token, role)
             except TimeoutError:
                 raise HttpError(503, "No leader confirms your session.") from None
@@ -252,7 +257,7 @@ class Console:
             except HttpError as error:
                 if not is_outage(error):
                     raise
-                await asyncio.sleep(_RECHECK_S)
+                await asyncio.sleep(_SESSION_CHECK_INTERVAL_S)
             else:
                 return
 
@@ -260,15 +265,15 @@ class Console:
 
     async def _log_in(self, request: web.Request) -> web.Response:
         try:
-            async with asyncio.timeout(_LOGIN_S):
-                login = await _body(request.clone(client_max_size=_MAX_LOGIN_BYTES), _Login)
+            async with asyncio.timeout(_LOGIN_TIMEOUT_S):
+                login = await _read_body(request.clone(client_max_size=_MAX_LOGIN_BYTES), _Login)
         except TimeoutError:
             raise HttpError(408, "The login did not arrive in time.") from None
         if self._access.uses_passwords:
             token = await self._access.log_in(login.name, login.password, request.remote or "")
         else:
             token = self._access.log_in_by_link(login.code)
-        return _json({"token": token})
+        return _json_response({"token": token})
 
     async def _session(self, _request: web.Request, user: User) -> object:
         roles = [role for role in _ROLES if user.role.includes(role)]
@@ -280,7 +285,7 @@ class Console:
         }
 
     async def _log_out(self, request: web.Request, _user: User) -> None:
-        self._access.log_out(_token(request))
+        self._access.log_out(_read_token(request))
 
     async def _forward(self, request: web.Request, user: User) -> object:
         return await self._client.of(user).get(
@@ -308,7 +313,7 @@ class Console:
         return await details.deployments(self._client.of(user), user)
 
     async def _plan_upload(self, request: web.Request, user: User) -> object:
-        upload = await _body(request, stacks.Upload)
+        upload = await _read_body(request, stacks.Upload)
         with self._reserve_planner(user):
             return await stacks.plan(self._client.of(user), user, upload)
 
@@ -334,7 +339,10 @@ class Console:
 
     @contextlib.contextmanager
     def _reserve_planner(self, user: User) -> Iterator[None]:
-        """Each plan may take much of the manager's memory, so only root gets several at once."""
+        """Allow one planner at a time, except for root.
+
+        Each may take much of the manager's memory.
+        """
         if user.name in self._planning and not user.rights.is_root:
             raise HttpError(429, "Another change of yours is in progress. Try again after it.")
         self._planning.add(user.name)
@@ -344,14 +352,18 @@ class Console:
             self._planning.discard(user.name)
 
     def _list(self, load: Callable[[Client], Awaitable[object]]) -> _Call:
+        """Make a call that loads something with the user's client."""
         return lambda _request, user: load(self._client.of(user))
 
     def _detail(self, load: Callable[[Client, str], Awaitable[object]]) -> _Call:
+        """Make a call that loads something about the object whose id is in the path."""
         return lambda request, user: load(self._client.of(user), request.match_info["id"])
 
     def _change(self, change: Callable[[Client, User, Any], Awaitable[object]], kind: Any) -> _Call:
+        """Make a call that decodes the body as `kind`, and passes it to `change`."""
+
         async def call(request: web.Request, user: User) -> object:
-            return await change(self._client.of(user), user, await _body(request, kind))
+            return await change(self._client.of(user), user, await _read_body(request, kind))
 
         return call
 
@@ -383,8 +395,11 @@ class Console:
         await terminal.run(self._client.of(user), user, request.match_info["id"], page)
 
 
-def _of_swarm(load: Callable[[], Awaitable[object]]) -> _Call:
-    """A call whose answer all pages share, so that the API cannot limit it to a user's stacks."""
+def _swarm_wide_call(load: Callable[[], Awaitable[object]]) -> _Call:
+    """Make a call whose answer all pages share.
+
+    The API cannot limit such an answer to a user's stacks, so a limited user is refused.
+    """
 
     async def call(_request: web.Request, user: User) -> object:
         if user.stacks:
@@ -405,11 +420,11 @@ def _check_origin(request: web.Request) -> None:
         raise HttpError(403, "Pages of other sites may not use the console.")
 
 
-def _token(request: web.Request) -> str:
+def _read_token(request: web.Request) -> str:
     return request.headers.get("Authorization", "").removeprefix("Bearer ")
 
 
-async def _body(request: web.Request, kind: Any) -> Any:
+async def _read_body(request: web.Request, kind: Any) -> Any:
     try:
         return msgspec.json.decode(await request.read(), type=kind)
     except web.HTTPRequestEntityTooLarge:
@@ -418,13 +433,13 @@ async def _body(request: web.Request, kind: Any) -> Any:
         raise HttpError(400, f"The request is not valid: {error}") from error
 
 
-def _json(value: object, status: int = 200) -> web.Response:
+def _json_response(value: object, status: int = 200) -> web.Response:
     return web.Response(
         body=msgspec.json.encode(value), status=status, content_type="application/json"
     )
 
 
-async def _report(
+async def _send_error(
     page: web.WebSocketResponse, error: HttpError | ExceptionGroup[HttpError]
 ) -> None:
     while isinstance(error, ExceptionGroup):

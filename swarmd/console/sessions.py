@@ -1,10 +1,12 @@
-"""A core for logins: tokens that expire.  Times are in seconds."""
+"""Keeps the tokens of logins until they expire.  Times are in seconds."""
 
 import hashlib
 
 from swarmd.model.user import User
 
+#: The lifetime of a login link.
 LINK_S = 5 * 60
+#: The lifetime of a session.
 SESSION_S = 12 * 3600
 
 
@@ -13,7 +15,8 @@ class Tokens:
 
     def __init__(self, lifetime_s: float) -> None:
         self._lifetime_s = lifetime_s
-        #: by digest, so that the time of a lookup says nothing about a token
+        #: Each token's user and expiry.  The key is a digest, so the time of a lookup reveals
+        #: nothing about a token.
         self._entries: dict[bytes, tuple[User, float]] = {}
 
     def add(self, token: str, user: User, now: float) -> None:

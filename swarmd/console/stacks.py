@@ -28,14 +28,14 @@ from swarmd.model.user import User
 log = logging.getLogger(__name__)
 
 #: Uploads may hold secrets, so they stay in memory.  macOS has no such folder.
-_MEMORY = "/dev/shm"  # noqa: S108 - only as the parent of a private directory
+_MEMORY_FOLDER = "/dev/shm"  # noqa: S108 - only as the parent of a private directory
 PLANNER_TIMEOUT_S = 300
 #: A project's deployment pulls images.
 DEPLOY_TIMEOUT_S = 1800
 #: How the version of a project's plan begins.
 PROJECT_VERSION = "project-"
-#: What planning may allocate: it runs on a manager.
-_MEMORY_BYTES = 1 << 30
+#: The memory limit of the planner, which runs on a manager.
+_PLANNER_MEMORY_BYTES = 1 << 30
 
 
 class StackChange(msgspec.Struct, frozen=True, kw_only=True):
@@ -60,7 +60,7 @@ class Upload(StackChange, frozen=True, kw_only=True):
 
 
 class Consent(StackChange, frozen=True, kw_only=True):
-    """A user's word for the plan of an upload.  That of a project needs the upload again."""
+    """A user's consent to the plan of an upload.  For a project, it carries the upload again."""
 
     main: str = ""
     files: Annotated[dict[str, bytes], msgspec.Meta(max_length=200)] = {}
@@ -75,7 +75,7 @@ class StackRollback(StackChange, frozen=True, kw_only=True):
 
     @property
     def query(self) -> dict[str, str]:
-        """For the API."""
+        """The query parameters for the API."""
         return {"to": str(self.to), **({"with-data": "1"} if self.with_data else {})}
 
 
@@ -100,7 +100,7 @@ async def _run_upload(
 
 
 async def plan(client: Client, user: User, upload: Upload) -> Json:
-    """What deploying would change."""
+    """Return what deploying the upload would change."""
     planned, notes, folder = await _run_upload(client, user, upload)
     differences = planned["Differences"]
     saved = planned.get("ID", "")
@@ -156,7 +156,10 @@ async def plan_rollback(client: Client, user: User, asked: StackRollback) -> Jso
 
 
 async def _check_built(client: Client, stack: str, image: str) -> None:
-    """The swarm tells only of the stack's own images."""
+    """Raise HttpError if no node or backup has a built image.
+
+    The swarm reports only on the stack's own images, so others are not checked.
+    """
     if not image.startswith(built_prefix(stack)):
         return
     found = await client.get(f"/swarmd/stacks/{stack}/images", {"name": image})
@@ -169,7 +172,7 @@ async def _check_built(client: Client, stack: str, image: str) -> None:
 
 
 async def _check_image(client: Client, user: User, asked: StackRollback, image: str) -> str:
-    """A warning if only this manager has the image; empty if its registry has it."""
+    """Return a warning unless the image's registry has it.  Raises HttpError if it is gone."""
     if image.startswith(BUILT):
         await _check_built(client, asked.stack, image)
         return ""
@@ -209,7 +212,7 @@ async def roll_back(client: Client, user: User, asked: StackRollback) -> None:
 def _unpacked(upload: Upload) -> Iterator[str]:
     if upload.main not in upload.files or "," in upload.main:
         raise HttpError(400, "Upload a Compose file whose name has no comma.")
-    parent = None if sys.platform == "darwin" else _MEMORY
+    parent = None if sys.platform == "darwin" else _MEMORY_FOLDER
     with tempfile.TemporaryDirectory(prefix="swarmd-upload-", dir=parent) as folder:
         for name, data in upload.files.items():
             if not name.isprintable() or {"", ".", ".."} & set(name.split("/")):
@@ -223,14 +226,14 @@ def _unpacked(upload: Upload) -> Iterator[str]:
 
 
 def _absolute(host: str) -> str:
-    """The daemon's address from another directory."""
+    """Return the daemon's address in a form that works from another directory."""
     if host.startswith("unix://"):
         return f"unix://{Path(host.removeprefix('unix://')).absolute()}"
     return host
 
 
 def _environment() -> dict[str, str]:
-    """With absolute paths: Python must not import an uploaded file."""
+    """Return the planner's environment.  Paths are absolute, so no uploaded file is imported."""
     return {"PYTHONPATH": os.pathsep.join(str(Path(folder).absolute()) for folder in sys.path)}
 
 
@@ -239,7 +242,7 @@ async def run_planner(client: Client, job: Json, folder: str, timeout_s: int) ->
     asked = {
         "host": _absolute(client.host),
         "headers": client.headers,
-        "memory_bytes": _MEMORY_BYTES,
+        "memory_bytes": _PLANNER_MEMORY_BYTES,
         **job,
     }
     process = await asyncio.create_subprocess_exec(

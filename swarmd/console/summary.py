@@ -25,7 +25,10 @@ _MODES = {"ReplicatedJob": "replicated job", "GlobalJob": "global job"}
 
 
 class _Part(msgspec.Struct, frozen=True, rename="pascal", gc=False):
-    """Tasks are many, so only the fields that are shown get decoded."""
+    """The base of a task's parts.
+
+    Tasks are many, so only the fields that are shown are decoded.
+    """
 
 
 class _Amounts(_Part, frozen=True):
@@ -92,9 +95,10 @@ def summarize(lists: Mapping[str, Sequence[Json]], tasks: Sequence[ListedTask]) 
         # A node that is down never reports that its tasks have ended.
         if not task.status.state.is_terminal and task.node_id not in down:
             by_node[task.node_id].append(task)
-    nodes = {node["ID"]: _node(node, by_node[node["ID"]]) for node in lists["nodes"]}
+    nodes = {node["ID"]: _node_row(node, by_node[node["ID"]]) for node in lists["nodes"]}
     services = {
-        service["ID"]: _service(service, by_service[service["ID"]]) for service in lists["services"]
+        service["ID"]: _service_row(service, by_service[service["ID"]])
+        for service in lists["services"]
     }
     return {
         "nodes": nodes,
@@ -105,9 +109,13 @@ def summarize(lists: Mapping[str, Sequence[Json]], tasks: Sequence[ListedTask]) 
             for task in placed
             if task.service_id in services
         },
-        "networks": {n["Id"]: _network(n) for n in lists["networks"] if n["Scope"] == "swarm"},
-        "secrets": {secret["ID"]: _payload(secret) for secret in lists["secrets"]},
-        "configs": {config["ID"]: _payload(config) for config in lists["configs"]},
+        "networks": {
+            network["Id"]: _network_row(network)
+            for network in lists["networks"]
+            if network["Scope"] == "swarm"
+        },
+        "secrets": {secret["ID"]: _payload_row(secret) for secret in lists["secrets"]},
+        "configs": {config["ID"]: _payload_row(config) for config in lists["configs"]},
     }
 
 
@@ -161,7 +169,7 @@ def task_row(task: ListedTask) -> Json:
     }
 
 
-def _node(node: Json, tasks: Sequence[ListedTask]) -> Json:
+def _node_row(node: Json, tasks: Sequence[ListedTask]) -> Json:
     description = node.get("Description", {})
     manager = node.get("ManagerStatus", {})
     resources = description.get("Resources", {})
@@ -182,7 +190,7 @@ def _node(node: Json, tasks: Sequence[ListedTask]) -> Json:
     }
 
 
-def _service(service: Json, tasks: Sequence[ListedTask]) -> Json:
+def _service_row(service: Json, tasks: Sequence[ListedTask]) -> Json:
     spec = service["Spec"]
     counts = service["ServiceStatus"]
     template = spec["TaskTemplate"]
@@ -194,11 +202,11 @@ def _service(service: Json, tasks: Sequence[ListedTask]) -> Json:
     networks = {network["Target"] for network in template.get("Networks", ())}
     networks.update(address["NetworkID"] for address in endpoint.get("VirtualIPs", ()))
     return {
-        **_named(spec),
+        **_name_and_stack(spec),
         "created": service["CreatedAt"],
         "image": shorten_built_images(container["Image"]).partition("@")[0],
         "mode": _MODES.get(mode, mode.lower()),
-        **_automation(spec.get("Labels") or {}),
+        **_describe_automation(spec.get("Labels") or {}),
         "missingMetric": counts.get("MissingMetric", ""),
         "running": counts["RunningTasks"],
         "desired": counts["DesiredTasks"],
@@ -207,7 +215,9 @@ def _service(service: Json, tasks: Sequence[ListedTask]) -> Json:
         "lastRun": service.get("JobStatus", {}).get("LastExecution"),
         "update": service.get("UpdateStatus"),
         "canaryShare": counts.get("CanaryShare"),
-        "steering": _steering(service.get("UpdateStatus") or {}, "CanaryShare" in counts),
+        "steering": _list_steering_verbs(
+            service.get("UpdateStatus") or {}, "CanaryShare" in counts
+        ),
         "canRollBack": "PreviousSpec" in service,
         "rollbackTarget": _describe_rollback(spec, service.get("PreviousSpec")),
         "dataOwner": _find_data_owner(spec),
@@ -277,12 +287,18 @@ def _job_state(counts: Json, tasks: Sequence[ListedTask]) -> str:
 
 
 def _has_failed(update: Json) -> bool:
-    """An update that waits for a user is called paused, too."""
+    """Whether an update was paused by a failure.
+
+    One that waits for a user is called paused too.
+    """
     return update.get("State", "").endswith("paused") and "Awaits" not in update
 
 
-def _steering(update: Json, is_canary: bool) -> list[str]:
-    """The verbs that apply.  A canary that waits needs a pause only to hold back its verdict."""
+def _list_steering_verbs(update: Json, is_canary: bool) -> list[str]:
+    """List the verbs that apply to an update.
+
+    A waiting canary can be paused only to hold back its verdict.
+    """
     state = update.get("State")
     awaits = update.get("Awaits")
     has_failed = _has_failed(update)
@@ -296,7 +312,7 @@ def _steering(update: Json, is_canary: bool) -> list[str]:
     return [verb for verb, is_offered in applies.items() if is_offered]
 
 
-def _automation(labels: Mapping[str, str]) -> Json:
+def _describe_automation(labels: Mapping[str, str]) -> Json:
     limits = f"{labels.get(settings.MIN) or 1} to {labels.get(settings.MAX)}"
     schedule = labels.get(settings.SCHEDULE)
     zone = labels.get(settings.TIME_ZONE) or "UTC"
@@ -306,19 +322,19 @@ def _automation(labels: Mapping[str, str]) -> Json:
     }
 
 
-def _named(spec: Json) -> Json:
+def _name_and_stack(spec: Json) -> Json:
     return {"name": spec["Name"], "stack": (spec.get("Labels") or {}).get(NAMESPACE_LABEL, "")}
 
 
-def _network(network: Json) -> Json:
+def _network_row(network: Json) -> Json:
     flags = [key.lower() for key in ("Ingress", "Internal", "Attachable") if network.get(key)]
     return {
-        **_named(network),
+        **_name_and_stack(network),
         "driver": network["Driver"],
         "subnets": [config.get("Subnet", "") for config in network["IPAM"].get("Config") or ()],
         "flags": flags + (["encrypted"] if "encrypted" in (network.get("Options") or {}) else []),
     }
 
 
-def _payload(payload: Json) -> Json:
-    return {**_named(payload["Spec"]), "updated": payload["UpdatedAt"]}
+def _payload_row(payload: Json) -> Json:
+    return {**_name_and_stack(payload["Spec"]), "updated": payload["UpdatedAt"]}

@@ -19,7 +19,7 @@ log = logging.getLogger(__name__)
 
 #: Prints its pid first: the engine leaves a shell running when its client disconnects.
 _SHELL = "echo $$; command -v bash >/dev/null && exec bash; exec sh"
-_HANG_UP_S = 3
+_HANG_UP_TIMEOUT_S = 3
 
 
 async def run(client: Client, user: User, task_id: str, page: web.WebSocketResponse) -> None:
@@ -31,7 +31,7 @@ async def run(client: Client, user: User, task_id: str, page: web.WebSocketRespo
     # By name: a worker could report the id of any other container.
     container = f"{service['Spec']['Name']}.{task.get('Slot') or task['NodeID']}.{task['ID']}"
     attached = dict.fromkeys(("AttachStdin", "AttachStdout", "AttachStderr", "Tty"), True)
-    path = await _create(client, container, _SHELL, Env=["TERM=xterm-256color"], **attached)
+    path = await _create_exec(client, container, _SHELL, Env=["TERM=xterm-256color"], **attached)
     await _record(client, user, task["ID"])
     async with client.hijack(f"{path}/start", {"Tty": True}) as (reader, writer):
         pid = (await reader.readline()).strip()
@@ -39,8 +39,8 @@ async def run(client: Client, user: User, task_id: str, page: web.WebSocketRespo
             raise HttpError(409, f"Cannot start sh here: {pid.decode(errors='replace')}")
         try:
             async with asyncio.TaskGroup() as group:
-                output = group.create_task(_output(reader, page))
-                await _input(client, path, page, writer)
+                output = group.create_task(_copy_output(reader, page))
+                await _copy_input(client, path, page, writer)
                 output.cancel()
         finally:
             if not reader.at_eof():
@@ -49,7 +49,10 @@ async def run(client: Client, user: User, task_id: str, page: web.WebSocketRespo
 
 
 async def _record(client: Client, user: User, task_id: str) -> None:
-    """No shell starts without its record, unless the swarm is too old to keep one."""
+    """Record the terminal in the history.
+
+    No shell starts without its record, unless the swarm is too old to keep one.
+    """
     try:
         await client.post(f"/swarmd/tasks/{task_id}/terminal")
     except HttpError as error:
@@ -59,27 +62,27 @@ async def _record(client: Client, user: User, task_id: str) -> None:
     log.info("%s opened a terminal in the task %s", user.name, task_id)
 
 
-def _checked(identity: str) -> str:
-    """The id of a command comes from a worker, and becomes part of a path."""
+def _check_exec_id(identity: str) -> str:
+    """Validate an exec id, which comes from a worker and becomes part of a path."""
     if not re.fullmatch(ID, identity):
         raise HttpError(502, "The task's node reported an invalid id.")
     return identity
 
 
-async def _create(client: Client, container: str, script: str, **options: object) -> str:
+async def _create_exec(client: Client, container: str, script: str, **options: object) -> str:
     made = await client.post(
         f"/containers/{container}/exec", {"Cmd": ["sh", "-c", script], **options}
     )
-    return f"/exec/{_checked(made['Id'])}"
+    return f"/exec/{_check_exec_id(made['Id'])}"
 
 
-async def _output(reader: asyncio.StreamReader, page: web.WebSocketResponse) -> None:
+async def _copy_output(reader: asyncio.StreamReader, page: web.WebSocketResponse) -> None:
     while data := await reader.read(65536):
         await page.send_bytes(data)
     await page.close()
 
 
-async def _input(
+async def _copy_input(
     client: Client, path: str, page: web.WebSocketResponse, writer: asyncio.StreamWriter
 ) -> None:
     async for message in page:
@@ -98,8 +101,8 @@ async def _input(
 
 async def _hang_up(client: Client, container: str, pid: int) -> None:
     try:
-        async with asyncio.timeout(_HANG_UP_S):
-            path = await _create(client, container, f"kill -HUP {pid}")
+        async with asyncio.timeout(_HANG_UP_TIMEOUT_S):
+            path = await _create_exec(client, container, f"kill -HUP {pid}")
             await client.post(f"{path}/start", {"Detach": True})
     except (HttpError, TimeoutError) as error:
         log.warning("could not end the shell in the container %s: %r", container, error)

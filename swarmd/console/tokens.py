@@ -12,10 +12,10 @@ log = logging.getLogger(__name__)
 
 
 class Revocation(msgspec.Struct, frozen=True, kw_only=True):
-    """The end of a token."""
+    """A request to revoke a token."""
 
     name: str
-    #: when the token that the user has seen was created
+    #: The creation time of the token that the user has seen.
     version: str = ""
 
 
@@ -26,7 +26,10 @@ async def listed(client: Client) -> list[Json]:
 
 
 async def plan(client: Client, _user: User, asked: Revocation) -> Json:
-    """Raises HttpError if there is no such token."""
+    """Return an empty plan with the token's version.
+
+    Raises HttpError if there is no such token.
+    """
     for token in await listed(client):
         if token["Name"] == asked.name:
             return {"differences": [], "notes": "", "version": token["CreatedAt"]}

@@ -8,19 +8,25 @@ from swarmd.console.client import Client, HttpError, Json
 from swarmd.console.operations import SLOT_LISTS
 from swarmd.linux.clock import SystemClock
 
-#: An answer is reused this long.  For the volumes, the manager asks every node.
-_VOLUMES_S = 30.0
-_OPERATIONS_S = 1.0
-_FAILURE_S = 2.0
-#: A slow answer is reused for so many times as long as it took.
+#: How long a list of volumes is reused.  For each one, the manager asks every node.
+_VOLUMES_MAX_AGE_S = 30.0
+#: How long a list of operations is reused.
+_OPERATIONS_MAX_AGE_S = 1.0
+#: How long an error is reused.
+_ERROR_MAX_AGE_S = 2.0
+#: A slow answer is reused for this multiple of the time that it took.
 _PAUSE_FACTOR = 4
 #: Longer than the manager waits for one node, and shorter than a page waits for the console.
-_WAIT_S = 27.0
+_ANSWER_TIMEOUT_S = 27.0
 _TOO_OLD = "This manager's swarmd is too old for this page. Upgrade it on all managers."
 
 
 class _Shared:
-    """One request at a time, and only while somebody asks.  It goes on if its page leaves."""
+    """An answer that all pages share.
+
+    It is loaded by one request at a time, and only on demand.  The request goes on if its page
+    closes.
+    """
 
     def __init__(self, client: Client, path: str, fresh_s: float, *keys: str) -> None:
         self._client = client
@@ -36,7 +42,7 @@ class _Shared:
         """The answer's `keys`, and its `Time` in milliseconds.  Raises HttpError."""
         self._wanted.set()
         try:
-            async with asyncio.timeout(_WAIT_S):
+            async with asyncio.timeout(_ANSWER_TIMEOUT_S):
                 await self._fresh.wait()
         except TimeoutError:
             raise HttpError(504, "The manager has not answered yet.") from None
@@ -60,7 +66,7 @@ class _Shared:
                 self._answer = msgspec.Raw(msgspec.json.encode(shown))
                 self._error = None
             self._fresh.set()
-            least_s = _FAILURE_S if self._error else self._fresh_s
+            least_s = _ERROR_MAX_AGE_S if self._error else self._fresh_s
             await asyncio.sleep(max(least_s, _PAUSE_FACTOR * (clock.monotonic() - began)))
             self._fresh.clear()
             self._wanted.clear()
@@ -71,10 +77,10 @@ class Volumes:
 
     def __init__(self, client: Client) -> None:
         lists = ("Volumes", "Missing")
-        self.listed = _Shared(client, "/swarmd/volumes", _VOLUMES_S, *lists)
-        self.measured = _Shared(client, "/swarmd/volumes?sizes=1", _VOLUMES_S, *lists)
+        self.listed = _Shared(client, "/swarmd/volumes", _VOLUMES_MAX_AGE_S, *lists)
+        self.measured = _Shared(client, "/swarmd/volumes?sizes=1", _VOLUMES_MAX_AGE_S, *lists)
         self.operations = _Shared(
-            client, "/swarmd/operations", _OPERATIONS_S, "Problems", *SLOT_LISTS
+            client, "/swarmd/operations", _OPERATIONS_MAX_AGE_S, "Problems", *SLOT_LISTS
         )
 
     async def run(self) -> None:

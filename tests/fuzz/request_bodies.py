@@ -90,7 +90,7 @@ def _read_in_console(kind: Any, body: bytes) -> None:
     async def read() -> bytes:
         return body
 
-    _finish(server._body(SimpleNamespace(read=read), kind))
+    _finish(server._read_body(SimpleNamespace(read=read), kind))
 
 
 def _console(name: str, kind: Any, *bodies: object) -> Decoder:

@@ -15,9 +15,9 @@ from tests.unit.console.parts import Daemon, Page
 
 @pytest.fixture
 async def daemon(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Daemon]:
-    monkeypatch.setattr(feed, "_POLL_S", 0.01)
-    monkeypatch.setattr(feed, "_LEADER_S", 60)
-    monkeypatch.setattr(server, "_RECHECK_S", 0.01)
+    monkeypatch.setattr(feed, "_POLL_INTERVAL_S", 0.01)
+    monkeypatch.setattr(feed, "_LEADER_TIMEOUT_S", 60)
+    monkeypatch.setattr(server, "_SESSION_CHECK_INTERVAL_S", 0.01)
     async with Daemon(tmp_path).serving() as served:
         yield served
 

@@ -159,7 +159,7 @@ async def test_streams_close_if_the_user_cannot_be_confirmed(
             return respond.error(503, "no leader")
         return await answer(name, request)
 
-    monkeypatch.setattr(server, "_UNCONFIRMED_S", 0.05)
+    monkeypatch.setattr(server, "_UNCONFIRMED_TIMEOUT_S", 0.05)
     monkeypatch.setattr(daemon, "_answer", without_users)
     async with page.stream("/state") as stream, asyncio.timeout(30):
         *_, last = [message.json() async for message in stream]

@@ -98,7 +98,7 @@ async def test_an_upload_sees_its_own_variables_only(
 async def test_a_mac_plans_an_upload_without_shared_memory(page: Page, monkeypatch) -> None:
     mac = SimpleNamespace(platform="darwin", path=sys.path)
     monkeypatch.setattr("swarmd.console.stacks.sys", mac)
-    monkeypatch.setattr("swarmd.console.stacks._MEMORY", "/nonexistent")
+    monkeypatch.setattr("swarmd.console.stacks._MEMORY_FOLDER", "/nonexistent")
     assert await page.status("/api/stacks/plan", upload(WEB)) == 200
 
 
@@ -117,7 +117,7 @@ async def test_an_upload_finds_no_variable_of_the_console_or_its_planner(
 async def test_an_upload_that_needs_too_much_memory_is_refused(
     page: Page, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("swarmd.console.stacks._MEMORY_BYTES", 96 << 20)
+    monkeypatch.setattr("swarmd.console.stacks._PLANNER_MEMORY_BYTES", 96 << 20)
     configs = "".join(f"  c{number}: {{file: large}}\n" for number in range(300))
     files = upload(f"{WEB}configs:\n{configs}", {"app/large": "x" * 500_000})
     status, answer = await page.call("/api/stacks/plan", files)

@@ -42,7 +42,7 @@ async def test_a_problem_keeps_its_objects_id_and_leads_to_its_page(
 async def test_a_problem_that_comes_with_time_needs_no_listing(
     daemon: Daemon, page: Page, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(feed, "_PROBLEMS_S", 0.02)
+    monkeypatch.setattr(feed, "_PROBLEMS_INTERVAL_S", 0.02)
     hourly = service(Labels={"swarmd.schedule": "0 * * * *"}, Mode={"ReplicatedJob": {}})
     job = await daemon.api.create(hourly)
     await daemon.cluster.settle()

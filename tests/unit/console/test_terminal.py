@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from swarmd.api.leader import _OLD_LEADER
 from swarmd.console.client import Client, HttpError
-from swarmd.console.terminal import _input, _record
+from swarmd.console.terminal import _copy_input, _record
 from swarmd.model.features import TERMINALS_LEVEL
 from swarmd.model.node import Member
 from swarmd.store.entry import PutCluster, PutNode
@@ -70,5 +70,5 @@ async def test_a_size_that_cannot_be_read_closes_the_terminal(client: Client, te
         async def close(self, *, code):
             closed.append(code)
 
-    await _input(client, "/exec/1", Page(), None)
+    await _copy_input(client, "/exec/1", Page(), None)
     assert closed == [WSCloseCode.UNSUPPORTED_DATA]

@@ -14,7 +14,7 @@ from tests.unit.console.parts import Daemon, Page
 @pytest.fixture
 def always_stale(monkeypatch: pytest.MonkeyPatch) -> None:
     """Must come before `page`."""
-    monkeypatch.setattr(volumes, "_VOLUMES_S", 0)
+    monkeypatch.setattr(volumes, "_VOLUMES_MAX_AGE_S", 0)
     monkeypatch.setattr(volumes, "_PAUSE_FACTOR", 0)
 
 
@@ -52,7 +52,7 @@ async def test_slow_nodes_are_not_asked_twice(
 
     daemon.collect = collect
     with monkeypatch.context() as patched:
-        patched.setattr(volumes, "_WAIT_S", 0.01)
+        patched.setattr(volumes, "_ANSWER_TIMEOUT_S", 0.01)
         assert [await page.status("/api/volumes") for _ in "12"] == [504, 504]
     answered.set()
     await page.ok("/api/volumes")
@@ -72,7 +72,7 @@ async def test_a_failed_backup_is_a_problem(daemon: Daemon, page: Page) -> None:
 async def test_an_older_daemon_is_named_as_the_cause(
     daemon: Daemon, page: Page, path: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(volumes, "_FAILURE_S", 0)
+    monkeypatch.setattr(volumes, "_ERROR_MAX_AGE_S", 0)
     monkeypatch.setattr(volumes, "_PAUSE_FACTOR", 0)
     daemon.unknown = {"swarm_volumes", "operation_list"}
     assert "swarmd is too old" in (await page.call(path))[1]["message"]
