@@ -11,7 +11,7 @@ _TOKEN = re.compile(
     r'|("""(?:[^"\\]++|\\.|"(?!""))*+"{0,5}|"(?:[^"\\\n]++|\\.)*+"?)',
     re.DOTALL,
 )
-#: A backslash, and in the group what makes it an escape.
+#: Matches a backslash.  The group holds what follows it if that is a valid escape.
 _BACKSLASH = re.compile(r'\\([btnfr"\\]|u[0-9A-Fa-f]{4}|U[0-9A-Fa-f]{8}|[ \t]*+\r?\n)?')
 _NO_MOUNTS = re.compile(r"^mounts *= *\[ *\]", re.MULTILINE)
 

@@ -51,7 +51,7 @@ class Entry(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def digest(self) -> str:
-        """Identifies the content."""
+        """A hash of the texts of the template and its Compose file."""
         texts = msgspec.json.encode([self.template_text, self.compose_text])
         return hashlib.sha256(texts).hexdigest()
 

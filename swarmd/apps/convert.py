@@ -1,7 +1,7 @@
 """Converts a template to a plain Compose project.  Pure.
 
 The template is loaded in an imaginary folder that has only its inline files.  The result has no
-variables left, and each path of the client in it is one that was made here.
+variables left.  Each of its paths on the client's machine is one that the conversion has made.
 """
 
 import json
@@ -83,7 +83,7 @@ def _map_texts(value: Any, change: Callable[[str, Path], str], path: Path = ()) 
 
 
 class _Converter:
-    """Changes a copy of the model in place; lives for one call."""
+    """Performs one conversion, by changing a copy of the model in place."""
 
     def __init__(self, template: Template, record: Record) -> None:
         self._template = template
@@ -181,7 +181,10 @@ class _Converter:
         for name, texts in routes.items():
             labels = self._model["services"][name].setdefault("deploy", {}).setdefault("labels", {})
             labels.setdefault(ROUTE, ",".join(dict.fromkeys(texts)))
-            if any(d.strip_path and d.service_name == name for d in self._template.domains):
+            if any(
+                domain.strip_path and domain.service_name == name
+                for domain in self._template.domains
+            ):
                 labels.setdefault(STRIP_PATH, "yes")
 
     def _replace_literals(self) -> None:
@@ -226,7 +229,7 @@ class _Converter:
         self._warnings += (str(at.refusal(text)) for text in surprises)
         variables = service.pop("environment", {})
         kept = {
-            # One without a value would take the client's.
+            # A variable without a value would take it from the client's environment.
             "environment": {
                 name: self._use_https(name, text, at)
                 for name, text in variables.items()
@@ -257,7 +260,10 @@ class _Converter:
             yield f"{FOLLOW_IMAGE} lets the publisher of its image update it, with all its access"
 
     def _list_dropped_ports(self, name: str, service: _Section) -> Iterator[str]:
-        """Behind a route, the TCP ports of the other services are taken for internal ones."""
+        """Yield the unpublished ports that deserve a warning.
+
+        If the app has a route, the TCP ports of its other services count as internal.
+        """
         routed = self._routed_ports.get(name, set())
         for port in service.get("ports", ()):
             protocol = port.get("protocol", "tcp")

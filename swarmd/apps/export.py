@@ -101,7 +101,7 @@ def _write_project(folder: Path, files: Mapping[str, str], env: Mapping[str, str
 
 
 def write_files(folder: Path, files: Mapping[str, str]) -> None:
-    """Write files with fixed modes: those reach the containers, so the umask must not count."""
+    """Write files with fixed modes.  Containers see these modes, so the umask must not apply."""
     for name, text in files.items():
         for parent in reversed(Path(name).parents[:-1]):
             (folder / parent).mkdir(exist_ok=True)

@@ -46,7 +46,8 @@ from swarmd.model.names import APP_RECORD_LABEL
 from swarmd.model.settings import OPERATOR_SETTINGS
 from swarmd.model.storage.volumes import Spec
 
-#: These give nothing of a host: its time zone, and devices that each container has anyway.
+#: These grants give no access to a host: only its time zone, and devices that each container has
+#: anyway.
 _HARMLESS_GRANTS = frozenset(
     f"bind={path}:ro" for path in ("/etc/localtime", "/etc/timezone", "/dev/random", "/dev/urandom")
 )
@@ -197,7 +198,7 @@ def _check_choices(template: Template, old: Record, choices: Choices) -> None:
 
 
 def keep_settings(app: App, old: Record, deployed: Mapping[str, Spec]) -> App:
-    """Add the backups and like settings that the services have, and that no file has given them."""
+    """Add the settings, such as backups, that the deployed services have and no file has set."""
     model = copy.deepcopy(app.project.model)
     for name, service in model["services"].items():
         for label, text in deployed.get(name_in(old.stack, name), {}).get("Labels", {}).items():
@@ -209,9 +210,9 @@ def keep_settings(app: App, old: Record, deployed: Mapping[str, Spec]) -> App:
 class Need(NamedTuple):
     """Something that an app asks for beyond its own stack."""
 
-    #: as for a token; empty if nothing can allow it
+    #: The grant that allows it, as for a token, or empty if nothing can allow it.
     grant: str
-    #: with file and line
+    #: The description, with the template's file and line.
     description: str
 
 
@@ -220,13 +221,13 @@ class AppPlan:
     """What deploying an app would do."""
 
     app: App
-    #: for its `describe` and `list_warnings`
+    #: The project's plan, which provides `describe` and `list_warnings`.
     project: ProjectPlan
     #: the leader's forecast, with `Differences`
     outcome: Json
-    #: without what the stack has already, and without the user's domains
+    #: The needs, except those that the stack has already and the user's own domains.
     needs: Sequence[Need]
-    #: what it would lose without the user's word, as the lines of a refusal
+    #: The lines of a refusal, for what the deployment would lose without the user's consent.
     objections: Sequence[str]
 
     def check(self, allowed: Collection[str]) -> None:
@@ -375,7 +376,10 @@ def _list_objections(
 def _list_needs(
     needs: Sequence[Json], specs: compose.StackSpecs, choices: Choices
 ) -> Iterator[Need]:
-    """Only the hosts of this command count as allowed: others can write the remembered ones."""
+    """Yield the needs that the user has to allow.
+
+    Only the hosts given to this command count as allowed, since others can write the stored ones.
+    """
     domain = choices.domain.lower()
     for need in needs:
         subject = need["Object"]
@@ -391,7 +395,7 @@ def _list_needs(
 
 
 def _complete_specs(specs: compose.StackSpecs, app: App) -> compose.StackSpecs:
-    """Add what the Compose file cannot say, and the user's passwords, which thus touch no file."""
+    """Add what the Compose file cannot say, and the user's passwords, which so never reach a file."""
 
     def add_data(
         payloads: compose.StackPayloads, texts: Mapping[str, str]

@@ -7,12 +7,13 @@ from typing import Any
 from swarmd.compose import ComposeError
 from swarmd.compose.reading.document import parse
 
-#: As crypt(3) and the PHC format write one.
+#: Matches a password hash in the format of crypt(3) or PHC.
 PASSWORD_HASH = re.compile(
     r"\$(?:argon2(?:id|i|d)|2[abxy]|apr1|scrypt|pbkdf2[\w-]*|[156y])\$\S{16}"
 )
 URL_PASSWORD = re.compile(r":([^\s:@]+)@")
-#: Narrower than what becomes a secret: `TOKEN_LIFETIME` and `PASSWORD_FILE` deserve no warning.
+#: Matches fewer names than those that become secrets: `TOKEN_LIFETIME` and `PASSWORD_FILE` deserve
+#: no warning.
 _NAME = re.compile(
     r"(?:passw(?:or)?d|(?<!by)pass|pwd|passphrase|secret|token|salt|(?<![a-z])key"
     r"|(?:api|access|master|secret|private)key)(?:[_-]?(?:hash|base))?$",
@@ -37,7 +38,8 @@ def is_literal_password(name: str, value: str) -> bool:
 def find_replaceable(text: str, routed: Collection[str], others: Iterable[str]) -> dict[str, str]:
     """Return the literal passwords in the variables of a Compose file's routed services.
 
-    Left out is one that the file or the `others` repeat, because the app needs it to be the same.
+    A password is left out if the file or `others` repeat it, because the app needs all its copies
+    to be the same.
     """
     services = _read_services(text)
     variables = [(name, *pair) for name in services for pair in _list_variables(services[name])]

@@ -11,7 +11,8 @@ MESSAGE_PREFIX = "app "
 
 #: service → target → volume or path of the host
 Mounts = Mapping[str, Mapping[str, str]]
-#: a service, one of its fields, and the text of that; no field stands for the whole service
+#: A service, one of its fields, and that field's text.  An empty field stands for the whole
+#: service.
 _Value = tuple[str, str, str | None]
 
 

@@ -19,7 +19,7 @@ from swarmd.lib.printable import quote_word
 from swarmd.model.routing.routes import ROUTE
 from swarmd.model.storage.writers import is_within
 
-#: Each costs a conversion.
+#: The most parameters that are tried one by one.  Each trial costs a conversion.
 _MAX_TRIALS = 20
 #: `password: x` in a file, or `--admin-password x` in a command.
 _IN_FILE = re.compile(
@@ -35,13 +35,13 @@ class PublicPassword(NamedTuple):
     """A password of a routed service that everybody can read in the template."""
 
     service: str
-    #: the parameter, or where it stands
+    #: The parameter's name, or the place where the password is written.
     name: str
     #: the flag that replaces it; empty if only `--override` can
     flag: str = ""
 
     def describe(self) -> str:
-        """The warning."""
+        """Return the warning for the user."""
         remedy = (
             f"add {self.flag}"
             if self.flag
@@ -57,7 +57,7 @@ class PublicPassword(NamedTuple):
 def find_public_passwords(
     template: Template, record: Record, project: Converted
 ) -> list[PublicPassword]:
-    """List those of `project`, which is the template converted with `record`."""
+    """List the public passwords of `project`, which is the template converted with `record`."""
     services = project.model["services"]
     routed = [
         name for name in services if ROUTE in services[name].get("deploy", {}).get("labels", ())
@@ -110,7 +110,10 @@ def _try_secrets(template: Template, record: Record, names: Sequence[str]) -> Co
 
 
 def _list_remaining(trial: Converted) -> set[str]:
-    """The passwords that no parameter replaces.  Changing another copy would lock the app out."""
+    """Return the passwords that no parameter replaces.
+
+    Changing only another copy of such a password would lock the app out.
+    """
     values = set()
     for service in trial.model["services"].values():
         values |= {value for _, value in _list_literals(trial, service)}

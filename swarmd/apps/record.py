@@ -37,12 +37,12 @@ class Record(msgspec.Struct, frozen=True, kw_only=True):
     secrets: tuple[str, ...] = ()
     #: the user's own Compose file, which is merged over the template's
     override: str = ""
-    #: service → the names of the labels that those two files set
+    #: For each service, the names of the labels that the template's file and the override set.
     labels: Mapping[str, tuple[str, ...]] = {}
-    #: service → target → where it has its data, which must be known also after `down`
+    #: Each service's data mounts, as sources by target.  They must still be known after `down`.
     mounts: Mapping[str, Mapping[str, str]] = {}
-    #: values that the template leaves empty or public are supplied.  Not for an app from before 0.5,
-    #: whose data may have been made with the former ones
+    #: Whether values that the template leaves empty or public are filled in.  This is off for an
+    #: app from before 0.5, whose data may have been made with the former values.
     completes_values: bool = False
 
 
@@ -54,13 +54,14 @@ def fetch_record(client: Client, stack: str) -> Record | None:
 def list_records(client: Client, stack: str = "") -> list[Record]:
     """Fetch the record of one stack, or those of all.  Raises StateError for a damaged one."""
     records = fetch_records(client, stack)
-    for owner in (owner for owner, record in records.items() if record is None):
-        raise StateError(describe_damage(owner))
+    for owner, record in records.items():
+        if record is None:
+            raise StateError(describe_damage(owner))
     return list(filter(None, records.values()))
 
 
 def fetch_records(client: Client, stack: str = "") -> dict[str, Record | None]:
-    """As `list_records`, by stack, with None for a record that cannot be read."""
+    """Fetch records as `list_records` does, but by stack, with None for a damaged one."""
     labels = [APP_RECORD_LABEL, f"{NAMESPACE_LABEL}={stack}" if stack else NAMESPACE_LABEL]
     records: dict[str, Record | None] = {}
     for config in client.list("/configs", filters({"label": labels})):

@@ -61,7 +61,7 @@ class Template:
     files: Mapping[str, str]
     #: the variables of routed services with a password that no other parameter reaches
     literals: Mapping[str, str] = field(default_factory=dict)
-    #: of keys that have no effect
+    #: Warnings about keys that have no effect.
     warnings: Sequence[str] = ()
 
     def list_parameters(self, override: str = "") -> dict[str, str]:
@@ -135,15 +135,18 @@ def _warn_of_unknown_keys(entry: Entry, tables: Mapping[str, Any]) -> Iterator[s
 def _list_unknown_keys(tables: Mapping[str, Any]) -> Iterator[str]:
     config = tables.get("config", {})
     yield from (key for key in tables if key not in _File.__struct_fields__)
-    # Each stack is isolated.
-    yield from (f"config.{k}" for k in config if k not in (*_Config.__struct_fields__, "isolated"))
+    # `isolated` is accepted without a warning, because every stack is isolated anyway.
+    yield from (
+        f"config.{key}" for key in config if key not in (*_Config.__struct_fields__, "isolated")
+    )
     for domain in config.get("domains", ()):
         yield from (
-            f"config.domains.{k}" for k in domain if k not in Domain.__struct_encode_fields__
+            f"config.domains.{key}" for key in domain if key not in Domain.__struct_encode_fields__
         )
     known = set(_Mount.__struct_encode_fields__)
     for mount in config.get("mounts", ()):
-        # Many templates describe their volumes here.  Only half a file is a fault.
+        # Many templates describe their volumes here.  Only a mount with a path or a content, but
+        # not both, is a mistake.
         if len(known & mount.keys()) == 1:
             yield from (f"config.mounts.{key}" for key in mount if key not in known)
 

@@ -27,7 +27,7 @@ _REFERENCE = re.compile(r"\$\{([^${}]+)\}")
 _RANDOM = {"password": ("password", 16), "base64": ("base64", 32), "hash": ("hex", 8)}
 _SECRET_GENERATORS = frozenset({*_RANDOM, "uuid", "jwt"})
 _URL_WITH_PASSWORD = re.compile(r"://[^\s:/]*:\S+@|https?://[^\s/]+@")
-#: More than plans hide: a needless secret costs little.
+#: Matches more names than plans hide, because a needless secret costs little.
 _PASSWORD_NAME = re.compile(rf"{CONFIDENTIAL_NAME.pattern}|pass$|key$|salt|dsn", re.IGNORECASE)
 _TOKEN_LIFETIME_S = 20 * 365 * 24 * 3600
 _EMAIL = "admin@example.com"
@@ -241,7 +241,7 @@ class Values:
         return {"kind": "jwt", "key": find_marked(key)[0], "claims": claims}
 
     def _declare(self, owner: str, generator: object) -> str:
-        """Add a secret, and return its name.  An owner's further ones are numbered."""
+        """Add a secret, and return its name.  Further secrets of the same owner are numbered."""
         if len(self.generators) >= _MAX_SECRETS:
             raise ValueError(f"a template may have at most {_MAX_SECRETS} secrets")
         name = _slug(owner)
