@@ -13,13 +13,13 @@ from swarmd.legacy.calls import RenamedFields
 class AgentConfig(msgspec.Struct, metaclass=RenamedFields, frozen=True, kw_only=True):
     """The agent's limits, timeouts and intervals."""
 
-    #: has the socket for tasks
+    #: the folder that holds the socket for tasks
     api_folder: str = "/run/swarmd-tasks/api"
     #: concurrent creates and starts; more do not make an engine faster (benchmarks/)
     engine_calls: int = 8
     #: concurrent inspections, signals, kills and removals; they never wait for creates
     quick_calls: int = 16
-    #: tasks whose secrets and configs are fetched at once
+    #: the most tasks whose secrets and configs are fetched at once
     fetches: int = 4
     #: timeout of a create, start or removal; a loaded machine takes tens of seconds
     call_s: float = 120.0
@@ -44,16 +44,17 @@ class AgentConfig(msgspec.Struct, metaclass=RenamedFields, frozen=True, kw_only=
     drain_connections_s: float = 12.0
     #: statuses are batched for this long; RUNNING and final states are reported at once
     report_s: float = 1.0
-    #: changes that no action waits for are on disk after this
+    #: the longest delay before changes that no action waits for are saved to disk
     save_s: float = 1.0
     #: statuses in one report (swarmkit: 1024)
     report_most: int = 1024
     #: longest wait for a manager's answer (swarmkit: 5 s)
     manager_call_s: float = 5.0
-    #: pauses before another manager is tried (swarmkit: 100 ms to 8 s)
+    #: the first pause before another manager is tried (swarmkit: 100 ms)
     retry_first_s: float = 0.1
+    #: the longest such pause (swarmkit: 8 s)
     retry_most_s: float = 8.0
-    #: the node describes itself anew this often (swarmkit: 20 s)
+    #: the interval at which the node describes itself again (swarmkit: 20 s)
     describe_s: float = 20.0
     #: rate limit per second, and burst size, of logs sent to managers (swarmkit: 10 MB)
     log_rate_bytes: int = 10_000_000
@@ -64,7 +65,7 @@ class AgentConfig(msgspec.Struct, metaclass=RenamedFields, frozen=True, kw_only=
 class KeptLogsConfig(msgspec.Struct, frozen=True, kw_only=True):
     """How much of the logs of ended tasks a node keeps."""
 
-    #: compressed, for all services together; 0 keeps none
+    #: the limit for the compressed logs of all services together; 0 keeps none
     size_bytes: int = 1 << 30
     days: int = 14
 

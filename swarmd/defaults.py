@@ -13,7 +13,7 @@ LEVEL_HEADER = "swarmd-feature-level"
 ERROR_CODE_HEADER = "swarmd-error-code"
 #: In a refusal: the grants that would allow the request, one on each line, percent-encoded.
 MISSING_GRANTS_HEADER = "swarmd-missing-grants"
-#: The longest message of a deployment.
+#: The maximum length of a deployment's message.
 MESSAGE_CHARS = 200
 
 #: TCP port for calls between nodes.
@@ -26,7 +26,7 @@ TUNNEL_PORT = 51820
 
 # ---- Docker's defaults for a service; durations in nanoseconds (swarmkit api/defaults/service.go)
 
-#: Between the stop signal and the kill.
+#: The time between the stop signal and the kill.
 STOP_GRACE = 10 * 10**9
 RESTART_DELAY = 5 * 10**9
 UPDATE_MONITOR = 5 * 10**9
@@ -37,5 +37,5 @@ AS_HEADER = "x-swarmd-as"
 FOLLOWER_SOCKET = "/run/swarmd-follower.sock"
 #: Begins a warning in `docker info`, which `swarm update` looks for.
 API_PROBLEM = "the remote API does not follow its settings on this manager"
-#: The headers of a request or an answer on a route.
+#: The size limit for the headers of a request or a response on an HTTP route.
 MAX_HEADER_BYTES = 32 * 1024

@@ -30,7 +30,7 @@ _MISSING_GRANT = r"(?m)^  .* needs the grant (?:([\w@%+=:,./-]+)|'([^'\n]+)')$"
 
 
 def resolve_code(sent: object, message: str) -> ErrorCode | None:
-    """Return the code that was sent, or without one what the message implies; None if it is unknown."""
+    """Return the code that was sent, or else the one that the message implies; None if unknown."""
     if sent:
         return next((code for code in ErrorCode if code == sent), None)
     for code, pattern in _PATTERNS.items():
