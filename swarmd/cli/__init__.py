@@ -1,16 +1,20 @@
 """The command line: `swarmd` speaks Docker's HTTP API and prints what the docker CLI prints.
 
-    main          the table of commands, imported lazily, and the one place for failures
-    command       click with pflag's rules: flags with values, exit codes 125 and 1
+Its invariant is that a command reaches the swarm that the user chose, and exits with 0 only if it
+did what was asked.  `swarm_choice` picks the swarm, and `advice` keeps suggested commands on it.
+Commands raise errors, and `main` turns them into a message and an exit status.
+
+    main          holds the table of commands, imports them lazily, and reports all failures
+    command       adapts click to pflag's rules for flags with values, and exit codes 125 and 1
     collector     paces the garbage collector
-    swarm_choice  which swarm a command goes to
-    advice  makes suggested commands name that swarm
-    suggestions   what a mistyped word may mean
-    completer     what may follow on an unfinished line
-    registry      the credentials of `docker login`
-    board         lines of progress, redrawn in place
+    swarm_choice  decides which swarm a command goes to
+    advice        makes suggested commands name that swarm
+    suggestions   suggests what a mistyped word may mean
+    completer     decides what may follow on an unfinished command line
+    registry      reads the credentials of `docker login`
+    board         redraws lines of progress in place
     wait          waits until a service runs
-    remove        what all `rm` commands have in common
+    remove        holds what all `rm` commands have in common
 
     bundle/    the archive for a bug report
     commands/  a module or folder for each command

@@ -1,7 +1,8 @@
 """Adds `--swarm NAME` to the commands that messages suggest, so that they reach the same swarm.
 
-Much advice comes from the daemon, which does not know that name.  So it is added to the text on
-its way out.  Data stays as it is: all bytes, and the standard output of commands that print data.
+Much advice comes from the daemon, which does not know the client's name for the swarm.  The flag is
+therefore added as the text is printed.  Data is never changed: neither binary output, nor the
+standard output of commands that print data.
 """
 
 import re
@@ -23,11 +24,11 @@ _DATA_COMMANDS = {
     "schema",
 }
 _DATA_FLAGS = ("format", "json")
-#: These reach no named swarm.
+#: Commands that do not go to a named swarm, and so need no `--swarm`.
 _LOCAL_COMMANDS = {"completion", "context", "daemon", "front", "remote", "version"}
 _PROJECT_FLAGS = {"-f", "-p", "--env-file", "--file", "--project-directory", "--project-name"}
 _COMMAND = r"(?<![\w/.-])(?<!sudo )swarmd (?=([a-z-]+)(.*))"
-#: The rest of a command that is to be run on a node, where the name is unknown.
+#: Matches the rest of a command that is to be run on a node, where the swarm's name is unknown.
 _ON_NODE = r" join |.*# on |[^`]*` (on|there)\b"
 
 

@@ -7,13 +7,13 @@ import click
 
 
 class Board:
-    """Lines, each with a key, on standard output."""
+    """Displays keyed lines of progress on standard output."""
 
     def __init__(self, *, is_quiet: bool) -> None:
         self._is_quiet = is_quiet
         self._is_terminal = sys.stdout.isatty()
         self._lines: dict[str, str] = {}
-        #: rows of the terminal that the next drawing replaces
+        #: The number of terminal rows that the next drawing replaces.
         self._rows = 0
 
     def show(self, lines: dict[str, str], *, is_final: bool = False) -> None:
@@ -27,7 +27,7 @@ class Board:
             click.echo("".join(f"{line}\n" for line in changed), nl=False)
             return
         rows = list(lines.values())
-        if not is_final:  # what wraps or scrolls away cannot be drawn again
+        if not is_final:  # Lines that wrap or scroll away cannot be redrawn.
             columns, height = os.get_terminal_size(sys.stdout.fileno())
             rows = [row[: (columns or 80) - 1] for row in rows[: max(1, (height or 24) - 1)]]
         up = f"\x1b[{self._rows}A" if self._rows else ""
@@ -46,7 +46,7 @@ class Board:
         self.finish(self._lines, "")
 
     def finish(self, lines: dict[str, str], summary: str) -> None:
-        """Draw the lines in full, for good."""
+        """Draw the lines in full for the last time, and print the summary below them."""
         self.show(lines, is_final=True)
         self._lines = {}
         if summary and not self._is_quiet:

@@ -14,6 +14,6 @@ def pause() -> None:
 
 
 def resume() -> None:
-    """End the pause, if any, with room for as many objects again as the imports made."""
+    """Enable collection again if it is paused, at twice the imports' number of objects or more."""
     if gc.get_threshold()[0] == 0:
         gc.set_threshold(max(_MIN_THRESHOLD, 2 * gc.get_count()[0]))

@@ -1,6 +1,6 @@
 """Computes shell completions for a partial command line.  Pure: names are fetched elsewhere.
 
-It is read from what help shows: a command's arguments ("SERVICE [SERVICE...]") and its flags.
+The completions come from what the help shows: a command's usage ("SERVICE [SERVICE...]") and flags.
 """
 
 import re
@@ -11,7 +11,7 @@ import click
 
 from swarmd.cli.command import Command, LazyGroup
 
-#: A flag's first word → whose names it takes; so `--network-rm` takes a network's.
+#: The kind of object that a flag takes, by the flag's first word: `--network-rm` takes a network.
 _NAMED_BY_FLAG: Mapping[str, str] = {"network": "NETWORK", "secret": "SECRET", "config": "CONFIG"}
 #: Flags that take a file.
 _FILES = ("--compose-file", "--env-file", "--ca-cert", "--ca-key")
@@ -22,11 +22,11 @@ _CHOICES = re.compile(r'\(((?:"[\w-]+"(?:, )?){2,})\)|\((\w+) or (\w+)\)')
 class Expected(NamedTuple):
     """What the next word may be."""
 
-    #: word → what it does
+    #: The fixed words, each with its description.
     words: Mapping[str, str] = {}
-    #: the kind of object whose names to offer, as in the help: "SERVICE", "NODE" …
+    #: The kind of object whose names to offer, as in the help: "SERVICE", "NODE" and so on.
     named: str = ""
-    #: what comes behind such a name
+    #: The text to append to such a name.
     suffix: str = ""
     is_file: bool = False
 
@@ -35,17 +35,17 @@ class Typed(NamedTuple):
     """The parsed words of a command line before the one being completed."""
 
     command: click.Command
-    #: its arguments, without flags
+    #: The command's arguments, without flags.
     arguments: Sequence[str] = ()
-    #: the flag whose value comes next
+    #: The flag whose value comes next.
     flag: click.Option | None = None
-    #: of the daemon, if it is on the line
+    #: The value of `--host`, if it is on the line.
     host: str | None = None
     swarm: str | None = None
 
 
 def read(root: LazyGroup, words: Sequence[str]) -> Typed | None:
-    """Parse the finished words; None if they name an unknown command."""
+    """Parse the finished words, or return None if they name an unknown command."""
     typed = Typed(root)
     for word in words:
         if typed.flag is not None:
@@ -56,7 +56,7 @@ def read(root: LazyGroup, words: Sequence[str]) -> Typed | None:
                 swarm=word if "--swarm" in root_flags else typed.swarm,
             )
         elif word.startswith("-"):
-            typed = typed._replace(flag=_awaiting(typed.command, word))
+            typed = typed._replace(flag=_find_value_flag(typed.command, word))
         elif isinstance(typed.command, LazyGroup):
             command = typed.command.get_command(click.Context(typed.command), word)
             if command is None:
@@ -68,42 +68,46 @@ def read(root: LazyGroup, words: Sequence[str]) -> Typed | None:
 
 
 def expected(typed: Typed, incomplete: str) -> Expected:
-    """The possible completions of `incomplete`."""
+    """Return the possible completions of `incomplete`."""
     command = typed.command
     if typed.flag is not None:
-        return _value(typed.flag)
+        return _complete_value(typed.flag)
     if isinstance(command, Command) and typed.arguments and not command.is_interspersed:
         return Expected(is_file=True)
     if incomplete.startswith("-"):
-        return Expected(_flags(command))
+        return Expected(_list_flags(command))
     if isinstance(command, LazyGroup):
         return Expected(command.summaries())
-    return _argument(command, len(typed.arguments)) if isinstance(command, Command) else Expected()
+    return (
+        _complete_argument(command, len(typed.arguments))
+        if isinstance(command, Command)
+        else Expected()
+    )
 
 
-def _awaiting(command: click.Command, word: str) -> click.Option | None:
-    """The flag, if its value is the next word."""
-    for option in _options(command):
+def _find_value_flag(command: click.Command, word: str) -> click.Option | None:
+    """Return the flag that `word` names, if that flag takes the next word as its value."""
+    for option in _list_options(command):
         if word in option.opts and not option.is_flag:
             return option
     return None
 
 
-def _options(command: click.Command) -> list[click.Option]:
+def _list_options(command: click.Command) -> list[click.Option]:
     params = command.get_params(click.Context(command))
     return [param for param in params if isinstance(param, click.Option)]
 
 
-def _flags(command: click.Command) -> Mapping[str, str]:
+def _list_flags(command: click.Command) -> Mapping[str, str]:
     return {
         name: option.help or ""
-        for option in _options(command)
+        for option in _list_options(command)
         for name in option.opts
         if name.startswith("--")
     }
 
 
-def _value(option: click.Option) -> Expected:
+def _complete_value(option: click.Option) -> Expected:
     name = max(option.opts, key=len)
     if name in _FILES:
         return Expected(is_file=True)
@@ -115,7 +119,7 @@ def _value(option: click.Option) -> Expected:
     return Expected(named=_NAMED_BY_FLAG.get(name.removeprefix("--").partition("-")[0], ""))
 
 
-def _argument(command: Command, position: int) -> Expected:
+def _complete_argument(command: Command, position: int) -> Expected:
     places = command.usage.split()
     if not places or (position >= len(places) and "..." not in command.usage):
         return Expected()

@@ -1,4 +1,4 @@
-"""The `swarmd` command: groups that are imported when they are used, and one place for failures.
+"""The `swarmd` command: the tables of its subcommands, and the one place that reports failures.
 
 Imports dominate start-up time.  So each table names its commands without importing them, and no
 client command imports asyncio, aiohttp, msgspec or the docker SDK.
@@ -21,7 +21,7 @@ from swarmd.lib.advice import format_step
 from swarmd.lib.printable import in_lines
 from swarmd.linux.core_dumps import dump_no_core
 
-#: In this order they are suggested to who typed only the second word.
+#: If a user types a subcommand without its group, the groups are suggested in this order.
 _GROUPS = {
     "service": ("swarmd.cli.main:service", "Manage Swarm services"),
     "stack": ("swarmd.cli.main:stack", "Manage Swarm stacks"),
@@ -93,7 +93,7 @@ _GROUPS = {
     "resolver": ("swarmd.cli.commands.background:resolver", ""),
 }
 
-#: Entries without help are aliases.
+#: In all of these tables, an entry without help is a hidden alias.
 swarm = LazyGroup(
     "swarm",
     {
@@ -444,7 +444,7 @@ def _start(ctx: click.Context, /, **flags: object) -> None:
 
 def _show_version(ctx: click.Context, _: click.Parameter, is_wanted: bool) -> None:
     if is_wanted:
-        from swarmd import __version__  # noqa: PLC0415 - one command's business
+        from swarmd import __version__  # noqa: PLC0415 - only this flag needs it
 
         click.echo(f"swarmd version {__version__}")
         ctx.exit(0)
@@ -474,19 +474,20 @@ root = LazyGroup(
 def run(args: list[str]) -> int:
     """Run one command line and return its exit code: 0, 1, or 125 for a flag that is wrong."""
     try:
-        # Otherwise click takes terminal sequences out of what users wrote, on its way into a file.
+        # Without `color=True`, click strips terminal sequences from users' data in redirected
+        # output.
         result = root.main(args=args, prog_name="swarmd", standalone_mode=False, color=True)
     except UsageError as failure:
-        return _failed(str(failure), failure.exit_code)
+        return _report_failure(str(failure), failure.exit_code)
     except click.UsageError as error:
-        return _failed(error.format_message(), 125)
+        return _report_failure(error.format_message(), 125)
     except SwarmError as error:
         cause, steps = error.advice
-        return _failed("\n  ".join((cause, *map(format_step, steps))), 1)
+        return _report_failure("\n  ".join((cause, *map(format_step, steps))), 1)
     except OSError as error:
         from swarmd.client.files import explained  # noqa: PLC0415 - most commands meet no such error
 
-        return _failed(explained(error), 1)
+        return _report_failure(explained(error), 1)
     except (KeyboardInterrupt, click.Abort):
         return 130
     finally:
@@ -500,14 +501,15 @@ def main() -> NoReturn:
     dump_no_core()  # many commands hold secrets, passwords or keys
     instruction = os.environ.get(COMPLETION_VARIABLE)
     if instruction:
-        from swarmd.cli.commands.completion import answer  # noqa: PLC0415 - a shell's business
+        from swarmd.cli.commands.completion import answer  # noqa: PLC0415 - only shells need it
 
         sys.exit(answer(root, instruction))
     status = run(sys.argv[1:])
-    gc.freeze()  # or the interpreter searches all modules for garbage before it exits
+    gc.freeze()  # Otherwise the interpreter collects garbage in all modules before it exits.
     sys.exit(status)
 
 
-def _failed(message: str, exit_code: int) -> int:
-    click.echo(in_lines(message), err=True)  # it may quote a stack file, or another node
+def _report_failure(message: str, exit_code: int) -> int:
+    # The message is escaped, because it may quote a stack file or another node.
+    click.echo(in_lines(message), err=True)
     return exit_code

@@ -9,12 +9,12 @@ import click
 from swarmd.errors import UnavailableError
 from swarmd.model.names import BUILT, registry_of
 
-#: What an engine reads of them.
+#: The fields of the credentials that an engine reads.
 _CREDENTIALS = ("username", "password", "identitytoken", "serveraddress")
 
 
 def auth_header(image: str) -> dict[str, str]:
-    """The header that carries the credentials stored by `docker login` for the image's registry.
+    """Return the header with the credentials that `docker login` stored for the image's registry.
 
     As in the docker command, those in DOCKER_AUTH_CONFIG come first.  Without credentials there is
     no header, so a service keeps those that it has.
@@ -34,7 +34,7 @@ def auth_header(image: str) -> dict[str, str]:
         )
     except errors.DockerException as error:
         raise UnavailableError(f"error getting credentials: {error}") from error
-    # docker-py capitalises what comes from a credential store, and writes the rest small.
+    # docker-py capitalises the keys from a credential store, and has the others in lower case.
     given = {name.lower(): value for name, value in found.items() if value}
     credentials = {name: given[name] for name in _CREDENTIALS if name in given}
     if credentials.keys() <= {"serveraddress"}:
@@ -45,7 +45,7 @@ def auth_header(image: str) -> dict[str, str]:
 
 
 def _from_variable() -> dict[str, dict[str, str]]:
-    """The credentials in DOCKER_AUTH_CONFIG, by registry."""
+    """Return the credentials in DOCKER_AUTH_CONFIG, by registry."""
     found = {}
     try:
         config = json.loads(os.environ.get("DOCKER_AUTH_CONFIG") or "{}")

@@ -6,10 +6,10 @@ names: `--memory` suggests `--limit-memory`.
 
 from collections.abc import Collection, Mapping, Sequence
 
-#: More than these help nobody.
-_MOST = 3
+#: More suggestions than this help nobody.
+_MAX_SUGGESTIONS = 3
 
-#: Of other tools → ours; of several, those that exist where they were typed.
+#: Maps the commands of other tools to ours.  Only those that the current group has are suggested.
 _COMMANDS: Mapping[str, Sequence[str]] = {
     "add": ("create",),
     "delete": ("rm",),
@@ -28,13 +28,14 @@ _COMMANDS: Mapping[str, Sequence[str]] = {
     "tasks": ("ps",),
     "undo": ("rollback",),
 }
-#: Of the docker CLI, about one engine: swarmd passes them on, and has no commands for them.
-_OF_ENGINES = (
+#: The docker CLI's commands about a single engine. swarmd passes their API calls on, and has no
+#: commands for them.
+_ENGINE_COMMANDS = (
     "attach build commit container diff events export history image images import info kill "
     "load login logout pause plugin port pull push rename save search "
     "system tag unpause wait"
 )
-#: As `_COMMANDS`, without dashes; most are of `docker run`.
+#: Maps the flags of other tools, mostly of `docker run`, to ours.  All are without leading dashes.
 _FLAGS: Mapping[str, Sequence[str]] = {
     "cpus": ("limit-cpu",),
     "e": ("env", "env-add"),
@@ -53,70 +54,85 @@ _FLAGS: Mapping[str, Sequence[str]] = {
     "v": ("mount", "mount-add"),
     "volume": ("mount", "mount-add"),
 }
-#: Likewise, of the words that a flag is made of.
+#: Maps the words within other tools' flags to ours.
 _PARTS: Mapping[str, str] = {"delete": "rm", "remove": "rm"}
 
 
 def commands_meant(typed: str, known: Mapping[str, str]) -> list[str]:
-    """Suggestions for a mistyped command; `known` maps a group's commands to their descriptions."""
+    """Suggest commands for a mistyped one.  `known` maps a group's commands to their descriptions."""
     meant = [text for text in _COMMANDS.get(typed, ()) if text.partition(" ")[0] in known]
-    return meant[:_MOST] or _nearest(typed, known) or _described(typed, known)
+    return (
+        meant[:_MAX_SUGGESTIONS]
+        or _find_nearest(typed, known)
+        or _find_by_description(typed, known)
+    )
 
 
 def is_of_engines(typed: str) -> bool:
-    """Whether it is a command that the docker CLI has, and swarmd has not."""
-    return typed in _OF_ENGINES.split()
+    """Whether `typed` is a command of the docker CLI about a single engine."""
+    return typed in _ENGINE_COMMANDS.split()
 
 
 def flags_meant(typed: str, known: Collection[str]) -> list[str]:
-    """Suggestions for a mistyped flag among the long flags in `known`; all without dashes."""
+    """Suggest flags for a mistyped one among the long flags in `known`.  All are without dashes."""
     typed = "-".join(_PARTS.get(part, part) for part in typed.split("-"))
     meant = [name for name in _FLAGS.get(typed, ()) if name in known]
-    return meant[:1] or _nearest(typed, known) or _made_of(typed, known)
+    return meant[:1] or _find_nearest(typed, known) or _find_by_parts(typed, known)
 
 
 def question(meant: Sequence[str]) -> str:
-    """The "Did you mean" paragraph that follows Docker's error; empty without suggestions."""
+    """Return the "Did you mean" paragraph that follows Docker's error, or "" without suggestions."""
     quoted = " or ".join(f"'{word}'" for word in meant)
     return f"\n\nDid you mean {quoted}?" if meant else ""
 
 
 def distance(one: str, other: str) -> int:
-    """The edit distance: insertions, deletions, substitutions and swaps of adjacent letters."""
-    before: list[int] = []
-    last = list(range(len(other) + 1))
+    """Return the edit distance: insertions, deletions, substitutions and swaps of adjacent letters."""
+    second_last_row: list[int] = []
+    last_row = list(range(len(other) + 1))
     for row, letter in enumerate(one, 1):
-        now = [row]
-        for column, against in enumerate(other, 1):
-            cost = min(last[column] + 1, now[-1] + 1, last[column - 1] + (letter != against))
-            if before and column > 1 and one[row - 2] == against and letter == other[column - 2]:
-                cost = min(cost, before[column - 2] + 1)
-            now.append(cost)
-        before = last
-        last = now
-    return last[-1]
+        current_row = [row]
+        for column, other_letter in enumerate(other, 1):
+            cost = min(
+                last_row[column] + 1,
+                current_row[-1] + 1,
+                last_row[column - 1] + (letter != other_letter),
+            )
+            if (
+                second_last_row
+                and column > 1
+                and one[row - 2] == other_letter
+                and letter == other[column - 2]
+            ):
+                cost = min(cost, second_last_row[column - 2] + 1)
+            current_row.append(cost)
+        second_last_row = last_row
+        last_row = current_row
+    return last_row[-1]
 
 
-def _nearest(typed: str, known: Collection[str]) -> list[str]:
-    """One slip in a short word, and one more for each further four letters."""
+def _find_nearest(typed: str, known: Collection[str]) -> list[str]:
+    """Return the closest names.  A short word may have one typo, and one more per four letters."""
     allowed = 1 + max(0, len(typed) - 2) // 4
     distances = {name: distance(typed, name) for name in known}
     least = min(distances.values(), default=allowed + 1)
     if least > allowed or least >= len(typed):
         return []
-    return sorted(name for name, far in distances.items() if far == least)[:_MOST]
+    return sorted(name for name, edits in distances.items() if edits == least)[:_MAX_SUGGESTIONS]
 
 
-def _made_of(typed: str, known: Collection[str]) -> list[str]:
-    """`memory` → `limit-memory`, `env-add` → `env`."""
+def _find_by_parts(typed: str, known: Collection[str]) -> list[str]:
+    """Return the names with more or fewer parts: `limit-memory` for `memory`, `env` for `env-add`."""
     parts = set(typed.split("-"))
     related = [
         name for name in known if parts < set(name.split("-")) or parts > set(name.split("-"))
     ]
-    return sorted(related, key=lambda name: (len(name), name))[:_MOST]
+    return sorted(related, key=lambda name: (len(name), name))[:_MAX_SUGGESTIONS]
 
 
-def _described(typed: str, known: Mapping[str, str]) -> list[str]:
-    """`list-tasks` → the command that says that it lists tasks."""
+def _find_by_description(typed: str, known: Mapping[str, str]) -> list[str]:
+    """Return the commands whose description has all the words, as for `list-tasks`."""
     parts = {part for part in typed.split("-") if len(part) > 2}
-    return [name for name in known if parts and parts <= set(known[name].lower().split())][:_MOST]
+    return [name for name in known if parts and parts <= set(known[name].lower().split())][
+        :_MAX_SUGGESTIONS
+    ]

@@ -41,15 +41,15 @@ class PinError(InvalidArgumentError):
 class _Choice(NamedTuple):
     """What the user has named: a host, swarms, or nothing."""
 
-    #: the flag or variable
+    #: The flag or variable that made the choice.
     source: str = ""
     host: str | None = None
     swarms: tuple[str, ...] = ()
 
 
 def open_session(ctx: click.Context) -> Session:
-    """The session for the root command's parameters.  Nothing is connected.  Raises SwarmError."""
-    if ctx.invoked_subcommand == "remote":  # it must work while a name is unknown
+    """Return the session for the root command's parameters, without connecting.  Raises SwarmError."""
+    if ctx.invoked_subcommand == "remote":  # `remote` must work even if the chosen name is unknown.
         return Session(ctx.params["host"])
     choice = _read_choice(ctx)
     if len(choice.swarms) > 1 and ctx.invoked_subcommand != "up":
@@ -58,7 +58,7 @@ def open_session(ctx: click.Context) -> Session:
 
 
 def _read_choice(ctx: click.Context) -> _Choice:
-    """A flag overrides both variables."""
+    """Read the user's choice.  Either flag overrides both environment variables."""
     for source, host_name, swarm_name in (
         (ParameterSource.COMMANDLINE, "--host", "--swarm"),
         (ParameterSource.ENVIRONMENT, "SWARMD_HOST", SWARM_VARIABLE),
@@ -75,7 +75,7 @@ def _read_choice(ctx: click.Context) -> _Choice:
 
 
 def print_note(note: str) -> None:
-    """Say which swarm or manager is used, apart from the command's output."""
+    """Say on standard error which swarm or manager is used."""
     click.echo(one_line(note), err=True)
 
 
@@ -133,7 +133,7 @@ class _UserSession(Session):
         return [self]
 
     def _select(self, pin: "Pin") -> tuple[str, ...]:
-        """The swarms to use; none if the user has named a host of one.  Raises PinError."""
+        """Return the swarms to use, or none if the user named a host in one.  Raises PinError."""
         source, host, chosen = self._choice
         names = (chosen or pin.swarms) if host is None else ()
         try:

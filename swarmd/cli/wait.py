@@ -1,7 +1,8 @@
-"""Wait until a service runs, and show how far it is.
+"""Waits until a service runs, and shows its progress.
 
-The leader judges whether it has converged (`stacks.convergence`).  `format.progress` draws the tasks,
-and counts those of a job's run.  It judges a service only for Docker and for swarmd before 0.4.
+The leader judges whether the service has converged (`stacks.convergence`).  `format.progress` draws
+the tasks, and counts those of a job's run.  It judges convergence only for Docker and for swarmd
+before 0.4.
 """
 
 from collections.abc import Mapping, Sequence
@@ -24,14 +25,14 @@ def wait_on_service(
     run: int | None = None,
     is_release: bool = False,
 ) -> None:
-    """Return when the service has converged; at Ctrl-C, say how to go on watching, and return.
+    """Return when the service has converged.  On Ctrl-C, say how to keep watching, and re-raise.
 
-    With `run`, wait for that run of a job, even if a later one begins.  With `is_release`, it is a
-    failure if another client asks for other tasks meanwhile.
+    With `run`, wait for that run of a job, even if a later one begins.  With `is_release`, fail if
+    another client supersedes this version meanwhile.
 
     Raises:
-        PreconditionError: its tasks fail, the update or the rollback was paused, or the update was rolled back and
-            nobody had asked for that (`is_rollback`).  Docker's client calls the latter a success.
+        PreconditionError: its tasks fail, the update or the rollback was paused, or the update
+            was rolled back without `is_rollback`.  Docker's client calls the last a success.
     """
     display = Display(is_quiet=is_quiet)
     advice = f"Operation continuing in background.\nUse `swarmd service ps {service_id}` to check progress."
@@ -46,14 +47,14 @@ def wait_on_service(
         return found
 
     try:
-        for service, now in poll(fetch, advice=advice):
-            _show(display, service_id, now, is_job="JobStatus" in service)
-            if now.is_done:
+        for service, current in poll(fetch, advice=advice):
+            _show(display, service_id, current, is_job="JobStatus" in service)
+            if current.is_done:
                 break
     except KeyboardInterrupt:
         display.message(advice)
         raise
-    if now.is_rolled_back and not is_rollback:
+    if current.is_rolled_back and not is_rollback:
         raise PreconditionError(
             "the update failed and was rolled back: the service runs as before. To see why: "
             f"swarmd service ps {service['Spec']['Name']}"
@@ -79,7 +80,7 @@ def _fetch_progress(
 
 
 def _fetch_verdict(client: Client, service_id: str, query: Mapping[str, str]) -> Json | None:
-    """None if the swarm is too old to give one."""
+    """Fetch the leader's verdict, or return None if the swarm is too old to give one."""
     try:
         return client.find(path("swarmd", "services", service_id, "progress"), query)
     except ApiError as error:
@@ -89,7 +90,7 @@ def _fetch_verdict(client: Client, service_id: str, query: Mapping[str, str]) ->
 
 
 def _apply_verdict(drawn: Progress, verdict: Json, name: str) -> Progress:
-    """Where the drawing has Docker's words for the same outcome, they are kept."""
+    """Combine the drawn progress with the leader's verdict, and keep Docker's words where they fit."""
     text = one_line(verdict["Text"])
     if verdict.get("IsSuperseded"):
         error = f"this version was superseded by a later change of {name}. To see it: swarmd history {name}"
@@ -106,21 +107,21 @@ def _apply_verdict(drawn: Progress, verdict: Json, name: str) -> Progress:
             return Progress(drawn.lines, is_done=False)
 
 
-def _show(display: "Display", service_id: str, now: Progress, *, is_job: bool) -> None:
-    """Raises PreconditionError if the wait has failed."""
-    if now.error:
-        raise PreconditionError(now.error)
-    display.show(now.lines)
-    if now.notice:
-        display.message(one_line(now.notice))
-    elif now.is_done and not is_job:
+def _show(display: "Display", service_id: str, current: Progress, *, is_job: bool) -> None:
+    """Display the progress.  Raises PreconditionError if the wait has failed."""
+    if current.error:
+        raise PreconditionError(current.error)
+    display.show(current.lines)
+    if current.notice:
+        display.message(one_line(current.notice))
+    elif current.is_done and not is_job:
         display.message(f"verify: Service {service_id} converged")
-    elif now.is_done and now.lines:  # a job that awaits its run has none
+    elif current.is_done and current.lines:  # a job that awaits its run has none
         display.message("job complete")
 
 
 def _check_replaced(service: Json, lost: Sequence[Json], tasks: Sequence[Json]) -> None:
-    """Raise unless tasks of another spec have followed these, so that an update is still to begin."""
+    """Raise for the `lost` tasks, unless tasks of another spec followed, so an update is still due."""
     if {task["ID"] for task in given_up(service, tasks)} == {task["ID"] for task in lost}:
         name = service["Spec"]["Name"]
         error = lost[0]["Status"].get("Err", "no error was reported")

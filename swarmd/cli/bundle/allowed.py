@@ -1,7 +1,8 @@
 """The fields of each answer that may go into a bug report.  Pure.
 
-A shape names the fields of an object, each with its own shape or a function.  A list has the shape of
-its items.  A field that a later engine or swarmd adds stays out until it is listed here.
+A shape is an allowlist: it maps each permitted field of an object to that field's own shape, or to
+a function that redacts the value.  The shape of a list is that of its items.  A field that a later
+engine or swarmd adds stays out until it is listed here.
 """
 
 import re
@@ -19,7 +20,7 @@ _URL = re.compile(r"(?<![a-z])(?!unix://)[a-z]{2,12}://\S*", re.IGNORECASE)
 #: Values of settings that are a switch, a count, a share or a duration.
 _PLAIN_SETTING = re.compile(r"yes|no|([0-9]{1,4}(%|ms|s|m|h)?)")
 _CONSTRAINT = re.compile(r"\s*(node|engine)\.[\w.-]+\s*[=!<>]*")
-#: What the history says has changed: a key of a Compose file, without the names below it.
+#: Matches the Compose key of a change in the history, without the names nested below it.
 _CHANGED = re.compile(r"(deploy\.)?[a-z_]*")
 #: The fields of log entries that hold ids, names, addresses and numbers.
 _LOG_FIELDS = frozenset(
@@ -31,7 +32,7 @@ _LOG_FIELDS = frozenset(
 
 
 def kept(value: Any, shape: Shape) -> Any:
-    """What the shape allows of a decoded answer."""
+    """Return the parts of a decoded response that the shape allows."""
     if value is None:
         return None
     if callable(shape):
@@ -41,208 +42,228 @@ def kept(value: Any, shape: Shape) -> Any:
     return {name: kept(value[name], inner) for name, inner in shape.items() if name in value}
 
 
-def _plain(value: Any) -> Any:
-    """A number, a text without URLs, or a list of those.  An object needs a shape."""
+def _redact(value: Any) -> Any:
+    """Redact the URLs in a scalar or a list.  An object is dropped, because it needs a shape."""
     if isinstance(value, list):
-        return [_plain(item) for item in value]
+        return [_redact(item) for item in value]
     if isinstance(value, dict):
         return GAP
     return _URL.sub(GAP, value) if isinstance(value, str) else value
 
 
-def _only(plain: str = "", **parts: Shape) -> dict[str, Shape]:
-    return {**dict.fromkeys(plain.split(), _plain), **parts}
+def _build_shape(plain: str = "", **parts: Shape) -> dict[str, Shape]:
+    """Build a shape from the space-separated names of plain fields, and the shapes of others."""
+    return {**dict.fromkeys(plain.split(), _redact), **parts}
 
 
-def _count(values: Any) -> str:
+def _describe_count(values: Any) -> str:
     return f"{len(values)} left out" if values else "none"
 
 
-def _labels(labels: Json) -> Json:
-    """The stack's name, and which of swarmd's settings are used."""
+def _redact_labels(labels: Json) -> Json:
+    """Keep only the stack's name, and swarmd's settings with those values that are plain."""
     settings = {
         name: text if _PLAIN_SETTING.fullmatch(text) else GAP
         for name, text in labels.items()
         if name in SETTINGS
     }
-    return {**kept(labels, _only(NAMESPACE_LABEL)), **settings}
+    return {**kept(labels, _build_shape(NAMESPACE_LABEL)), **settings}
 
 
-def _constraints(constraints: list[str]) -> list[str]:
-    """Without their values, which may be those of labels."""
+def _redact_constraints(constraints: list[str]) -> list[str]:
+    """Remove the values from constraints, because they may be the values of labels."""
     return [(found[0] if (found := _CONSTRAINT.match(text)) else "") + GAP for text in constraints]
 
 
-def _changed(field: str) -> str:
+def _redact_changed_field(field: str) -> str:
     found = _CHANGED.match(field)
     return found[0] if found else ""
 
 
-_META = _only("ID CreatedAt UpdatedAt", Version=_only("Index"))
-_DRIVER = _only("Name", Options=_count)
-_AMOUNTS = _only("NanoCPUs MemoryBytes Pids")
-_PORT = _only("Protocol TargetPort PublishedPort PublishMode")
-_ROLLING = _only("Parallelism Delay FailureAction Monitor MaxFailureRatio Order")
-_TASK_SPEC = _only(
+_META = _build_shape("ID CreatedAt UpdatedAt", Version=_build_shape("Index"))
+_DRIVER = _build_shape("Name", Options=_describe_count)
+_AMOUNTS = _build_shape("NanoCPUs MemoryBytes Pids")
+_PORT = _build_shape("Protocol TargetPort PublishedPort PublishMode")
+_ROLLING = _build_shape("Parallelism Delay FailureAction Monitor MaxFailureRatio Order")
+_TASK_SPEC = _build_shape(
     "ForceUpdate Runtime",
-    ContainerSpec=_only(
+    ContainerSpec=_build_shape(
         "Image Init TTY ReadOnly StopSignal StopGracePeriod CapabilityAdd CapabilityDrop",
-        Command=_count,
-        Args=_count,
-        Env=_count,
-        Healthcheck=_only("Interval Timeout Retries StartPeriod StartInterval"),
-        Mounts=_only("Type Target ReadOnly", VolumeOptions=_only(DriverConfig=_DRIVER)),
-        Secrets=_only("SecretName"),
-        Configs=_only("ConfigName"),
+        Command=_describe_count,
+        Args=_describe_count,
+        Env=_describe_count,
+        Healthcheck=_build_shape("Interval Timeout Retries StartPeriod StartInterval"),
+        Mounts=_build_shape(
+            "Type Target ReadOnly", VolumeOptions=_build_shape(DriverConfig=_DRIVER)
+        ),
+        Secrets=_build_shape("SecretName"),
+        Configs=_build_shape("ConfigName"),
     ),
-    Resources=_only(Limits=_AMOUNTS, Reservations=_AMOUNTS),
-    RestartPolicy=_only("Condition Delay MaxAttempts Window"),
-    Placement=_only("MaxReplicas", Constraints=_constraints, Preferences=_count),
-    Networks=_only("Target"),
+    Resources=_build_shape(Limits=_AMOUNTS, Reservations=_AMOUNTS),
+    RestartPolicy=_build_shape("Condition Delay MaxAttempts Window"),
+    Placement=_build_shape(
+        "MaxReplicas", Constraints=_redact_constraints, Preferences=_describe_count
+    ),
+    Networks=_build_shape("Target"),
     LogDriver=_DRIVER,
 )
-VERSION = _only(
-    "Version ApiVersion MinAPIVersion Os Arch KernelVersion", Components=_only("Name Version")
+VERSION = _build_shape(
+    "Version ApiVersion MinAPIVersion Os Arch KernelVersion",
+    Components=_build_shape("Name Version"),
 )
-LEVELS = _only(
+LEVELS = _build_shape(
     "FeatureLevel",
     Nodes=lambda nodes: {
-        key: kept(node, _only("Version FeatureLevel")) for key, node in nodes.items()
+        key: kept(node, _build_shape("Version FeatureLevel")) for key, node in nodes.items()
     },
 )
-NETWORK = _only(
+NETWORK = _build_shape(
     "Name Id Created Scope Driver EnableIPv6 Internal Attachable Ingress",
-    IPAM=_only("Driver", Config=_only("Subnet IPRange Gateway")),
+    IPAM=_build_shape("Driver", Config=_build_shape("Subnet IPRange Gateway")),
     Options=lambda options: {"Count": len(options), "IsEncrypted": "encrypted" in options},
-    Labels=_labels,
+    Labels=_redact_labels,
 )
-#: Their names are the sources of mounts, which are left out.
-VOLUMES = _only(Volumes=_only("NodeID Stack Driver State SizeBytes OldSince"))
-DAEMON = _only(
+#: Volumes' names are left out, because they are the sources of mounts.
+VOLUMES = _build_shape(Volumes=_build_shape("NodeID Stack Driver State SizeBytes OldSince"))
+DAEMON = _build_shape(
     "Hostname",
-    Versions=_only("swarmd Python Kernel"),
-    Settings=_only(
+    Versions=_build_shape("swarmd Python Kernel"),
+    Settings=_build_shape(
         "hosts engine state_dir log_level log_format swarm_default_advertise_addr metrics_addr "
         "grants allow_secret_copies encrypted_port",
-        node_generic_resources=_count,
+        node_generic_resources=_describe_count,
     ),
 )
 
 
 def info(gist: Gist) -> Shape:
-    """The engine of the node that is asked, and the swarm's settings."""
-    spec = _only(
-        Labels=_labels,
-        Orchestration=_only("TaskHistoryRetentionLimit"),
-        Raft=_only("SnapshotInterval LogEntriesForSlowFollowers ElectionTick HeartbeatTick"),
-        Dispatcher=_only("HeartbeatPeriod"),
-        CAConfig=_only("NodeCertExpiry", ExternalCAs=_count),
-        TaskDefaults=_only(LogDriver=_DRIVER),
-        EncryptionConfig=_only("AutoLockManagers"),
+    """Return the shape of `/info`: the queried node's engine, and the swarm's settings."""
+    spec = _build_shape(
+        Labels=_redact_labels,
+        Orchestration=_build_shape("TaskHistoryRetentionLimit"),
+        Raft=_build_shape("SnapshotInterval LogEntriesForSlowFollowers ElectionTick HeartbeatTick"),
+        Dispatcher=_build_shape("HeartbeatPeriod"),
+        CAConfig=_build_shape("NodeCertExpiry", ExternalCAs=_describe_count),
+        TaskDefaults=_build_shape(LogDriver=_DRIVER),
+        EncryptionConfig=_build_shape("AutoLockManagers"),
     )
-    cluster = _only("RootRotationInProgress DataPathPort DefaultAddrPool SubnetSize", Spec=spec)
-    return _only(
+    cluster = _build_shape(
+        "RootRotationInProgress DataPathPort DefaultAddrPool SubnetSize", Spec=spec
+    )
+    return _build_shape(
         "Name Containers ContainersRunning Images Driver LoggingDriver CgroupDriver CgroupVersion "
         "KernelVersion OperatingSystem Architecture NCPU MemTotal ServerVersion SystemTime "
         "LiveRestoreEnabled",
-        Swarm=_only(
+        Swarm=_build_shape(
             "NodeID NodeAddr LocalNodeState ControlAvailable Nodes Managers",
             Error=gist,
-            RemoteManagers=_only("NodeID Addr"),
+            RemoteManagers=_build_shape("NodeID Addr"),
             Cluster={**_META, **cluster},
         ),
     )
 
 
 def node(gist: Gist) -> Shape:
-    """A node, without its certificates."""
-    return _META | _only(
-        Spec=_only("Role Availability", Labels=_labels),
-        Description=_only(
+    """Return the shape of a node, without its certificates."""
+    return _META | _build_shape(
+        Spec=_build_shape("Role Availability", Labels=_redact_labels),
+        Description=_build_shape(
             "Hostname",
-            Platform=_only("Architecture OS"),
+            Platform=_build_shape("Architecture OS"),
             Resources=_AMOUNTS,
-            Engine=_only("EngineVersion"),
+            Engine=_build_shape("EngineVersion"),
         ),
-        Status=_only("State Addr", Message=gist),
-        ManagerStatus=_only("Leader Reachability Addr"),
+        Status=_build_shape("State Addr", Message=gist),
+        ManagerStatus=_build_shape("Leader Reachability Addr"),
     )
 
 
 def service(gist: Gist) -> Shape:
-    """A service, without its previous spec."""
-    mode = _only(
-        Replicated=_only("Replicas"),
-        Global=_only(),
-        ReplicatedJob=_only("MaxConcurrent TotalCompletions"),
-        GlobalJob=_only(),
+    """Return the shape of a service, without its previous spec."""
+    mode = _build_shape(
+        Replicated=_build_shape("Replicas"),
+        Global=_build_shape(),
+        ReplicatedJob=_build_shape("MaxConcurrent TotalCompletions"),
+        GlobalJob=_build_shape(),
     )
-    return _META | _only(
-        Spec=_only(
+    return _META | _build_shape(
+        Spec=_build_shape(
             "Name",
-            Labels=_labels,
+            Labels=_redact_labels,
             TaskTemplate=_TASK_SPEC,
             Mode=mode,
             UpdateConfig=_ROLLING,
             RollbackConfig=_ROLLING,
-            EndpointSpec=_only("Mode", Ports=_PORT),
+            EndpointSpec=_build_shape("Mode", Ports=_PORT),
         ),
-        Endpoint=_only(Ports=_PORT, VirtualIPs=_only("NetworkID Addr")),
-        UpdateStatus=_only("State StartedAt CompletedAt", Message=gist),
-        ServiceStatus=_only("RunningTasks DesiredTasks CompletedTasks JobState"),
+        Endpoint=_build_shape(Ports=_PORT, VirtualIPs=_build_shape("NetworkID Addr")),
+        UpdateStatus=_build_shape("State StartedAt CompletedAt", Message=gist),
+        ServiceStatus=_build_shape("RunningTasks DesiredTasks CompletedTasks JobState"),
     )
 
 
 def task(gist: Gist) -> Shape:
-    """A task, with only the image of its spec."""
-    return _META | _only(
+    """Return the shape of a task, which keeps only the image of its spec."""
+    return _META | _build_shape(
         "ServiceID Slot NodeID DesiredState",
-        Spec=_only(ContainerSpec=_only("Image")),
-        Status=_only(
-            "Timestamp State", Message=gist, Err=gist, ContainerStatus=_only("ContainerID ExitCode")
+        Spec=_build_shape(ContainerSpec=_build_shape("Image")),
+        Status=_build_shape(
+            "Timestamp State",
+            Message=gist,
+            Err=gist,
+            ContainerStatus=_build_shape("ContainerID ExitCode"),
         ),
-        NetworksAttachments=_only("Addresses", Network=_only("ID")),
+        NetworksAttachments=_build_shape("Addresses", Network=_build_shape("ID")),
     )
 
 
 def history(gist: Gist) -> Shape:
-    """Events, without who caused them and without the values that changed."""
-    event = _only(
+    """Return the shape of the history, without who caused an event and the changed values."""
+    event = _build_shape(
         "Number Time Kind ID Name ServiceID NodeID Hostname Action",
         Text=gist,
-        Fields=_only(Field=_changed),
-        Reason=_only("Cause"),
+        Fields=_build_shape(Field=_redact_changed_field),
+        Reason=_build_shape("Cause"),
     )
-    return _only("HasMore Since TasksSince", Events=event)
+    return _build_shape("HasMore Since TasksSince", Events=event)
 
 
 def problem(gist: Gist) -> Shape:
-    """A problem.  Its key, title and command may name a route, a registry or a receiver."""
+    """Return the shape of a problem.
+
+    Its key, title and command may name a route, a registry or a receiver.  The key is therefore
+    replaced by a number, the title is reduced to its gist, and the command is left out.
+    """
     numbers: dict[str, int] = {}
 
     def number(key: str) -> int | None:
         return numbers.setdefault(key, len(numbers) + 1) if key else None
 
     plain = "Kind Severity Since Stack ServiceID NodeID TaskID"
-    return _only(plain, Key=number, Follows=number, Title=gist, Cause=gist)
+    return _build_shape(plain, Key=number, Follows=number, Title=gist, Cause=gist)
 
 
 def doctor(gist: Gist) -> Shape:
-    """The findings.  One is whole only if the daemon says that it quotes nothing."""
+    """Return the shape of the doctor's report.
 
-    def finding(one: Json) -> Any:
-        text = _plain if one.get("MayQuote") is False else gist
-        return kept(one, _only("Node Severity", Text=text, Remedy=text))
+    A finding keeps its full text only if the daemon says that it quotes nothing.
+    """
 
-    return _only("Nodes InLine", Findings=lambda found: [finding(item) for item in found])
+    def finding(entry: Json) -> Any:
+        text = _redact if entry.get("MayQuote") is False else gist
+        return kept(entry, _build_shape("Node Severity", Text=text, Remedy=text))
+
+    return _build_shape("Nodes InLine", Findings=lambda found: [finding(item) for item in found])
 
 
 def log_entry(entry: Json, gist: Gist) -> Json:
-    """An entry of a daemon's log."""
+    """Return the allowed parts of an entry of a daemon's log."""
     fields = entry["Fields"].items()
     return {
-        **kept(entry, _only("Number TimeNano Level")),
-        "Event": _plain(entry["Event"]) if entry["IsFixed"] else gist(entry["Event"]),
-        "Fields": {key: _plain(text) if key in _LOG_FIELDS else gist(text) for key, text in fields},
+        **kept(entry, _build_shape("Number TimeNano Level")),
+        "Event": _redact(entry["Event"]) if entry["IsFixed"] else gist(entry["Event"]),
+        "Fields": {
+            key: _redact(text) if key in _LOG_FIELDS else gist(text) for key, text in fields
+        },
         "Traceback": gist.of_traceback(entry["Traceback"]),
     }

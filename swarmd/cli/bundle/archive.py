@@ -1,4 +1,4 @@
-"""Writes a compressed tar file: for its owner alone, whole or not at all, and over no other file."""
+"""Writes a compressed tar file atomically, readable only by its owner, and overwrites nothing."""
 
 import contextlib
 import errno
@@ -12,7 +12,7 @@ from tempfile import NamedTemporaryFile
 from swarmd.cli.format.tables import utc_now
 from swarmd.errors import InvalidArgumentError
 
-#: The one folder that unpacking makes.
+#: The top-level folder inside the archive.
 _FOLDER = "swarmd-report"
 
 
@@ -42,7 +42,7 @@ def _check_free(file: Path) -> None:
 
 
 def _publish(new: Path, file: Path) -> None:
-    """Unlike a rename, a link fails if the name was taken meanwhile."""
+    """Give the new file its final name.  Unlike a rename, a link fails if that name now exists."""
     try:
         os.link(new, file)
     except OSError as error:

@@ -1,4 +1,4 @@
-"""Asks the daemon for each part of a bug report.  A part that it lacks is named, and the rest goes on."""
+"""Collects the parts of a bug report from the daemon.  A missing part is noted and skipped."""
 
 import json
 import re
@@ -16,10 +16,10 @@ from swarmd.client.http import ApiError, Client, Json
 from swarmd.errors import SwarmError, UnavailableError
 from swarmd.lib.printable import one_line
 
-_EVENTS = 1000
-_LOG_ENTRIES = 5000
-#: So many nodes are asked at a time, and their logs are in memory.
-_AT_ONCE = 8
+_MAX_EVENTS = 1000
+_MAX_LOG_ENTRIES = 5000
+#: The number of nodes whose logs are fetched, and held in memory, at a time.
+_MAX_PARALLEL_LOGS = 8
 _LEFT_OUT = """\
 Left out, on purpose:
 - the data of secrets and configs; join tokens, the unlock key, API tokens, logins, certificates
@@ -37,79 +37,95 @@ mounts in containers, and IP addresses.
 
 
 class _Report:
-    """The parts so far."""
+    """Adds the parts of a report to the archive, and records those that are missing."""
 
     def __init__(self, client: Client, add: Callable[[str, str], None]) -> None:
         self._client = client
         self._add = add
         self._gist = Gist()
         self._files: list[str] = []
-        #: what → the error, which may quote anything
+        #: The error for each missing part.  It is not redacted, and may quote anything.
         self.missing: dict[str, str] = {}
 
     def gather(self, examine: Callable[[], Json]) -> None:
-        """The swarm's objects come first, because other texts keep their names."""
+        """Add all parts.  The swarm's objects come early, so that later texts keep their names."""
         gist = self._gist
-        self._part(
-            "version.json", "of swarmd and the engine", self._get("/version"), allowed.VERSION
+        self._add_part(
+            "version.json",
+            "of swarmd and the engine",
+            self._make_request("/version"),
+            allowed.VERSION,
         )
         about = "the node that was asked, and the swarm's settings"
-        info = self._part("info.json", about, self._get("/info"), allowed.info(gist)) or {}
+        info = (
+            self._add_part("info.json", about, self._make_request("/info"), allowed.info(gist))
+            or {}
+        )
         about = "each node's version of swarmd"
-        levels = self._part("levels.json", about, self._get("/swarmd/versions"), allowed.LEVELS)
-        hostnames = self._objects() if levels else {}
+        levels = self._add_part(
+            "levels.json", about, self._make_request("/swarmd/versions"), allowed.LEVELS
+        )
+        hostnames = self._add_objects() if levels else {}
         if not levels:
             self.missing["the swarm's objects and other nodes"] = self.missing.pop("levels.json")
         gist.learn([info.get("Name", "")])
-        self._part("doctor.json", "the doctor's findings", examine, allowed.doctor(gist))
+        self._add_part("doctor.json", "the doctor's findings", examine, allowed.doctor(gist))
         ids = levels["Nodes"] if levels else [node_logs.SELF]
-        self._logs({key: hostnames.get(key, "") for key in sorted({*ids, *hostnames})})
+        self._add_logs({key: hostnames.get(key, "") for key in sorted({*ids, *hostnames})})
         if not self._files:
             raise UnavailableError(self.missing["version.json"])
-        self._add("README.txt", self._contents())
+        self._add("README.txt", self._format_readme())
 
-    def _get(self, path: str, query: Mapping[str, str] | None = None) -> Callable[[], Any]:
+    def _make_request(self, path: str, query: Mapping[str, str] | None = None) -> Callable[[], Any]:
         return lambda: self._client.get(path, query)
 
-    def _objects(self) -> dict[str, str]:
-        """Add what only the leader answers; the nodes' host names by id."""
+    def _add_objects(self) -> dict[str, str]:
+        """Add the parts that only the leader serves, and return the nodes' host names by id."""
         gist = self._gist
-        nodes = self._part("nodes.json", "the nodes", self._get("/nodes"), allowed.node(gist))
-        if nodes is None:  # each further question would wait for a leader as long
+        nodes = self._add_part(
+            "nodes.json", "the nodes", self._make_request("/nodes"), allowed.node(gist)
+        )
+        if nodes is None:  # Each further request would wait just as long for a leader.
             self.missing["services, tasks, networks, problems and history"] = self.missing[
                 "nodes.json"
             ]
             return {}
         hostnames = {node["ID"]: node.get("Description", {}).get("Hostname", "") for node in nodes}
         gist.learn([*hostnames, *hostnames.values()])
-        asked = self._get("/services", {"status": "1"})
-        services = self._part("services.json", "the services", asked, allowed.service(gist))
+        request = self._make_request("/services", {"status": "1"})
+        services = self._add_part("services.json", "the services", request, allowed.service(gist))
         gist.learn(service["Spec"]["Name"] for service in services or ())
-        asked = self._get("/networks", {"filters": json.dumps({"scope": ["swarm"]})})
-        networks = self._part("networks.json", "the swarm's networks", asked, allowed.NETWORK)
+        request = self._make_request("/networks", {"filters": json.dumps({"scope": ["swarm"]})})
+        networks = self._add_part("networks.json", "the swarm's networks", request, allowed.NETWORK)
         gist.learn(network["Name"] for network in networks or ())
-        self._part("tasks.json", "the tasks", self._get("/tasks"), allowed.task(gist))
-        asked = self._get("/swarmd/volumes", {"sizes": "1"})
-        self._part(
+        self._add_part("tasks.json", "the tasks", self._make_request("/tasks"), allowed.task(gist))
+        request = self._make_request("/swarmd/volumes", {"sizes": "1"})
+        self._add_part(
             "volumes.json",
             "the sizes of volumes, and the ages of old copies",
-            asked,
+            request,
             allowed.VOLUMES,
         )
         about = "what is wrong now; Follows is the Key of a problem's cause"
-        self._part("problems.json", about, self._get("/swarmd/problems"), allowed.problem(gist))
-        asked = self._get("/swarmd/history", {"limit": str(_EVENTS)})
-        self._part("history.json", f"the last {_EVENTS} events", asked, allowed.history(gist))
+        self._add_part(
+            "problems.json", about, self._make_request("/swarmd/problems"), allowed.problem(gist)
+        )
+        request = self._make_request("/swarmd/history", {"limit": str(_MAX_EVENTS)})
+        self._add_part(
+            "history.json", f"the last {_MAX_EVENTS} events", request, allowed.history(gist)
+        )
         return hostnames
 
-    def _part(self, name: str, about: str, ask: Callable[[], Any], shape: allowed.Shape) -> Any:
-        """Add and return what is allowed of an answer; None if there is none."""
+    def _add_part(
+        self, name: str, about: str, request: Callable[[], Any], shape: allowed.Shape
+    ) -> Any:
+        """Add and return the allowed parts of a response, or return None if the request fails."""
         try:
-            found = allowed.kept(ask(), shape)
+            found = allowed.kept(request(), shape)
         except (SwarmError, OSError) as error:
             if isinstance(error, ApiError) and error.status in (401, 403):
                 raise  # a report without the logs would look complete enough to be sent
-            self.missing[name] = _said(error)
+            self.missing[name] = _describe_error(error)
             return None
         self._write(name, about, json_text(found, indent=1) + "\n")
         return found
@@ -118,50 +134,54 @@ class _Report:
         self._add(name, text)
         self._files.append(f"{name}: {about}")
 
-    def _logs(self, hostnames: Mapping[str, str]) -> None:
+    def _add_logs(self, hostnames: Mapping[str, str]) -> None:
         ids = list(hostnames)
-        with ThreadPoolExecutor(_AT_ONCE) as pool:
-            for start in range(0, len(ids), _AT_ONCE):
-                some = ids[start : start + _AT_ONCE]
-                for node_id, found in zip(some, pool.map(self._fetch, some), strict=True):
+        with ThreadPoolExecutor(_MAX_PARALLEL_LOGS) as pool:
+            for start in range(0, len(ids), _MAX_PARALLEL_LOGS):
+                batch = ids[start : start + _MAX_PARALLEL_LOGS]
+                for node_id, found in zip(batch, pool.map(self._fetch_log, batch), strict=True):
                     if isinstance(found, str):
-                        self.missing[f"the log of {_folder(hostnames[node_id], node_id)}"] = found
+                        self.missing[f"the log of {_name_folder(hostnames[node_id], node_id)}"] = (
+                            found
+                        )
                     else:
-                        self._log(node_id, found)
+                        self._add_log(node_id, found)
 
-    def _fetch(self, node_id: str) -> Json | str:
+    def _fetch_log(self, node_id: str) -> Json | str:
         try:
-            return node_logs.fetch(self._client, node_id, {"tail": str(_LOG_ENTRIES)})
+            return node_logs.fetch(self._client, node_id, {"tail": str(_MAX_LOG_ENTRIES)})
         except (SwarmError, OSError) as error:
-            return _said(error)
+            return _describe_error(error)
 
-    def _log(self, node_id: str, found: Json) -> None:
-        folder = f"nodes/{_folder(found.get('Hostname', ''), node_id)}"
-        if "Settings" in found:  # not if the log is from the files of a daemon that does not run
+    def _add_log(self, node_id: str, found: Json) -> None:
+        folder = f"nodes/{_name_folder(found.get('Hostname', ''), node_id)}"
+        if "Settings" in found:
+            # A log that was read from the files of a stopped daemon has no settings.
             about = "its versions and flags"
-            self._part(f"{folder}/daemon.json", about, lambda: found, allowed.DAEMON)
+            self._add_part(f"{folder}/daemon.json", about, lambda: found, allowed.DAEMON)
         entries = (allowed.log_entry(entry, self._gist) for entry in found["Entries"])
         about = f"the last {len(found['Entries'])} entries of its log"
         self._write(f"{folder}/swarmd.log", about, "".join(node_logs.lines(entries)))
 
-    def _contents(self) -> str:
+    def _format_readme(self) -> str:
         missing = [f"{what}: {self._gist(why)}" for what, why in self.missing.items()]
         return (
             f"A report for a bug, made by swarmd {swarmd.__version__}.\n\n"
-            f"Files:\n{_listed(self._files)}\nMissing:\n{_listed(missing or ['nothing'])}\n{_LEFT_OUT}"
+            f"Files:\n{_format_list(self._files)}\n"
+            f"Missing:\n{_format_list(missing or ['nothing'])}\n{_LEFT_OUT}"
         )
 
 
-def _said(error: Exception) -> str:
+def _describe_error(error: Exception) -> str:
     return error.message if isinstance(error, ApiError) else str(error)
 
 
-def _folder(hostname: str, node_id: str) -> str:
-    """A node chooses its own name, which must not become a path."""
+def _name_folder(hostname: str, node_id: str) -> str:
+    """Return a safe folder name.  A node chooses its host name, which must not become a path."""
     return re.sub(r"[^A-Za-z0-9_-]", "_", f"{hostname[:64]}-{node_id[:12]}".lstrip("-"))
 
 
-def _listed(lines: Sequence[str]) -> str:
+def _format_list(lines: Sequence[str]) -> str:
     return "".join(f"- {one_line(line)}\n" for line in lines)
 
 

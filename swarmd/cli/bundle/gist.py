@@ -1,4 +1,4 @@
-"""Keeps of a free text only known phrases and the names of the swarm's objects.
+"""Reduces free text to known phrases and the names of the swarm's objects.
 
 An error may quote anything: a command, the options of a mount, the output of a dump.  No pattern
 finds every password in it.  So what is not listed here becomes "…".
@@ -11,7 +11,7 @@ from collections.abc import Iterable
 
 GAP = "…"
 
-#: Of tasks, updates, nodes, the history and problems; of the engine; of connections.
+#: Phrases from tasks, updates, nodes, the history, problems, the engine and connection errors.
 _PHRASES = """
     created, removed, updated, joined, pending, assigned to, accepted, preparing, ready, starting,
     started, running, complete, completed, finished, shutdown, failed, rejected, orphaned, paused,
@@ -55,7 +55,7 @@ _RAISED = re.compile(r"([ |]*[\w.]*(?:Error|Exception|ExceptionGroup))(?::(.*))?
 
 
 class Gist:
-    """Shortens texts.  It learns the names that the archive has anyway."""
+    """Redacts texts, but keeps the names that the archive contains anyway."""
 
     def __init__(self) -> None:
         self._names: set[str] = set()
@@ -65,7 +65,7 @@ class Gist:
         self._names.update(names)
 
     def __call__(self, text: str) -> str:
-        """`failed to mount … permission denied`."""
+        """Return the gist of a text, such as `failed to mount … permission denied`."""
         kept: list[str] = []
         for piece in _PIECE.finditer(text):
             word = (piece["word"] or "").rstrip(".,:;)")
@@ -77,7 +77,7 @@ class Gist:
         return " ".join(kept)
 
     def of_traceback(self, text: str) -> str:
-        """The places in the code, and each exception's type with the gist of its text."""
+        """Keep a traceback's code locations, and each exception's type with the gist of its text."""
         kept = []
         for line in text.split("\n"):
             if _FRAME.fullmatch(line):

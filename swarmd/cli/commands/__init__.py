@@ -1,5 +1,8 @@
 """A module or folder for each command of `swarmd`; `cli.main` has their table.
 
+`cli.main` imports a command's module only when it is needed.  To keep `--help` and simple commands
+fast, these modules import slow libraries inside the functions that use them.
+
 service/ stack/ swarm/           the large groups
 hosts/                           `node add`, `upgrade` and `reboot`, by ssh
 swarm_mode/                      the move from Docker's Swarm mode, and back
@@ -11,7 +14,7 @@ project                          up and down
 _replacing                       asks before `up` replaces a followed branch or an app
 up_git                           `up --git`, and `--follow-branch`
 app app_catalogue                applications from templates
-status notify                    what is wrong now; who is told of it
+status notify                    current problems, and notifications about them
 registry                         the swarm's logins at registries
 token user_context               credentials of the remote API
 route                            the HTTP routes
@@ -20,7 +23,7 @@ rebuild                          `restore --from`: a swarm and its volumes from 
 pipe                             runs the command of a dump, for the daemon
 network_members                  `network connect` and `disconnect`
 payloads                         what `secret` and `config` have in common
-explain history whatif stats     why, who, what if, and how much
+explain history whatif stats     diagnosis: placement, past events, failures and usage
 rebalance doctor importing       the commands of these names
 backup recover                   backup and restore, and recovery from a lost majority
 docker_cli                       commands that the docker CLI carries out on swarmd's socket
@@ -28,6 +31,6 @@ _old_api                         lets the docker CLI talk to a swarm with an old
 front front_units                make the docker CLI see the swarm without -H
 console console_run              the web console
 version                          the versions of the command, the daemon and the engine
-completion                       scripts for shells, and what they ask for at the tab key
-daemon background                the daemon; its helper processes, and the console's
+completion                       completion scripts for shells, and the answers to them
+daemon background                the daemon, and its and the console's helper processes
 """

@@ -12,18 +12,18 @@ _OLDEST_NEGOTIATED = ApiVersion(1, 44)
 
 
 def fetch_old_version(client: Client) -> str:
-    """The version that the daemon offers, if docker must be told of it; otherwise empty."""
+    """Return the daemon's API version if docker cannot negotiate it, or else an empty string."""
     try:
         response = client.call("GET", "/_ping")
         response.read()
-    except SwarmError:  # docker will say so itself, unless it is only asked for help
+    except SwarmError:  # Docker reports the failure itself, unless it is only asked for help.
         return ""
     offered = parse_version(response.headers.get("api-version", ""))
     return str(offered) if offered and offered < _OLDEST_NEGOTIATED else ""
 
 
 def describe_old_version(version: str) -> str:
-    """The warning for a user of a docker context."""
+    """Return the warning about an old API version for the user of a docker context."""
     return (
         f"The manager's engine has API {version}, for which docker 29.0 to 29.2 are too new. With "
         f"those, run `export {API_VARIABLE}={version}` first."

@@ -1,4 +1,4 @@
-"""Asks for the user's word before a command replaces a followed branch, an app or data."""
+"""Asks for confirmation before a command replaces a followed branch, an app or data."""
 
 import sys
 

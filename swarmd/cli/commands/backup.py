@@ -25,10 +25,10 @@ if TYPE_CHECKING:
 
 _FILE_HELP = "Read the passphrase from the first line of this file"
 _ADDRESS_HELP = 'format: "<ip|interface>[:port]"'
-#: Nothing else protects a backup once it has left the host.
-_SHORTEST_PASSPHRASE = 12
-#: Windows' editors begin a text with it, and show it to nobody.
-_MARK = "\ufeff"
+#: The passphrase is all that protects a backup once it has left the host.
+_MIN_PASSPHRASE_LENGTH = 12
+#: The byte order mark, which editors on Windows put invisibly at the start of a file.
+_BYTE_ORDER_MARK = "\ufeff"
 
 
 @command("backup")
@@ -44,20 +44,20 @@ def backup(session: Session, args: list[str], *, output: str, passphrase_file: s
     del args
     if not output:
         raise InvalidArgumentError("name the file to write with -o FILE")
-    passphrase = _passphrase(passphrase_file, is_new=True)
+    passphrase = _read_passphrase(passphrase_file, is_new=True)
     if output != "-" and _is_same_file(output, passphrase_file):
         raise InvalidArgumentError(
             f"the backup would replace its passphrase in {output}: name another file with -o"
         )
     data = session.client.call("POST", "/swarmd/backup").read()
 
-    from swarmd.wire.backup import SALT_BYTES, State, seal  # noqa: PLC0415 - help is not to wait
+    from swarmd.wire.backup import SALT_BYTES, State, seal  # noqa: PLC0415 - keeps `--help` fast
     from swarmd.wire.packed import unpack  # noqa: PLC0415
 
     state = unpack(data, State)
     sealed = seal(data, passphrase, os.urandom(SALT_BYTES))
     is_file = _write(output, sealed)
-    click.echo(f"{output}: the swarm as of {_moment(state)}", err=not is_file)
+    click.echo(f"{output}: the swarm as of {_format_backup_time(state)}", err=not is_file)
     if not state.is_current:
         click.echo(
             "WARNING: this manager knows no leader: others may know of later changes", err=True
@@ -92,8 +92,8 @@ def restore(session: Session, args: list[str], /, **flags: Any) -> None:
     With --from and --nodes it also restores the data of each slot whose node does not return.
     Built images and the project's folders come from that repository when a task needs them.
     """
-    from swarmd.cli.commands import rebuild  # noqa: PLC0415 - help is not to wait
-    from swarmd.wire.backup import State  # noqa: PLC0415 - help is not to wait
+    from swarmd.cli.commands import rebuild  # noqa: PLC0415 - keeps `--help` fast
+    from swarmd.wire.backup import State  # noqa: PLC0415 - keeps `--help` fast
     from swarmd.wire.packed import unpack  # noqa: PLC0415
 
     session.pin_host()
@@ -117,7 +117,7 @@ def restore(session: Session, args: list[str], /, **flags: Any) -> None:
     }
     session.client.call("POST", "/swarmd/restore", query, body=data).read()
     click.echo(
-        f"The swarm is back as of {_moment(unpack(data, State))}. This node is its only "
+        f"The swarm is back as of {_format_backup_time(unpack(data, State))}. This node is its only "
         "manager.\n\nNodes that were removed since then are members again, and join tokens that "
         "were changed are valid again: remove and rotate them again. The console's users and "
         "their passwords are those of the backup: check 'swarmd user ls'.\n\nTo add managers, run "
@@ -162,39 +162,39 @@ def _rotate_root(client: Client, restore_command: str) -> None:
 
 
 def read_backup(file: Path, passphrase_file: str) -> bytes:
-    """The decrypted state in a backup file.  Raises InvalidArgumentError, or OSError."""
-    from swarmd.wire.backup import check  # noqa: PLC0415 - help is not to wait
+    """Return the decrypted state in a backup file.  Raises InvalidArgumentError or OSError."""
+    from swarmd.wire.backup import check  # noqa: PLC0415 - keeps `--help` fast
 
     sealed = file.read_bytes()
     try:
         check(sealed)
-        return _unsealed(sealed, _passphrase(passphrase_file, is_new=False))
+        return _decrypt(sealed, _read_passphrase(passphrase_file, is_new=False))
     except InvalidArgumentError as error:
         raise InvalidArgumentError(f"{file}: {error}") from error
 
 
-def _unsealed(sealed: bytes, passphrase: str) -> bytes:
-    from swarmd.wire.backup import unseal  # noqa: PLC0415 - help is not to wait
+def _decrypt(sealed: bytes, passphrase: str) -> bytes:
+    from swarmd.wire.backup import unseal  # noqa: PLC0415 - keeps `--help` fast
 
     try:
         return unseal(sealed, passphrase)
     except InvalidArgumentError:
-        # Version 0.2 took the mark at the beginning of a file for a part of the passphrase.
-        return unseal(sealed, _MARK + passphrase)
+        # Version 0.2 treated a file's byte order mark as part of the passphrase.
+        return unseal(sealed, _BYTE_ORDER_MARK + passphrase)
 
 
-def _moment(state: "State") -> str:
-    from swarmd.wire.times import rfc3339  # noqa: PLC0415 - help is not to wait
+def _format_backup_time(state: "State") -> str:
+    from swarmd.wire.times import rfc3339  # noqa: PLC0415 - keeps `--help` fast
 
     return f"{rfc3339(state.as_of)[:19]}Z"
 
 
-def _passphrase(name: str, *, is_new: bool) -> str:
-    """From a file, or asked for; there is no default."""
+def _read_passphrase(name: str, *, is_new: bool) -> str:
+    """Read the passphrase from the file `name`, or else prompt for it.  There is no default."""
     if name:
-        found = text(name).removeprefix(_MARK).split("\n", 1)[0]
+        passphrase = text(name).removeprefix(_BYTE_ORDER_MARK).split("\n", 1)[0]
     elif sys.stdin.isatty():
-        found = click.prompt(
+        passphrase = click.prompt(
             "Passphrase",
             hide_input=True,
             confirmation_prompt=is_new,
@@ -206,14 +206,14 @@ def _passphrase(name: str, *, is_new: bool) -> str:
         raise InvalidArgumentError(
             "there is no terminal to ask for the passphrase: name a file with --passphrase-file"
         )
-    if not found:
+    if not passphrase:
         raise InvalidArgumentError("the passphrase is empty")
-    if is_new and len(found) < _SHORTEST_PASSPHRASE:
+    if is_new and len(passphrase) < _MIN_PASSPHRASE_LENGTH:
         raise InvalidArgumentError(
-            f"the passphrase has fewer than {_SHORTEST_PASSPHRASE} characters: choose a longer one. "
+            f"the passphrase has fewer than {_MIN_PASSPHRASE_LENGTH} characters: choose a longer one. "
             "Earlier backups still open with theirs"
         )
-    return str(found)
+    return str(passphrase)
 
 
 def _is_same_file(first: str, other: str) -> bool:
@@ -221,9 +221,10 @@ def _is_same_file(first: str, other: str) -> bool:
 
 
 def _write(output: str, data: bytes) -> bool:
-    """For its owner alone, and whole or not at all: an earlier backup stays until then.
+    """Write the backup, and return whether it went to a file rather than a pipe or a device.
 
-    False if that is no file, but a pipe or a device.
+    A file is readable only by its owner.  It is written atomically, so a failure leaves an earlier
+    backup intact.
     """
     if output == "-":
         sys.stdout.buffer.write(data)
@@ -231,7 +232,7 @@ def _write(output: str, data: bytes) -> bool:
         return False
     file = Path(output)
     if file.exists() and not file.is_file():
-        with file.open("wb") as stream:  # a folder is refused in the system's words
+        with file.open("wb") as stream:  # For a folder, this raises the system's own error.
             stream.write(data)
         return False
     file = file.resolve()

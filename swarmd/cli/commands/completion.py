@@ -20,12 +20,14 @@ from swarmd.errors import SwarmError
 from swarmd.model.names import NAMESPACE_LABEL
 
 _SHELLS = ("bash", "zsh", "fish")
-#: Longer nobody waits for a word.
-_PATIENCE_S = 1.0
-#: What a shell takes as it stands.  A node names itself: its name must not become a command.
-_PLAIN = re.compile(r"[\w.:@-]+")
+#: Nobody waits longer than this for a completion.
+_TIMEOUT_S = 1.0
+#: Matches the words that a shell takes literally.  A node chooses its own name, which must not
+#: become a command.
+_SHELL_SAFE = re.compile(r"[\w.:@-]+")
 
-_NAMES: Mapping[str, tuple[str, Callable[[Json], str | None]]] = {
+#: For each kind of argument, the API path that lists the objects, and how to get an object's name.
+_NAME_SOURCES: Mapping[str, tuple[str, Callable[[Json], str | None]]] = {
     "CONFIG": ("/configs", lambda config: config["Spec"]["Name"]),
     "NETWORK": ("/networks", lambda network: network["Name"]),
     "NODE": ("/nodes", lambda node: node["Description"]["Hostname"]),
@@ -51,12 +53,12 @@ def completion(session: Session, args: list[str]) -> None:
     del session
     if args[0] not in _SHELLS:
         raise UsageError(f'unknown shell "{args[0]}": there are scripts for bash, zsh and fish', 1)
-    click.echo(_shell(args[0], LazyGroup("swarmd", {}, "")).source(), nl=False)
+    click.echo(_make_shell(args[0], LazyGroup("swarmd", {}, "")).source(), nl=False)
 
 
 def answer(root: LazyGroup, instruction: str) -> int:
     """Print the completions that a shell requested ("bash_complete"); returns the exit code."""
-    shell = _shell(instruction.partition("_")[0], root)
+    shell = _make_shell(instruction.partition("_")[0], root)
     words, incomplete = shell.get_completion_args()
     for item in items(root, words, incomplete):
         click.echo(shell.format_completion(item))
@@ -64,15 +66,15 @@ def answer(root: LazyGroup, instruction: str) -> int:
 
 
 def items(root: LazyGroup, words: list[str], incomplete: str) -> "Iterable[CompletionItem[str]]":
-    """The completions of `incomplete` after `words`."""
-    # bash makes three words of --network=back, the others one.
+    """Yield the completions of `incomplete` after `words`."""
+    # bash splits --network=back into three words, while the other shells pass it as one.
     words = [word for word in words if word != "="]
     incomplete = incomplete.removeprefix("=")
-    before = ""
+    prefix = ""
     if incomplete.startswith("-") and "=" in incomplete:
         flag, _, incomplete = incomplete.partition("=")
         words = [*words, flag]
-        before = f"{flag}="
+        prefix = f"{flag}="
     typed = read(root, words)
     if typed is None:
         return
@@ -80,13 +82,15 @@ def items(root: LazyGroup, words: list[str], incomplete: str) -> "Iterable[Compl
     if wanted.is_file:
         yield CompletionItem(incomplete, type="file")
     try:
-        names = list_names() if typed.flag is SWARM_OPTION else _names(wanted, _find_host(typed))
+        names = (
+            list_names() if typed.flag is SWARM_OPTION else _fetch_names(wanted, _find_host(typed))
+        )
     except (SwarmError, OSError):  # the command itself says what is wrong with its swarm
         names = []
     found = {**wanted.words, **dict.fromkeys(names, "")}
     for word, text in found.items():
         if word.startswith(incomplete) and word not in typed.arguments:
-            yield CompletionItem(before + word, help=text or None)
+            yield CompletionItem(prefix + word, help=text or None)
 
 
 def _find_host(typed: Typed) -> str:
@@ -94,19 +98,19 @@ def _find_host(typed: Typed) -> str:
     return host or open_host(typed.swarm or os.environ.get(SWARM_VARIABLE) or DEFAULT, print_note)
 
 
-def _names(wanted: Expected, host: str) -> list[str]:
-    """Of what there is; none if the daemon is away, slow, or no manager's."""
-    if wanted.named not in _NAMES or host.startswith("ssh://"):  # ssh may ask for a password
+def _fetch_names(wanted: Expected, host: str) -> list[str]:
+    """Return the names of existing objects, or none if the daemon is down, slow or no manager."""
+    if wanted.named not in _NAME_SOURCES or host.startswith("ssh://"):  # ssh may ask for a password
         return []
-    where, name_of = _NAMES[wanted.named]
+    endpoint, get_name = _NAME_SOURCES[wanted.named]
     try:
-        found = [name_of(item) for item in Client(host, _PATIENCE_S).list(where)]
+        found = [get_name(item) for item in Client(host, _TIMEOUT_S).list(endpoint)]
     except (SwarmError, OSError, ValueError, LookupError):
         return []
-    return sorted({name + wanted.suffix for name in found if name and _PLAIN.fullmatch(name)})
+    return sorted({name + wanted.suffix for name in found if name and _SHELL_SAFE.fullmatch(name)})
 
 
-def _shell(name: str, root: LazyGroup) -> ShellComplete:
+def _make_shell(name: str, root: LazyGroup) -> ShellComplete:
     shell = get_completion_class(name)
     assert shell is not None
     return shell(root, {}, "swarmd", COMPLETION_VARIABLE)

@@ -9,7 +9,7 @@ from swarmd.client.http import local_host
 from swarmd.errors import InvalidArgumentError, PreconditionError
 
 
-def _address(text: str) -> tuple[str, int]:
+def _parse_address(text: str) -> tuple[str, int]:
     host, colon, port = text.rpartition(":")
     if not (colon and port.isdecimal() and int(port) < 65536):
         raise InvalidArgumentError("expected IP:PORT, such as 127.0.0.1:9000 or :9443")
@@ -22,7 +22,7 @@ def _address(text: str) -> tuple[str, int]:
 @command("console")
 @click.option(
     "--listen",
-    type=Parsed("address", _address),
+    type=Parsed("address", _parse_address),
     default="127.0.0.1:0",
     help="IP:PORT to listen on (default: a free port of 127.0.0.1)",
 )

@@ -1,4 +1,4 @@
-"""The running `swarmd console`: what it prints, the browser that it opens, and its signals."""
+"""Runs `swarmd console`: prints its links, opens the browser, and handles signals."""
 
 import asyncio
 import contextlib
@@ -24,11 +24,11 @@ def for_owner(
 ) -> None:
     """Serve on the loopback, with one-time links."""
     listener = bind(*listen)
-    address = _address(listener)
+    address = _format_address(listener)
     port = listener.getsockname()[1]
 
     async def serve() -> None:
-        async with serving(host, listener, owner=_owner(), catalogue=catalogue) as access:
+        async with serving(host, listener, owner=_get_owner_name(), catalogue=catalogue) as access:
 
             def link() -> str:
                 return f"http://{address}/#login={access.new_link()}"
@@ -42,8 +42,8 @@ def for_owner(
             if sys.stdin.isatty():
                 click.echo("Press Enter for a new link, Ctrl-C to stop.")
                 _on_enter(lambda: click.echo(f"    {link()}"))
-            with _browser(link) if opens_browser else contextlib.nullcontext():
-                await _until_stopped()
+            with _open_browser(link) if opens_browser else contextlib.nullcontext():
+                await _wait_until_stopped()
 
     asyncio.run(serve())
 
@@ -57,19 +57,19 @@ def for_users(
 
     async def serve() -> None:
         async with serving(host, listener, owner=None, tls=tls, catalogue=catalogue):
-            click.echo(f"The console listens on https://{_address(listener)}/")
+            click.echo(f"The console listens on https://{_format_address(listener)}/")
             click.echo("To add a user, run: swarmd user create --role ROLE NAME")
-            await _until_stopped()
+            await _wait_until_stopped()
 
     asyncio.run(serve())
 
 
-def _address(listener: socket.socket) -> str:
+def _format_address(listener: socket.socket) -> str:
     host, port = listener.getsockname()[:2]
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
-def _owner() -> str:
+def _get_owner_name() -> str:
     try:
         return os.environ.get("SUDO_USER") or pwd.getpwuid(os.getuid()).pw_name
     except KeyError:
@@ -78,7 +78,7 @@ def _owner() -> str:
 
 def _on_enter(call: Callable[[], None]) -> None:
     loop = asyncio.get_running_loop()
-    # In the background, reading then fails instead of stopping the process.
+    # If the process is in the background, this makes a read fail instead of stopping it.
     signal.signal(signal.SIGTTIN, signal.SIG_IGN)
 
     def read() -> None:
@@ -92,7 +92,7 @@ def _on_enter(call: Callable[[], None]) -> None:
 
 
 @contextlib.contextmanager
-def _browser(link: Callable[[], str]) -> Iterator[None]:
+def _open_browser(link: Callable[[], str]) -> Iterator[None]:
     """Open a link through a private file, because every user can read a browser's command line."""
     is_mac = sys.platform == "darwin"
     opener = shutil.which("open" if is_mac else "xdg-open")
@@ -110,7 +110,7 @@ def _browser(link: Callable[[], str]) -> Iterator[None]:
         yield
 
 
-async def _until_stopped() -> None:
+async def _wait_until_stopped() -> None:
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(message)s")
     stopped = asyncio.Event()
     for number in (signal.SIGINT, signal.SIGTERM):

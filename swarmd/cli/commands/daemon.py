@@ -14,20 +14,20 @@ _LEVELS = ("debug", "info", "warning", "error")
 _FORMATS = ("text", "json")
 
 
-def _port(text: str) -> int:
+def _parse_port(text: str) -> int:
     if not (text.isascii() and text.isdecimal() and 0 < int(text) < 1 << 16):
         raise InvalidArgumentError("must be a number from 1 to 65535")
     return int(text)
 
 
-def _size(text: str) -> int:
+def _parse_size(text: str) -> int:
     size = parse.memory(text)
     if size and size < 1 << 20:
         raise InvalidArgumentError("must be 0, or at least 1m")
     return size
 
 
-def _days(text: str) -> int:
+def _parse_days(text: str) -> int:
     if not (text.isascii() and text.isdecimal() and len(text) < 5 and int(text)):
         raise InvalidArgumentError("must be a number from 1 to 9999")
     return int(text)
@@ -50,12 +50,12 @@ def _days(text: str) -> int:
 )
 @click.option(
     "--log-level",
-    type=Parsed("text", lambda text: _one_of(text, _LEVELS)),
+    type=Parsed("text", lambda text: _parse_choice(text, _LEVELS)),
     help='Set the logging level ("debug", "info", "warning", "error") (default "info")',
 )
 @click.option(
     "--log-format",
-    type=Parsed("text", lambda text: _one_of(text, _FORMATS)),
+    type=Parsed("text", lambda text: _parse_choice(text, _FORMATS)),
     help='Set the logging format ("text", "json") (default "text")',
 )
 @click.option(
@@ -78,17 +78,17 @@ def _days(text: str) -> int:
 @switch("--allow-secret-copies", text="Let `docker cp` copy the secrets of tasks on this node")
 @click.option(
     "--encrypted-port",
-    type=Parsed("port", _port),
+    type=Parsed("port", _parse_port),
     help="UDP port for the swarm's encrypted networks (default 51820)",
 )
 @click.option(
     "--kept-logs-size",
-    type=Parsed("bytes", _size),
+    type=Parsed("bytes", _parse_size),
     help="Disk space for the compressed logs of ended tasks; 0 keeps none (default 1g)",
 )
 @click.option(
     "--kept-logs-days",
-    type=Parsed("int", _days),
+    type=Parsed("int", _parse_days),
     help="Days for which the logs of ended tasks are kept (default 14)",
 )
 @click.option(
@@ -102,7 +102,7 @@ def daemon(session: Session, args: list[str], *, host: tuple[str, ...], **flags:
         raise PreconditionError(
             "the daemon needs Linux: install it on a host with `swarmd node add USER@HOST`"
         )
-    # A second of imports, which no other command needs.
+    # These imports take a second, and no other command needs them.
     from swarmd.config import DaemonConfig, KeptLogsConfig  # noqa: PLC0415
     from swarmd.daemon.launch import launch  # noqa: PLC0415
 
@@ -112,7 +112,7 @@ def daemon(session: Session, args: list[str], *, host: tuple[str, ...], **flags:
     sys.exit(launch(DaemonConfig(**given, kept_logs=kept_logs)))
 
 
-def _one_of(text: str, choices: tuple[str, ...]) -> str:
+def _parse_choice(text: str, choices: tuple[str, ...]) -> str:
     if text not in choices:
         raise InvalidArgumentError(f"must be one of {', '.join(choices)}")
     return text

@@ -1,6 +1,6 @@
 """`swarmd exec`, `cp`, `stats` and `top`: run the docker CLI against swarmd's socket.
 
-So they take containers of all nodes: `swarmd exec web.2 sh`.
+Through that socket they reach the containers of all nodes, as in `swarmd exec web.2 sh`.
 """
 
 import json
@@ -57,16 +57,16 @@ class Passed(click.Command):
         if session.host.startswith("https://"):
             with tempfile.TemporaryDirectory() as folder:
                 argv = ["docker", *_remote_flags(session.host, Path(folder)), *command]
-                return _waited_for(subprocess.Popen(argv, executable=program))
+                return _wait_for_exit(subprocess.Popen(argv, executable=program))
         host = local_host(session.host)
         argv = ["docker", "--host", host, *command]
         if host != session.host:
-            return _waited_for(subprocess.Popen(argv, executable=program))
+            return _wait_for_exit(subprocess.Popen(argv, executable=program))
         return os.execv(program, argv)
 
 
 def _resolve_services(session: Session, verb: str, args: list[str]) -> list[str]:
-    """The arguments of `cp`, `top` or `stats`, with a container in place of a service of the project."""
+    """Replace the project's services by their containers in the arguments of `cp`, `top`, `stats`."""
     resolved = []
     for position, arg in enumerate(args):
         name, colon, rest = arg.partition(":")
@@ -78,11 +78,11 @@ def _resolve_services(session: Session, verb: str, args: list[str]) -> list[str]
 
 
 def _remote_flags(host: str, folder: Path) -> list[str]:
-    """The flags by which docker verifies the server and sends the token; their files go in `folder`."""
+    """Return docker's flags to verify the server and send the token.  Their files go in `folder`."""
     server = https.server_at(host)
     headers = {"Authorization": f"Bearer {https.token(host)}"}
     (folder / "config.json").write_text(json.dumps({"HttpHeaders": headers}))
-    # docker asks for the host's name, so it may be shown the operator's certificate.
+    # docker connects by the host's name, so the server may present the operator's certificate.
     roots = folder / "ca.pem"
     roots.write_bytes(f"{server.root}\n".encode() + read_roots())
     name, port = server.address
@@ -91,8 +91,11 @@ def _remote_flags(host: str, folder: Path) -> list[str]:
     return ["--config", str(folder), "--host", address, *tls]
 
 
-def _waited_for(docker: "subprocess.Popen[bytes]") -> int:
-    """Its status, as a shell tells it.  This process only keeps the tunnel or the files meanwhile."""
+def _wait_for_exit(docker: "subprocess.Popen[bytes]") -> int:
+    """Wait for docker to exit, and return its status as a shell reports it.
+
+    Meanwhile this process only keeps the tunnel or the temporary files alive.
+    """
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # the terminal sends it to docker, too
     signal.signal(signal.SIGTERM, lambda *_: docker.terminate())
     status = docker.wait()

@@ -16,7 +16,7 @@ from swarmd.errors import InvalidArgumentError, PreconditionError, SwarmError, U
 from swarmd.lib.printable import one_line
 
 PROBLEM = "problem"
-_PATIENCE_S = 5.0
+_TIMEOUT_S = 5.0
 
 
 @command("doctor")
@@ -41,7 +41,7 @@ def doctor(session: Session, args: list[str], /, **flags: Any) -> int:
     """
     del args
     if flags["bundle"] is not None:
-        return _bundle(session.client, flags)
+        return _write_bundle(session.client, flags)
     report = _examine(session.client, flags)
     if flags["json"]:
         click.echo(json.dumps(report, indent=4, ensure_ascii=False))
@@ -56,20 +56,21 @@ def _examine(client: Client, flags: Json) -> Json:
     try:
         return client.get("/swarmd/doctor", {"local": "1"} if flags["local"] else None)
     except (UnavailableError, ApiError) as error:
-        # systemd's socket refuses for a daemon that cannot start.  That reason is the diagnosis, but
-        # a bug report needs the host's check too.
+        # If the daemon cannot start, its systemd socket answers with the reason.  That is diagnosis
+        # enough, but a bug report also needs the check of the host.
         if isinstance(error, ApiError) and not (flags["bundle"] and is_away(client, error)):
             raise
         if not client.host.startswith("unix://") or _is_swarmd(flags["engine"]):
-            raise  # the wrong address: a check of this host would blame the swarmd that runs here
+            # The address is wrong, and a check of this host would blame the swarmd that runs here.
+            raise
         if sys.platform != "linux":
             raise  # this machine is only a client, so there is no host to check
-        if os.geteuid():  # an engine and a kernel that refuse this user would look ill
+        if os.geteuid():  # Without root, the engine and the kernel would seem to be broken.
             raise PreconditionError("only root can check this host: sudo swarmd doctor") from error
-        return _of_this_host(flags["engine"], str(error))
+        return _examine_this_host(flags["engine"], str(error))
 
 
-def _bundle(client: Client, flags: Json) -> int:
+def _write_bundle(client: Client, flags: Json) -> int:
     from swarmd.cli.bundle.gather import write_bundle  # noqa: PLC0415 - seldom wanted
 
     if flags["json"] or flags["local"]:
@@ -85,20 +86,20 @@ def _bundle(client: Client, flags: Json) -> int:
 
 
 def told(report: Json) -> str:
-    """The report as text: each problem, with its fix below it."""
+    """Format the report as text: each problem, with its fix below it."""
     lines = []
     if not report["Findings"]:
         lines.append(f"{', '.join(report['Nodes'])}: nothing is wrong.")
     for finding in report["Findings"]:
-        of = f"{finding['Node']}: " if finding["Node"] else ""
-        lines.append(f"{finding['Severity'].upper():8} {of}{finding['Text']}")
+        prefix = f"{finding['Node']}: " if finding["Node"] else ""
+        lines.append(f"{finding['Severity'].upper():8} {prefix}{finding['Text']}")
         if finding["Remedy"]:
             lines.append(f"{'':8} try: {finding['Remedy']}")
-    if in_line := report.get("InLine"):  # which older daemons do not tell
+    if in_line := report.get("InLine"):  # Older daemons do not report this.
         lines.append(
             f"{', '.join(in_line)}: swarmd's networks, DNS records and port rules are up to date."
         )
-    # Other hosts say part of it.
+    # Parts of the text come from other hosts, so control characters are escaped.
     return "".join(f"{one_line(line)}\n" for line in lines)
 
 
@@ -119,13 +120,13 @@ def say_worst(session: Session) -> None:
 def _is_swarmd(engine: str) -> bool:
     """Whether swarmd answers on the engine's socket, as after `swarmd front on`."""
     try:
-        return Client(f"unix://{engine.removeprefix('unix://')}", _PATIENCE_S).is_swarmd()
+        return Client(f"unix://{engine.removeprefix('unix://')}", _TIMEOUT_S).is_swarmd()
     except (SwarmError, OSError):
         return False
 
 
-def _of_this_host(engine: str, reason: str) -> Json:
-    """What a daemon would see here, where none runs."""
+def _examine_this_host(engine: str, reason: str) -> Json:
+    """Run the daemon's checks of this host in this process, because no daemon answers."""
     import asyncio  # noqa: PLC0415 - other commands are quicker without
 
     from swarmd.api.extensions.doctor_report import report  # noqa: PLC0415
@@ -135,6 +136,6 @@ def _of_this_host(engine: str, reason: str) -> Json:
     path = engine.removeprefix("unix://")
     state_dir = DaemonConfig().state_dir
     found: Json = json.loads(json.dumps(report([asyncio.run(examine_this_host(path, state_dir))])))
-    silent = {"Node": "", "Severity": "warning", "Text": f"{reason.partition('. ')[0]}."}
-    found["Findings"].append({**silent, "Remedy": "systemctl enable --now swarmd"})
+    no_daemon = {"Node": "", "Severity": "warning", "Text": f"{reason.partition('. ')[0]}."}
+    found["Findings"].append({**no_daemon, "Remedy": "systemctl enable --now swarmd"})
     return found

@@ -13,11 +13,12 @@ from swarmd.cli.format.tasks import last_lines_hint, tells_of_failure
 from swarmd.client.http import quoted
 from swarmd.lib.printable import one_line
 
-#: So many nodes that say the same are named.
-_NAMED = 8
-#: Rows of the table of nodes and filters, and nodes named in one row.
-_ROWS = 20
-_ROW_NAMES = 3
+#: The most names that are printed for a group of nodes with the same reasons.
+_MAX_NAMES = 8
+#: The most rows in the table of nodes and filters.
+_MAX_ROWS = 20
+#: The most nodes that are named in one row of that table.
+_MAX_NAMES_PER_ROW = 3
 
 
 @command("explain", "SERVICE", count=(1, 1))
@@ -51,12 +52,12 @@ def _print(found: Json, lines: Iterator[str], *, is_json: bool) -> None:
 
 
 def task_lines(found: Json, now: float) -> Iterator[str]:
-    """A task's explanation as human-readable lines."""
+    """Yield a task's explanation as human-readable lines."""
     where = f" on {found['Hostname']}" if found["Hostname"] else ""
     yield f"{found['Name']} ({short_id(found['ID'])}): {found['State']}{where}."
     if found["Placement"]:
         yield from ("", "Why this node:", *(f"  {reason}" for reason in found["Placement"]))
-    yield from _obstacles(found)
+    yield from _describe_obstacles(found)
     yield from ("", "History of its slot:")
     ages = [age(event["Time"], now) for event in found["Events"]]
     width = max(map(len, ages))
@@ -67,16 +68,16 @@ def task_lines(found: Json, now: float) -> Iterator[str]:
 
 
 def told(found: Json, now: float = 0) -> Iterator[str]:
-    """A service's explanation as human-readable lines."""
+    """Yield a service's explanation as human-readable lines."""
     name = found["Service"]
     wanted = found["Wanted"]
     running = found["Running"]
     waiting = found["Waiting"]
-    yield from _summary(found)
+    yield from _summarize(found)
     if found.get("Cause"):
         yield f"Main cause: {found['Cause']}"
-    yield from _obstacles(found)
-    yield from _failures(found, now or utc_now())
+    yield from _describe_obstacles(found)
+    yield from _describe_failures(found, now or utc_now())
     if found["Failures"] or (found.get("Cause") and running < wanted and not waiting):
         yield from ("", f"Its output: swarmd service logs {name}")
         crashes = [failure for failure in found["Failures"] if failure.get("Task")]
@@ -94,7 +95,7 @@ def told(found: Json, now: float = 0) -> Iterator[str]:
         yield from ("", "Its routes:", *(f"  {line}" for line in found["RouteProblems"]))
 
 
-def _failures(found: Json, now: float) -> Iterator[str]:
+def _describe_failures(found: Json, now: float) -> Iterator[str]:
     earlier = "replaced versions" if found.get("Completed") is None else "earlier runs"
     for is_replaced, failures in groupby(
         found["Failures"], lambda failure: failure.get("IsReplaced")
@@ -107,16 +108,16 @@ def _failures(found: Json, now: float) -> Iterator[str]:
             yield f"  {times}{where}{when}: {failure['Text']}"
 
 
-def _obstacles(found: Json) -> Iterator[str]:
+def _describe_obstacles(found: Json) -> Iterator[str]:
     refusals = [refusal for node in found["Nodes"] for refusal in node["Refusals"]]
     if refusals and all(refusal.get("Gaps") for refusal in refusals):
         yield from ("", "Why each node cannot run a task:")
         yield from (f"  {line}".rstrip() for line in _gap_table(found["Nodes"]))
     elif found["Nodes"]:
         yield from ("", "Why each node cannot run a task:")
-        for reasons, nodes in _by_reasons(found["Nodes"]):
-            more = f" and {len(nodes) - _NAMED} more" if len(nodes) > _NAMED else ""
-            yield f"  {', '.join(nodes[:_NAMED])}{more}"
+        for reasons, nodes in _group_by_reasons(found["Nodes"]):
+            more = f" and {len(nodes) - _MAX_NAMES} more" if len(nodes) > _MAX_NAMES else ""
+            yield f"  {', '.join(nodes[:_MAX_NAMES])}{more}"
             yield from (
                 f"    {reason}"
                 for reason in reasons or ("no obstacle: the task is about to be assigned",)
@@ -129,8 +130,8 @@ def _obstacles(found: Json) -> Iterator[str]:
 
 
 def _gap_table(nodes: list[Json]) -> Iterator[str]:
-    """A column for each filter that refuses, and a row for each group of equal nodes."""
-    haves = [
+    """Yield a table with a column for each refusing filter, and a row for each group of like nodes."""
+    gaps_per_node = [
         {
             (gap["Filter"], gap["Need"]): gap["Have"]
             for refusal in node["Refusals"]
@@ -138,21 +139,25 @@ def _gap_table(nodes: list[Json]) -> Iterator[str]:
         }
         for node in nodes
     ]
-    columns = list(dict.fromkeys(column for have in haves for column in have))
+    columns = list(dict.fromkeys(column for gaps in gaps_per_node for column in gaps))
     groups: dict[tuple[str, ...], list[str]] = {}
-    for node, have in zip(nodes, haves, strict=True):
-        cells = tuple(have.get(column, "ok") for column in columns)
+    for node, gaps in zip(nodes, gaps_per_node, strict=True):
+        cells = tuple(gaps.get(column, "ok") for column in columns)
         groups.setdefault(cells, []).append(node["Hostname"])
     rows = list(zip(("", "a task needs"), *columns, strict=True))
-    for cells, names in list(groups.items())[:_ROWS]:
-        more = f" and {len(names) - _ROW_NAMES} more" if len(names) > _ROW_NAMES else ""
-        rows.append((", ".join(names[:_ROW_NAMES]) + more, *cells))
+    for cells, names in list(groups.items())[:_MAX_ROWS]:
+        more = (
+            f" and {len(names) - _MAX_NAMES_PER_ROW} more"
+            if len(names) > _MAX_NAMES_PER_ROW
+            else ""
+        )
+        rows.append((", ".join(names[:_MAX_NAMES_PER_ROW]) + more, *cells))
     yield from table([list(map(one_line, row)) for row in rows]).splitlines()
-    if len(groups) > _ROWS:
+    if len(groups) > _MAX_ROWS:
         yield "To see the other nodes, use --json."
 
 
-def _counts(found: Json) -> Iterator[str]:
+def _describe_counts(found: Json) -> Iterator[str]:
     name = found["Service"]
     running = found["Running"]
     waiting = found["Waiting"]
@@ -172,8 +177,8 @@ def _counts(found: Json) -> Iterator[str]:
             yield f"To run it now: swarmd service run {name}"
 
 
-def _summary(found: Json) -> Iterator[str]:
-    yield from _counts(found)
+def _summarize(found: Json) -> Iterator[str]:
+    yield from _describe_counts(found)
     if auto := found.get("Autoscaling"):
         why = f" because {auto['Why']}" if auto["Why"] else ""
         yield f"Autoscaled to {auto['Replicas']}{why}."
@@ -194,8 +199,8 @@ def _summary(found: Json) -> Iterator[str]:
         yield "Its last update was rolled back."
 
 
-def _by_reasons(nodes: list[Json]) -> Iterator[tuple[tuple[str, ...], list[str]]]:
-    """Nodes that say the same, together."""
+def _group_by_reasons(nodes: list[Json]) -> Iterator[tuple[tuple[str, ...], list[str]]]:
+    """Yield each distinct list of refusals with the names of the nodes that have it."""
     groups: dict[tuple[str, ...], list[str]] = {}
     for node in nodes:
         reasons = tuple(refusal["Text"] for refusal in node["Refusals"])

@@ -22,8 +22,8 @@ from swarmd.errors import NotPermittedError, PreconditionError, SwarmError, Unav
 
 _UNITS = Path("/etc/systemd/system")
 _PROXIES = ("/usr/lib/systemd/systemd-socket-proxyd", "/lib/systemd/systemd-socket-proxyd")
-#: A socket that somebody holds and nobody serves is silent.
-_PATIENCE_S = 10.0
+#: A request needs a timeout, because a socket that is held open but not served never answers.
+_TIMEOUT_S = 10.0
 _CONTEXT = "swarmd"
 
 
@@ -41,12 +41,12 @@ def on(session: Session, args: list[str]) -> None:
     proxy = next((proxy for proxy in _PROXIES if Path(proxy).exists()), "")
     if not proxy:
         raise PreconditionError("systemd-socket-proxyd is missing: install systemd's package")
-    _finish_what_begins()
+    _ignore_interrupts()
     try:
         for name, text in units(str(_UNITS), proxy).items():
             _write(_UNITS / name, text)
         _systemctl("daemon-reload")
-        # One order to systemd, which carries it out whatever becomes of this process.
+        # This is a single job for systemd, which completes it even if this process dies.
         _systemctl("restart", "swarmd.service")
         _check_swarmd()
     except (SwarmError, OSError) as error:
@@ -58,7 +58,7 @@ def on(session: Session, args: list[str]) -> None:
     click.echo(
         f"swarmd answers on {DOCKER}: the docker command sees the swarm. `swarmd front off` undoes it."
     )
-    _name_holders("can control the swarm once they are restarted")
+    _print_holders("can control the swarm once they are restarted")
 
 
 @command("off")
@@ -69,10 +69,10 @@ def off(session: Session, args: list[str]) -> None:
     if not (_UNITS / SCRIPT).exists():
         click.echo("swarmd is not in front of the engine: nothing to do.")
         return
-    _finish_what_begins()
+    _ignore_interrupts()
     _undo()
     click.echo("The engine answers on its own socket again.")
-    _name_holders("may get no answer on it until they are restarted")
+    _print_holders("may get no answer on it until they are restarted")
 
 
 @command("context")
@@ -87,19 +87,19 @@ def context(session: Session, args: list[str]) -> None:
             "there is no docker command here: install docker.io or docker-ce-cli"
         )
     host = session.client.host
-    user = _name_of_user()
+    user = _get_user_name()
     if host.startswith("https://"):
         raise PreconditionError(
             "a docker context cannot hold a token: ask for the archive of `swarmd user context`"
         )
-    _check_way(session.client, user)
+    _check_access(session.client, user)
     host = resolve_host(host)
     if re.fullmatch("ssh://[^/]+/?", host):
         # Without a path, docker would reach the engine there.
         host = host.rstrip("/") + API_HOST.removeprefix("unix://")
     verb = "create" if _run("docker", "context", "inspect", _CONTEXT).returncode else "update"
-    _checked("docker", "context", verb, _CONTEXT, "--docker", f"host={host}")
-    _checked("docker", "context", "use", _CONTEXT)
+    _run_checked("docker", "context", verb, _CONTEXT, "--docker", f"host={host}")
+    _run_checked("docker", "context", "use", _CONTEXT)
     click.echo(
         f"The docker command of {user} sees the swarm. `docker context use default` undoes it."
     )
@@ -110,23 +110,23 @@ def context(session: Session, args: list[str]) -> None:
 
 
 def remarks(environment: Mapping[str, str], user: str) -> list[str]:
-    """Warnings if a variable overrides the context, or sudo made it for another user."""
-    told = [
+    """Return warnings if a variable overrides the context, or sudo made it for another user."""
+    warnings = [
         f"{name} is set and overrides the context: unset it."
         for name in ("DOCKER_HOST", "DOCKER_CONTEXT")
         if environment.get(name)
     ]
     caller = environment.get("SUDO_USER", user)
     if caller != user:
-        told.append(
+        warnings.append(
             f"The docker command of {caller} does not: run `swarmd context` without sudo as that "
             "user."
         )
-    return told
+    return warnings
 
 
 def holders(containers: Iterable[Json]) -> list[str]:
-    """The names of the containers that mount Docker's socket."""
+    """Return the names of the containers that mount Docker's socket."""
     return sorted(
         container["Names"][0].removeprefix("/")
         for container in containers
@@ -134,15 +134,15 @@ def holders(containers: Iterable[Json]) -> list[str]:
     )
 
 
-def _name_of_user() -> str:
+def _get_user_name() -> str:
     try:
         return pwd.getpwuid(os.geteuid()).pw_name
     except KeyError:
         return str(os.geteuid())
 
 
-def _check_way(client: Client, user: str) -> None:
-    """Raises SwarmError, with a way out, if the docker command would get no answer."""
+def _check_access(client: Client, user: str) -> None:
+    """Raise SwarmError, with a remedy, if the docker command would get no answer."""
     try:
         client.get("/version")
     except UnavailableError as error:
@@ -179,7 +179,7 @@ def _check_engine() -> None:
             "`swarmd context`"
         )
     try:
-        Client(f"unix://{DOCKER}", _PATIENCE_S).get("/version")
+        Client(f"unix://{DOCKER}", _TIMEOUT_S).get("/version")
     except (SwarmError, OSError) as error:
         raise PreconditionError(
             f"no engine answers on {DOCKER}, where the docker command connects: {error}. Start it "
@@ -193,39 +193,40 @@ def _check_engine() -> None:
 
 
 def _check_swarmd() -> None:
-    if not Client(f"unix://{DOCKER}", _PATIENCE_S).is_swarmd():
+    if not Client(f"unix://{DOCKER}", _TIMEOUT_S).is_swarmd():
         raise UnavailableError(
             f"swarmd did not take over {DOCKER}, and the engine has it again: `journalctl -u swarmd` "
             "says why"
         )
 
 
-def _finish_what_begins() -> None:
-    """Ctrl-C and a lost terminal end neither this process nor a systemctl that it runs."""
+def _ignore_interrupts() -> None:
+    """Ignore Ctrl-C and a lost terminal, in this process and in each systemctl that it runs."""
     for number in (signal.SIGINT, signal.SIGHUP):
         signal.signal(number, signal.SIG_IGN)
 
 
 def _write(path: Path, text: str) -> None:
-    """All of it or nothing, whenever this ends.  Only root may change it, whatever the umask is."""
+    """Write a file atomically.  Only root may change it, whatever the umask is."""
     path.parent.mkdir(mode=0o755, exist_ok=True)
-    half = path.with_name(f".{path.name}.half")
-    half.touch(mode=0o644)
-    half.write_text(text)
-    half.replace(path)
+    temporary = path.with_name(f".{path.name}.half")
+    temporary.touch(mode=0o644)
+    temporary.write_text(text)
+    temporary.replace(path)
 
 
 def _undo() -> None:
-    """From any state in between, too; after each step Docker's socket has somebody who answers."""
+    """Remove the units, even a partial installation.  Docker's socket is served after each step."""
     if (_UNITS / SCRIPT).exists():
-        _checked("/bin/sh", str(_UNITS / SCRIPT), "ends")
+        _run_checked("/bin/sh", str(_UNITS / SCRIPT), "ends")
     for name in reversed(DROP_INS):
         (_UNITS / name).unlink(missing_ok=True)
-        with contextlib.suppress(OSError):  # an administrator's files are there, too
+        with contextlib.suppress(OSError):  # The folder may also hold an administrator's files.
             (_UNITS / name).parent.rmdir()
     _systemctl("daemon-reload")
     _run("systemctl", "stop", SOCKET, FALLBACK)
-    # It held the socket all the same, and knows the engine's by the name that goes.
+    # Restart swarmd, which still holds the socket, and reaches the engine by a link that is about
+    # to be removed.
     restarted = _run("systemctl", "try-restart", "swarmd.service")
     for name in NAMES:
         Path("/run", name).unlink(missing_ok=True)
@@ -235,19 +236,19 @@ def _undo() -> None:
     _raise_if_failed(restarted)
 
 
-def _name_holders(what: str) -> None:
-    """Who has mounted a file keeps it, whatever its path has become."""
+def _print_holders(what: str) -> None:
+    """Name the containers that mount Docker's socket.  They keep the old file when the link changes."""
     with contextlib.suppress(SwarmError, OSError):  # without an engine, no container runs
-        found = holders(Client(f"unix://{DOCKER}", _PATIENCE_S).list("/containers/json"))
+        found = holders(Client(f"unix://{DOCKER}", _TIMEOUT_S).list("/containers/json"))
         if found:
             click.echo(f"These containers have it mounted, and {what}: {', '.join(found)}")
 
 
 def _systemctl(*argv: str) -> None:
-    _checked("systemctl", *argv)
+    _run_checked("systemctl", *argv)
 
 
-def _checked(*argv: str) -> None:
+def _run_checked(*argv: str) -> None:
     _raise_if_failed(_run(*argv))
 
 

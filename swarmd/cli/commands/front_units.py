@@ -27,17 +27,17 @@ DROP_INS = (
 #: In /run: stable links to the engine's and swarmd's sockets, a flag that swarmd serves, a lock.
 NAMES = ("docker-engine.sock", "docker-swarmd.sock", "docker-swarmd.serves", "docker-swarmd.lock")
 
-_ENGINE_S, _OURS, _SERVES, _LOCK = NAMES
-_HEAD = "# Written by `swarmd front on`; `swarmd front off` removes it.\n"
+_ENGINE_LINK, _SWARMD_LINK, _SERVES, _LOCK = NAMES
+_HEADER = "# Written by `swarmd front on`; `swarmd front off` removes it.\n"
 
 
 def script(run: str) -> str:
-    """The shell script that points Docker's socket in `run` at swarmd or at the engine.
+    """Return the shell script that points Docker's socket in `run` at swarmd or at the engine.
 
     swarmd's unit calls it with `serves` and `ends`, the engine's with `begins` and `began`.
     """
-    return f"""{_HEAD}set -e
-docker={run}/docker.sock engine={run}/{_ENGINE_S} ours={run}/{_OURS} serves={run}/{_SERVES}
+    return f"""{_HEADER}set -e
+docker={run}/docker.sock engine={run}/{_ENGINE_LINK} ours={run}/{_SWARMD_LINK} serves={run}/{_SERVES}
 # Whoever can open the lock can hold it, and keep the engine from starting.
 umask 077
 exec 9>{run}/{_LOCK}
@@ -73,7 +73,7 @@ fi
 
 
 def units(folder: str, proxy: str) -> Mapping[str, str]:
-    """The files for `folder`, by name, ordered so that a partial installation does no harm.
+    """Return the files for `folder` by name, ordered so that a partial installation does no harm.
 
     `proxy` is the program that passes connections on.
     """
@@ -82,7 +82,7 @@ def units(folder: str, proxy: str) -> Mapping[str, str]:
 Description=Docker's socket, answered by swarmd
 
 [Socket]
-ListenStream=/run/{_OURS}
+ListenStream=/run/{_SWARMD_LINK}
 # Until it gets the rights of the engine's.
 SocketMode=0600
 FileDescriptorName={FRONT}
@@ -99,12 +99,12 @@ StartLimitIntervalSec=0
 
 [Service]
 Sockets={SOCKET}
-ExecStart={proxy} /run/{_ENGINE_S}
+ExecStart={proxy} /run/{_ENGINE_LINK}
 Restart=on-failure
 RestartSec=1
 """
-    # The engine starts, whatever becomes of these.
-    engine_s_socket = f"""[Socket]
+    # The "-" lets the engine start even if these commands fail.
+    engine_socket = f"""[Socket]
 ExecStartPost=-+{run} began
 """
     engine = f"""[Unit]
@@ -123,7 +123,7 @@ StartLimitIntervalSec=0
 
 [Service]
 Type=notify
-Environment=SWARMD_ENGINE=unix:///run/{_ENGINE_S}
+Environment=SWARMD_ENGINE=unix:///run/{_ENGINE_LINK}
 ExecStartPre={run} ends
 # First: it would take connections that it cannot finish.
 ExecStartPost=-/bin/systemctl stop {FALLBACK}
@@ -132,5 +132,5 @@ ExecStopPost=-{run} ends
 ExecStopPost=-/bin/systemctl --no-block start {FALLBACK}
 """
     texts = {SOCKET: front, FALLBACK: fallback}
-    texts |= zip(DROP_INS, (engine_s_socket, engine, swarmd), strict=True)
-    return {SCRIPT: script("/run")} | {name: _HEAD + text for name, text in texts.items()}
+    texts |= zip(DROP_INS, (engine_socket, engine, swarmd), strict=True)
+    return {SCRIPT: script("/run")} | {name: _HEADER + text for name, text in texts.items()}

@@ -17,17 +17,17 @@ from swarmd.errors import InvalidArgumentError
 from swarmd.lib.printable import one_line
 from swarmd.model.names import shorten_built_images
 
-#: Events in one request.
-_PAGE = 1_000
+#: The most events that one request fetches.
+_PAGE_SIZE = 1_000
 _HEADING = ("TIME", "BY", "OBJECT", "EVENT")
-#: The leader's own principals, as users know them.
+#: The names under which the leader's internal principals are shown.
 _PRINCIPALS = {
     "control": "leader",
     "membership": "leader",
     "volume operations": "leader",
     "dispatcher": "-",
 }
-#: For `--at`: list of the response → heading → field
+#: The tables of `--at`.  For each list in the response, this maps the headings to the fields.
 _TABLES = {
     "Nodes": {"NODE": "Name", "STATUS": "State", "AVAILABILITY": "Availability", "ROLE": "Role"},
     "Services": {
@@ -74,12 +74,12 @@ def history(session: Session, args: list[str], /, **flags: Any) -> None:
         found = session.client.get("/swarmd/history/state", query)
         text = state_text(found)
     else:
-        found = _events(session.client, query, _count(flags["tail"]))
+        found = _fetch_events(session.client, query, _parse_tail(flags["tail"]))
         text = events_text(found)
     click.echo(json.dumps(found, indent=4, ensure_ascii=False) if flags["json"] else text)
 
 
-def _count(text: str) -> float:
+def _parse_tail(text: str) -> float:
     if text == "all":
         return float("inf")
     if not text.isdecimal() or not float(text):
@@ -87,11 +87,11 @@ def _count(text: str) -> float:
     return float(text)
 
 
-def _events(client: Client, query: Mapping[str, str], count: float) -> Json:
+def _fetch_events(client: Client, query: Mapping[str, str], count: float) -> Json:
     """Fetch pages backwards until there are `count` events or no more."""
     events: list[Json] = []
     while True:
-        limit = str(int(min(_PAGE, count - len(events))))
+        limit = str(int(min(_PAGE_SIZE, count - len(events))))
         before = {"before": str(events[0]["Number"])} if events else {}
         page = client.get("/swarmd/history", {**query, **before, "limit": limit})
         events[:0] = page["Events"]
@@ -100,43 +100,43 @@ def _events(client: Client, query: Mapping[str, str], count: float) -> Json:
 
 
 def events_text(found: Json) -> str:
-    """The events as a table, each followed by its changed fields."""
+    """Format the events as a table, each followed by its changed fields."""
     if not found["Events"]:
-        return f"No matching events. The history begins at {_local(found['Since'])}."
-    rows = [row for event in found["Events"] for row in _rows(event)]
-    text = _table([_HEADING, *rows])
-    if failed := [
+        return f"No matching events. The history begins at {_local_time(found['Since'])}."
+    rows = [row for event in found["Events"] for row in _format_rows(event)]
+    text = _format_table([_HEADING, *rows])
+    failed = [
         event for event in found["Events"] if event["Kind"] == "task" and tells_of_failure(event)
-    ]:
-        text += (
-            f"\n\n{one_line(failed[-1]['Name'])} failed last. {last_lines_hint(failed[-1]['ID'])}"
-        )
+    ]
+    if failed:
+        last = failed[-1]
+        text += f"\n\n{one_line(last['Name'])} failed last. {last_lines_hint(last['ID'])}"
     if found["HasMore"]:
         return f"{text}\n\nThere are older events. To see them, use --tail all."
     if parse_time(found["TasksSince"]) > parse_time(found["Events"][0]["Time"]):
-        return f"{text}\n\nEvents of tasks before {_local(found['TasksSince'])} were dropped."
+        return f"{text}\n\nEvents of tasks before {_local_time(found['TasksSince'])} were dropped."
     return text
 
 
 def events_table(events: Sequence[Json]) -> str:
-    """One row for each event."""
-    return _table([_HEADING, *(next(_rows(event)) for event in events)])
+    """Format the events as a table with one row each, without their changed fields."""
+    return _format_table([_HEADING, *(next(_format_rows(event)) for event in events)])
 
 
 def name_principal(principal: str) -> str:
-    """A user of a host's socket goes by the name alone.  JSON has the whole principal."""
+    """Shorten the principal of a unix socket's user to the user's name.  JSON output keeps it all."""
     if not principal.endswith("@unix"):
         return principal
     name = re.sub(r"\(uid=\d+\)$", "", principal.removesuffix("@unix"))
     return re.sub(r"\buid=0$", "root", name) or "a local user"
 
 
-def _rows(event: Json) -> Iterator[Sequence[str]]:
+def _format_rows(event: Json) -> Iterator[Sequence[str]]:
     why = f", because {event['Reason']['Text']}" if event["Reason"] else ""
     who = _PRINCIPALS.get(event["Principal"]) or name_principal(event["Principal"])
     if event["Kind"] == "node" and who.endswith(event["ID"]):
         who = "the node"
-    yield _local(event["Time"]), who, f"{event['Kind']} {event['Name']}", event["Text"] + why
+    yield _local_time(event["Time"]), who, f"{event['Kind']} {event['Name']}", event["Text"] + why
     for field in event["Fields"]:
         name = field["Field"]
         before = field["Before"]
@@ -150,7 +150,7 @@ def _rows(event: Json) -> Iterator[Sequence[str]]:
 
 
 def state_text(found: Json) -> str:
-    """A past state as one table for each kind of object."""
+    """Format a past state as one table for each kind of object."""
     tables = []
     for kind, columns in _TABLES.items():
         rows = [
@@ -158,18 +158,20 @@ def state_text(found: Json) -> str:
             for row in sorted(found[kind], key=lambda row: natural_key(row["Name"]))
         ]
         if rows:
-            tables.append(_table([list(columns), *rows]))
-    parts = [f"The swarm at {_local(found['At'])}:", *(tables or ["No matching objects."])]
+            tables.append(_format_table([list(columns), *rows]))
+    parts = [f"The swarm at {_local_time(found['At'])}:", *(tables or ["No matching objects."])]
     if not found["HasTasks"]:
-        parts.append(f"Tasks are not shown: their history begins at {_local(found['TasksSince'])}.")
+        parts.append(
+            f"Tasks are not shown: their history begins at {_local_time(found['TasksSince'])}."
+        )
     return "\n\n".join(parts)
 
 
-def _table(rows: Sequence[Sequence[str]]) -> str:
+def _format_table(rows: Sequence[Sequence[str]]) -> str:
     cells = [[one_line(shorten_built_images(cell)) for cell in row] for row in rows]
     lines = table(cells).splitlines()
     return "\n".join(line.rstrip() for line in lines)
 
 
-def _local(time: str) -> str:
+def _local_time(time: str) -> str:
     return f"{datetime.fromtimestamp(parse_time(time), UTC).astimezone():%Y-%m-%d %H:%M:%S}"

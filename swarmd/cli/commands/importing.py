@@ -21,7 +21,7 @@ from swarmd.importing.swarm import Lists, import_swarm
 from swarmd.lib.printable import one_line
 from swarmd.model.labels import TASK_ID_LABEL
 
-_PATIENCE_S = 60.0
+_TIMEOUT_S = 60.0
 _SUFFIXES = (".yml", ".yaml", ".json")
 
 
@@ -67,10 +67,10 @@ def import_(  # noqa: PLR0913 - one for each flag
     if swarm:
         import_swarm(result, _read_swarm(engine or _default_engine(session.host)), stack or "")
     else:
-        import_files(result, [(name, text(name)) for given in args for name in _files(given)])
+        import_files(result, [(name, text(name)) for given in args for name in _list_files(given)])
         result.steps += [
             f"Name the subdirectory {folder} too if you want its files imported."
-            for folder in _skipped(args)
+            for folder in _list_skipped_folders(args)
         ]
     content = stack_file(result)
     if output == STDIN:
@@ -91,21 +91,24 @@ def import_(  # noqa: PLR0913 - one for each flag
     click.echo("\n".join(map(one_line, lines)))
 
 
-def _files(name: str) -> list[str]:
+def _list_files(name: str) -> list[str]:
     if not Path(name).is_dir():
         return [name]
     return sorted(str(f) for f in Path(name).iterdir() if f.suffix.lower() in _SUFFIXES)
 
 
-def _skipped(names: list[str]) -> list[Path]:
-    """Subdirectories with unread files.  As with kubectl, they may be for other environments."""
+def _list_skipped_folders(names: list[str]) -> list[Path]:
+    """Return the subdirectories whose files are not read.  They may be for other environments.
+
+    kubectl skips them too.
+    """
     given = {Path(name) for name in names if Path(name).is_dir()}
     files = (file for folder in given for file in folder.glob("[!.]*/*"))
     return sorted({file.parent for file in files if file.suffix.lower() in _SUFFIXES} - given)
 
 
 def _default_engine(own_host: str) -> str:
-    """The engine that DOCKER_HOST names, unless that is swarmd.  Tells the user which it is."""
+    """Return and print the engine to read: that of DOCKER_HOST, unless that is unset or swarmd."""
     host = os.environ.get("DOCKER_HOST", "")
     has_tls = host.startswith("tcp://") and os.environ.get("DOCKER_TLS_VERIFY")
     if has_tls or (host and not host.startswith(("unix://", "tcp://"))):
@@ -127,14 +130,14 @@ def _default_engine(own_host: str) -> str:
 
 def _is_swarmd(host: str) -> bool:
     try:
-        return Client(host, _PATIENCE_S).is_swarmd()
+        return Client(host, _TIMEOUT_S).is_swarmd()
     except (ApiError, UnavailableError, ValueError):
         return False  # reading the swarm reports the cause
 
 
 def _read_swarm(host: str) -> Lists:
     try:
-        engine = Client(host, _PATIENCE_S)
+        engine = Client(host, _TIMEOUT_S)
         return read_objects(engine) | {"containers": _read_containers(engine)}
     except (ApiError, UnavailableError, ValueError, RecursionError) as error:
         cause = str(error).replace("swarmd daemon", "Docker daemon")
@@ -148,7 +151,8 @@ def _read_containers(engine: Client) -> list[Json]:
     try:
         return engine.list("/containers/json", {"all": "1", **filters({"label": [TASK_ID_LABEL]})})
     except ApiError:
-        return []  # a proxy may hide them, and then a step warns of anonymous volumes
+        # A proxy may hide them.  One of the printed steps then warns of anonymous volumes.
+        return []
 
 
 def _write(file: Path, content: str, stack: Stack) -> None:

@@ -46,8 +46,8 @@ _INGRESS_WARNING = (
 )
 
 
-def _with_addresses(made: Command) -> Command:
-    """The flags that say which addresses a network has."""
+def _add_address_flags(create_command: Command) -> Command:
+    """Add the flags that configure a network's addresses."""
     for names, text in (
         ("--subnet", "Subnet in CIDR format that represents a network segment"),
         ("--ip-range", "Allocate container ip from a sub-range"),
@@ -55,14 +55,14 @@ def _with_addresses(made: Command) -> Command:
         ("--aux-address", "Auxiliary IPv4 or IPv6 addresses used by Network driver"),
         ("--ipam-opt", "Set IPAM driver specific options"),
     ):
-        made.params.append(click.Option([names], multiple=True, help=text))
-    made.params.append(
+        create_command.params.append(click.Option([names], multiple=True, help=text))
+    create_command.params.append(
         click.Option(["--ipam-driver"], default="default", help="IP Address Management Driver")
     )
-    return made
+    return create_command
 
 
-@_with_addresses
+@_add_address_flags
 @command("create", "NETWORK", count=(1, 1))
 @click.option(
     "-d",
@@ -82,18 +82,18 @@ def _with_addresses(made: Command) -> Command:
 @click.option("--config-from", default="", help="The network from which to copy the configuration")
 def create(session: Session, args: list[str], /, **flags: Any) -> None:
     """Create a network."""
-    answer = session.client.post("/networks/create", _wanted(args[0], flags))
+    answer = session.client.post("/networks/create", _build_create_request(args[0], flags))
     assert isinstance(answer, dict)
     if answer.get("Warning"):
         click.echo(one_line(f"WARNING: {answer['Warning']}"), err=True)
     click.echo(answer["Id"])
 
 
-def _wanted(name: str, flags: dict[str, Any]) -> Json:
-    """The NetworkCreate."""
+def _build_create_request(name: str, flags: dict[str, Any]) -> Json:
+    """Build the body of `POST /networks/create`."""
     from swarmd.cli.flags.ipam import pools  # noqa: PLC0415 - keep `ls` lean
 
-    # A configuration belongs to its engine, as every local network does.
+    # A config-only network belongs to one engine, like every local network.
     is_local = flags["config_only"] or flags["scope"] == "local"
     optional = {
         "EnableIPv4": flags["ipv4"],
@@ -101,9 +101,9 @@ def _wanted(name: str, flags: dict[str, Any]) -> Json:
         "ConfigFrom": {"Network": flags["config_from"]} if flags["config_from"] else None,
     }
     addresses = pools(
-        _split(flags["subnet"]),
-        _split(flags["ip_range"]),
-        _split(flags["gateway"]),
+        _split_commas(flags["subnet"]),
+        _split_commas(flags["ip_range"]),
+        _split_commas(flags["gateway"]),
         key_values(flags["aux_address"]),
     )
     return {
@@ -125,7 +125,7 @@ def _wanted(name: str, flags: dict[str, Any]) -> Json:
     }
 
 
-def _split(given: Sequence[str]) -> list[str]:
+def _split_commas(given: Sequence[str]) -> list[str]:
     return [part.strip() for text in given for part in text.split(",")]
 
 
@@ -224,6 +224,6 @@ def prune(session: Session, args: list[str], *, force: bool, filter_: Sequence[s
 
 
 def _is_confirmed(question: str) -> bool:
-    """Whether the user typed `y`; the end of the input is a no."""
+    """Ask, and return whether the user typed `y`.  The end of the input counts as no."""
     click.echo(f"{question} [y/N] ", nl=False)
     return sys.stdin.readline().strip().lower() == "y"

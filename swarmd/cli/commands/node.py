@@ -1,4 +1,4 @@
-"""`swarmd node`: the machines of the swarm, and what they may do."""
+"""`swarmd node`: lists, inspects, updates and removes the swarm's nodes."""
 
 import contextlib
 import json
@@ -31,7 +31,7 @@ from swarmd.lib.printable import one_line
 from swarmd.model.settings import STANDBY, wanted_managers
 from swarmd.model.storage.data_labels import OLD_COPY
 
-#: A daemon that needs longer for one call of `vacate` hangs.
+#: If one call of `vacate` takes longer than this, the daemon is considered hung.
 _VACATE_CALL_TIMEOUT_S = 60
 _COLUMNS = (
     "{{.ID}} {{if .Self}}*{{else}} {{ end }}\t{{.Hostname}}\t{{.Status}}\t{{.Availability}}"
@@ -87,7 +87,7 @@ def ls(
 
 
 def _with_versions(session: Session, rows: Sequence[Row]) -> list[Row]:
-    """The cells are empty for a node that has not described itself yet."""
+    """Add the version columns.  They are empty for a node that has not described itself yet."""
     try:
         known = session.client.get("/swarmd/versions")["Nodes"]
     except ApiError as error:
@@ -109,26 +109,26 @@ def _with_versions(session: Session, rows: Sequence[Row]) -> list[Row]:
 
 
 def node_row(node: Json, info: Json) -> Row:
-    """A node's columns; `info` is the `Swarm` part of /info."""
+    """Return a node's columns.  `info` is the `Swarm` part of /info."""
     description = node.get("Description", {})
     manager = node.get("ManagerStatus") or {}
-    standing = "leader" if manager.get("Leader") else manager.get("Reachability", "")
+    manager_status = "leader" if manager.get("Leader") else manager.get("Reachability", "")
     if not manager and _is_standby(node, info):
-        standing = "standby"
+        manager_status = "standby"
     return {
         "ID": node["ID"],
         "Self": node["ID"] == info.get("NodeID"),
         "Hostname": description.get("Hostname", ""),
         "Status": capitalized(node.get("Status", {}).get("State", "")),
         "Availability": capitalized(node.get("Spec", {}).get("Availability", "")),
-        "ManagerStatus": capitalized(standing),
+        "ManagerStatus": capitalized(manager_status),
         "EngineVersion": description.get("Engine", {}).get("EngineVersion", ""),
         "TLSStatus": _tls_status(description.get("TLSInfo"), info),
     }
 
 
 def _is_standby(node: Json, info: Json) -> bool:
-    """It becomes a manager when one is lost."""
+    """Whether the node is set to become a manager when one is lost."""
     swarm = (info.get("Cluster") or {}).get("Spec", {}).get("Labels") or {}
     is_named = (node.get("Spec", {}).get("Labels") or {}).get(STANDBY) == "yes"
     return is_named and wanted_managers(swarm) > 0
@@ -154,7 +154,7 @@ def ps(session: Session, args: list[str], *, filter_: Sequence[str], **shape: bo
     for reference in args or ["self"]:
         try:
             wanted = parsed_filters(filter_)
-            wanted.setdefault("node", []).append(_found(session, reference)["ID"])
+            wanted.setdefault("node", []).append(_resolve_node(session, reference)["ID"])
             tasks += session.client.list("/tasks", filters(wanted))
         except SwarmError as error:
             problems.append(error)
@@ -182,7 +182,7 @@ def inspect(session: Session, args: list[str], *, format_: str, pretty: bool) ->
 
     inspect_all(
         args,
-        lambda reference: _found(session, reference),
+        lambda reference: _resolve_node(session, reference),
         format_=format_,
         value_of=node_value,
         pretty=pretty_node if pretty else None,
@@ -216,6 +216,8 @@ def update(
         spec |= {"Role": role} if role is not None else {}
         return spec | ({"Availability": availability} if availability is not None else {})
 
+    # A change that takes something away must not guess which of two nodes with the same name is
+    # meant.
     takes_away = (
         role not in (None, "manager")
         or availability not in (None, "active")
@@ -229,7 +231,7 @@ def update(
 
 
 def _warn_of_stranded_slots(session: Session, node_id: str, name: str) -> None:
-    """Docker and older daemons know of no homes."""
+    """Warn of the sticky slots whose data is on the node.  Docker and older daemons report none."""
     homes = (session.client.find(OPERATIONS) or {}).get("Homes", ())
     if slots := sorted(home["Slot"] for home in homes if home["NodeID"] == node_id):
         warning = (
@@ -280,7 +282,7 @@ def rm(session: Session, args: list[str], *, force: bool) -> None:
 
 
 def _fetch_losses(session: Session) -> dict[tuple[str, str], str]:
-    """The text of each loss, by its slot and node.  Docker and older daemons know of none."""
+    """Return the text of each data loss, by slot and node.  Docker and older daemons report none."""
     if isinstance(session.client, PlannedClient):
         return {}  # the plan shows what becomes of the slots
     try:
@@ -304,7 +306,8 @@ def vacate(session: Session, args: list[str], *, engine: bool) -> None:
     query = {"engine": "1"} if engine else {}
 
     def call() -> Json:
-        # systemd would kill the unit that this command stops, and the engine signal the tasks again.
+        # Extend the unit's stop timeout.  Otherwise systemd would kill it, and the engine would
+        # signal the tasks a second time.
         with contextlib.suppress(OSError):
             systemd.tell(f"EXTEND_TIMEOUT_USEC={_VACATE_CALL_TIMEOUT_S * 1_000_000}")
         return dict(json.loads(session.client.call("POST", "/swarmd/node/vacate", query).read()))
@@ -342,11 +345,11 @@ def _change_role(session: Session, references: Sequence[str], role: str, done: s
         click.echo(done.format(reference))
 
 
-def _found(session: Session, reference: str) -> Json:
-    """The node; "self" is the one that answers."""
+def _resolve_node(session: Session, reference: str) -> Json:
+    """Fetch a node. "self" is the node that answers the request."""
     if reference == "self":
         reference = session.client.get("/info")["Swarm"]["NodeID"]
         if not reference:
-            session.client.list("/nodes")  # whose refusal says why: no swarm, or a worker
+            session.client.list("/nodes")  # This fails with the reason: no swarm, or a worker.
             raise PreconditionError("node ID not found in /info")
     return fetch_node(session.client, reference, prefers_living=True)

@@ -1,4 +1,4 @@
-"""`swarmd node logs`: the log of a node's daemon.  Following it is asking again each second."""
+"""`swarmd node logs`: prints the log of a node's daemon.  `--follow` polls once a second."""
 
 import json
 import math
@@ -22,8 +22,8 @@ from swarmd.errors import (
 from swarmd.lib.printable import one_line
 
 SELF = "self"
-_AGAIN_S = 1.0
-_NANO = 10**9
+_POLL_INTERVAL_S = 1.0
+_NANOS_PER_SECOND = 10**9
 
 
 @command("logs", "[NODE]", count=(0, 1))
@@ -42,7 +42,7 @@ def logs(session: Session, args: list[str], *, follow: bool, since: str, tail: s
     node = args[0] if args else SELF
     count = tail.lstrip("0")
     query = {"since": parse.moment("since", since)} if since else {}
-    # With `--tail 0`, the newest entry tells where to go on.
+    # With `--tail 0`, one entry is still fetched, to learn where following starts.
     found = fetch(client, node, query if tail == "all" else {**query, "tail": count or "1"})
     if note := found.get("Note"):
         click.echo(note, err=True)
@@ -58,7 +58,7 @@ def _follow(client: Client, node: str, query: Mapping[str, str], last: int) -> N
 
     for page in poll(
         fetch_next,
-        interval_s=_AGAIN_S,
+        interval_s=_POLL_INTERVAL_S,
         max_outage_s=math.inf,
         on_outage=lambda error: click.echo(one_line(f"Waiting for the node. {error}"), err=True),
     ):
@@ -72,7 +72,10 @@ def _print(text: Iterable[str]) -> None:
 
 
 def fetch(client: Client, node: str, query: Mapping[str, str]) -> Json:
-    """A node's log as the API gives it.  If this host's daemon is away, `Entries` and a `Note`."""
+    """Fetch a node's log from the API.
+
+    If this host's daemon is down, read its files instead, and return only `Entries` and a `Note`.
+    """
     try:
         return client.get(path("swarmd", "nodes", node, "logs"), query)
     except SwarmError as error:
@@ -81,7 +84,7 @@ def fetch(client: Client, node: str, query: Mapping[str, str]) -> Json:
                 "this daemon is too old to show logs: upgrade it, or run `journalctl -u swarmd` on "
                 "the node"
             ) from error
-        if node == SELF and is_away(client, error) and (found := _from_files(query)):
+        if node == SELF and is_away(client, error) and (found := _read_from_files(query)):
             return found
         raise
 
@@ -92,8 +95,8 @@ def is_away(client: Client, error: SwarmError) -> bool:
     return client.host.startswith("unix://") and (is_refused or isinstance(error, UnavailableError))
 
 
-def _from_files(query: Mapping[str, str]) -> Json | None:
-    """None if the usual state directory has no log."""
+def _read_from_files(query: Mapping[str, str]) -> Json | None:
+    """Read the log from the default state directory, or return None if that has none."""
     import msgspec  # noqa: PLC0415 - other commands are quicker without
 
     from swarmd.config import DaemonConfig  # noqa: PLC0415
@@ -106,7 +109,7 @@ def _from_files(query: Mapping[str, str]) -> Json | None:
         entries = log_files.read(
             state_dir,
             after=int(query.get("after", 0)),
-            since=int(min(float(query.get("since", 0)), _NANO**2) * _NANO),
+            since=int(min(float(query.get("since", 0)), _NANOS_PER_SECOND**2) * _NANOS_PER_SECOND),
             tail=int(query["tail"]) if "tail" in query else None,
         )
     except PermissionError as error:
@@ -118,18 +121,18 @@ def _from_files(query: Mapping[str, str]) -> Json | None:
 
 
 def lines(entries: Iterable[Json], last: int = 0) -> Iterator[str]:
-    """The entries as printable lines.  `last` is the number of the entry before them."""
+    """Yield the entries as printable lines.  `last` is the number of the entry before them."""
     for entry in entries:
         if last and (lost := entry["Number"] - last - 1) > 0:
             yield f"({lost} lost here: the disk was full or slow, or the log grew too fast)\n"
         last = entry["Number"]
         fields = "".join(f" {key}={value}" for key, value in entry["Fields"].items())
         level = entry["Level"].upper()
-        yield one_line(f"{_time(entry['TimeNano'])} {level} {entry['Event']}{fields}") + "\n"
+        yield one_line(f"{_format_time(entry['TimeNano'])} {level} {entry['Event']}{fields}") + "\n"
         if entry["Traceback"]:  # indented, so that no line of it looks like an entry
             yield from (f"    {one_line(line)}\n" for line in entry["Traceback"].split("\n"))
 
 
-def _time(at_ns: int) -> str:
-    seconds, nanos = divmod(min(max(at_ns, 0), 1 << 63), _NANO)
+def _format_time(at_ns: int) -> str:
+    seconds, nanos = divmod(min(max(at_ns, 0), 1 << 63), _NANOS_PER_SECOND)
     return f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%dT%H:%M:%S}.{nanos // 10**6:03}Z"

@@ -1,4 +1,4 @@
-"""`swarmd notify`: who is told when something is wrong."""
+"""`swarmd notify`: manages the receivers that are notified of problems."""
 
 import sys
 from typing import Any
@@ -38,7 +38,7 @@ def add(session: Session, args: list[str], /, **flags: Any) -> None:
     name, address = args
     body = {
         "Name": name,
-        "Address": _from_stdin() if address == "-" else address,
+        "Address": _read_address() if address == "-" else address,
         "Severity": flags["severity"],
         "Stacks": list(flags["stack"]),
         "LogLines": flags["log_lines"],
@@ -52,7 +52,7 @@ def add(session: Session, args: list[str], /, **flags: Any) -> None:
     )
 
 
-def _from_stdin() -> str:
+def _read_address() -> str:
     if sys.stdin.isatty():
         return str(click.prompt("Address", hide_input=True, err=True)).strip()
     try:
@@ -84,16 +84,17 @@ def mute(session: Session, args: list[str], *, duration: int) -> None:
 
     Afterwards they are told of what is still wrong.  Heartbeats go on.
     """
-    click.echo(f"Muted for {duration_text(duration)}: {_muted(session, args, duration)}")
+    click.echo(f"Muted for {duration_text(duration)}: {_set_mute(session, args, duration)}")
 
 
 @command("unmute", "[NAME...]", count=(0, None))
 def unmute(session: Session, args: list[str]) -> None:
     """End a mute early."""
-    click.echo(f"Not muted: {_muted(session, args, 0)}")
+    click.echo(f"Not muted: {_set_mute(session, args, 0)}")
 
 
-def _muted(session: Session, names: list[str], duration: int) -> str:
+def _set_mute(session: Session, names: list[str], duration: int) -> str:
+    """Mute the receivers for `duration`, or unmute them with 0, and return their names."""
     answer = session.client.post(f"{_RECEIVERS}/mute", {"Names": names, "Duration": duration})
     assert isinstance(answer, dict)
     if not answer["Names"]:
@@ -107,14 +108,19 @@ def ls(session: Session, _args: list[str], *, json: bool) -> None:
     """List the receivers, without their addresses."""
     found = session.client.list(_RECEIVERS)
     rows = [
-        (receiver["Name"], receiver["Service"], _gets(receiver), _state(receiver))
+        (
+            receiver["Name"],
+            receiver["Service"],
+            _describe_subscription(receiver),
+            _describe_state(receiver),
+        )
         for receiver in found
     ]
     heading = ("NAME", "SERVICE", "GETS", "STATE")
     click.echo(json_text(found, indent=4) if json else table([heading, *rows]).rstrip("\n"))
 
 
-def _gets(receiver: Json) -> str:
+def _describe_subscription(receiver: Json) -> str:
     if receiver["Heartbeat"]:
         return f"a heartbeat every {duration_text(receiver['Heartbeat'])}"
     text = "critical problems" if receiver["Severity"] == "critical" else "all problems"
@@ -122,7 +128,7 @@ def _gets(receiver: Json) -> str:
     return text + (f", with {receiver['LogLines']} log lines" if receiver["LogLines"] else "")
 
 
-def _state(receiver: Json) -> str:
+def _describe_state(receiver: Json) -> str:
     until = receiver["MutedUntil"]
     waiting = receiver["Waiting"]
     parts = (

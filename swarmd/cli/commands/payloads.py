@@ -116,8 +116,11 @@ def post(  # noqa: PLR0913 - a released signature
     drivers: Mapping[str, str],
     generator: str = "",
 ) -> None:
-    """Create a secret or config (`kind`) and print its id; `drivers`: member → name or ""."""
-    spec: Json = {"Name": name, "Labels": key_values(labels), "Data": _encoded(data)}
+    """Create a secret or config (`kind`) and print its id.
+
+    `drivers` maps a field of the spec, such as "Templating", to a driver's name, or to "" for none.
+    """
+    spec: Json = {"Name": name, "Labels": key_values(labels), "Data": _encode(data)}
     spec |= {member: {"Name": driver} for member, driver in drivers.items() if driver}
     spec |= {"Generator": generator} if generator else {}
     _check_template(kind, spec, data)
@@ -133,10 +136,10 @@ def post(  # noqa: PLR0913 - a released signature
 
 
 def _replace_data(client: Client, kind: str, reference: str, data: bytes) -> None:
-    """Give a secret or config (`kind`) new data; the rest of it stays.  Prints what was named."""
-    name = name_of(client, kind, reference)  # an id may be that of earlier data
+    """Replace only the data of a secret or config (`kind`), and print the reference."""
+    name = name_of(client, kind, reference)  # The id may be that of an earlier revision.
     found = client.get(path(f"{kind}s", name))
-    spec = {**found["Spec"], "Data": _encoded(data)}
+    spec = {**found["Spec"], "Data": _encode(data)}
     _check_template(kind, spec, data)
     version = str(found["Version"]["Index"])
     client.post(path(f"{kind}s", found["ID"], "update"), spec, {"version": version})
@@ -144,22 +147,22 @@ def _replace_data(client: Client, kind: str, reference: str, data: bytes) -> Non
 
 
 def _check_template(kind: str, spec: Json, data: bytes) -> None:
-    """Raise InvalidArgumentError for a template that no task could get."""
+    """Raise InvalidArgumentError if the data is an invalid template."""
     if spec.get("Templating"):
         from swarmd.wire.templates import check_payload  # noqa: PLC0415 - keep `ls` lean
 
         check_payload(data, is_secret=kind == "secret")
 
 
-def _encoded(data: bytes) -> str:
-    """Bytes as the API's JSON carries them."""
+def _encode(data: bytes) -> str:
+    """Encode bytes as the API's JSON carries them."""
     return base64.b64encode(data).decode()
 
 
 def _print_list(
     client: Client, kind: str, filter_: Sequence[str], columns: str, *, format_: str, is_quiet: bool
 ) -> None:
-    """The objects of a kind by name; `columns` is the default table."""
+    """Print the objects of a kind, sorted by name.  `columns` is the default table."""
     found = client.list(f"/{kind}s", filters(parsed_filters(filter_)))
     found.sort(key=lambda item: natural_key(item["Spec"]["Name"]))
     now = utc_now()
@@ -181,7 +184,7 @@ def _row(kind: str, found: Json, now: float) -> Row:
 
 
 def driver_name(spec: Json) -> str:
-    """The name of a secret's external driver; empty if the swarm stores the data."""
+    """Return the name of a secret's external driver, or "" if the swarm stores the data."""
     return str((spec.get("Driver") or {}).get("Name", ""))
 
 

@@ -57,15 +57,15 @@ from swarmd.model.deployment.project import Source
 from swarmd.model.deployment.rollout import PullPolicy
 
 
-def _project(flags: Mapping[str, Any], *, needs_files: bool = True) -> Project:
-    checkout: Project | None = flags.get("checkout")  # of --git
+def _find_project(flags: Mapping[str, Any], *, needs_files: bool = True) -> Project:
+    checkout: Project | None = flags.get("checkout")  # `--git` passes its checkout here.
     return checkout or find(Asked.from_flags(flags), os.environ, _warn, needs_files=needs_files)
 
 
 def _open_project(
     session: Session, flags: Mapping[str, Any], *, needs_files: bool = True
 ) -> tuple[Project, Client]:
-    project = _project(flags, needs_files=needs_files)
+    project = _find_project(flags, needs_files=needs_files)
     session.follow_pin(project.pin)
     return project, session.client
 
@@ -132,7 +132,7 @@ def up(session: Session, names: list[str], /, **flags: Any) -> int:
     With --dry-run, the exit status is 0 if nothing would change, and 2 if something would.
     """
     request = _read_request(names, flags)
-    project = _project(flags)
+    project = _find_project(flags)
 
     def deploy(session: Session) -> int:
         printer = ProjectPrinter(FileNames(project.name), is_verbose=flags["verbose"])
@@ -150,6 +150,7 @@ def _deploy(
     session: Session,
     printer: ProjectPrinter,
 ) -> int:
+    """Plan, confirm and deploy the project to one swarm, wait for it, and return the exit status."""
     terms = terms_of(flags["message"], is_atomic=False, timeout=0)
     client = session.client
     plan, outcome = _show_plan(client, project, request, flags, printer)
@@ -167,7 +168,7 @@ def _deploy(
     deadline = functools.cache(lambda: Deadline(timeout / 1e9 or math.inf))
 
     def wait(sent: Deployment, copies: PendingCopies) -> None:
-        deadline()  # it begins now
+        deadline()  # The first call starts the timeout.
         if is_for_run:
             copies.leave_to_leader()
 
@@ -199,7 +200,7 @@ def _deploy(
         restarted = replace(sent, revision=None)
         wait_for(client, restarted, is_quiet=True, timeout=timeout, is_brief=not printer.is_verbose)
         click.echo("The data is in the pool, and the services run again.")
-    if sent.revision:  # of the images that it has seen, the plan has told
+    if sent.revision:  # The plan has already warned about the images that it could inspect.
         _warn_of_unnamed_volumes(client, plan.specs, sent.unknown_images, printer)
     if not is_for_run:
         if hint := retry(lambda: describe_missing_backups(client, sent.stack)):
@@ -215,7 +216,10 @@ def _show_plan(
     flags: Mapping[str, Any],
     printer: ProjectPrinter,
 ) -> tuple[ProjectPlan, Json | None]:
-    """Plan and rehearse, so that the leader's warnings come first too.  A dry run has an outcome."""
+    """Plan, rehearse and print the deployment.  Return the plan, and its outcome in a dry run.
+
+    The rehearsal lets the leader's warnings appear before anything changes.
+    """
     request = _add_source(client, project, request, flags)
     warnings = list[str]()
     outcome = None
@@ -223,10 +227,11 @@ def _show_plan(
     title = f"Project {project.name}"
     try:
         plan = plan_project(client, project, request, warnings.append)
-        if is_for_run := flags.get("is_for_run", False):
+        is_for_run = flags.get("is_for_run", False)
+        if is_for_run:
             plan.check_payloads_unchanged()
         warnings += plan.list_warnings()
-        if flags["dry_run"] or flags["replace"]:  # else the user is asked
+        if flags["dry_run"] or flags["replace"]:  # Otherwise `_ask_about_conflicts` asks the user.
             conflict = plan.take_over.describe_conflict() if plan.take_over else ""
             warnings[:0] = filter(None, (conflict, one_line(describe_undone_edits(plan))))
         if flags["dry_run"]:
@@ -234,7 +239,8 @@ def _show_plan(
         else:
             plan.rehearse(plan.specs, warnings.append)
     except SwarmError:
-        if plan and not plan.take_over:  # whose lines would read as if Compose had been stopped
+        if plan and not plan.take_over:
+            # A take-over's plan would read as if Compose had been stopped.
             printer.print_plan(title, plan, warnings)
         for warning in warnings:  # one of them may explain the refusal
             printer.warn(warning)
@@ -248,7 +254,7 @@ def _show_plan(
 
 
 def _ask_about_conflicts(plan: ProjectPlan) -> None:
-    """Only the user may choose between Compose's and the swarm's data, or drop the console's edits."""
+    """Ask before Compose's data replaces the swarm's, or the console's edits are dropped."""
     if plan.take_over and (conflict := plan.take_over.describe_conflict()):
         advice = one_line(plan.take_over.origin.advise_swarm_data())
         confirm(f"{conflict}. {advice}", "go on with Compose's data", "--replace")
@@ -259,7 +265,10 @@ def _ask_about_conflicts(plan: ProjectPlan) -> None:
 def _add_source(
     client: Client, project: Project, request: Request, flags: Mapping[str, Any]
 ) -> Request:
-    """A commit of the followed project is the same source.  Any other needs the user's word."""
+    """Return the request with the deployed project, and ask if this would replace its source.
+
+    A commit of the followed project counts as the same source.
+    """
     deployed = fetch_project(client, project.name)
     if not deployed.is_replaced_by(Source.FILES, flags.get("commit_source")):
         return replace(request, source=deployed.source, deployed=deployed)
@@ -446,7 +455,8 @@ def _remove_with_volumes(
     listed = swarm.volumes()
     named, spared = scope.split_volumes(swarm)
     handover = fetch_project(client, stack).handover
-    if is_returned := bool(handover and handover.is_returned):
+    is_returned = bool(handover and handover.is_returned)
+    if is_returned:
         click.echo("Docker Compose has the project's data, so only old copies are deleted.")
         named = [volume for volume in named if volume["State"] == "old copy"]
     volumes = list(skip_foreign_volumes(stack, named, PRINTED))
@@ -468,7 +478,8 @@ def _remove_with_volumes(
     declared = loaded.model["services"] if loaded else ()
     names = [name_in(stack, name) for name in declared]
     forget_homes(client, swarm, names, volumes, kept, scope.list_kept_homes(spared))
-    # With only its name, an app is removed although a former version has left a volume.
+    # If `down` has only the project's name, a spared volume does not keep the app's record: a
+    # former version may have left it.
     has_remains = bool(kept or scope.staying or (spared and scope.are_its_files))
     if not has_remains:
         remove_app_record(client, stack, PRINTED)

@@ -44,13 +44,13 @@ from swarmd.wire.backup import State
 from swarmd.wire.packed import pack, unpack
 from swarmd.wire.times import rfc3339
 
-_POLL_S = 0.5
+_POLL_INTERVAL_S = 0.5
 #: A swarm that stopped saving its state this long before another is no longer offered as a choice.
 _TWIN_SILENCE = 7 * 24 * HOUR
 
 
 def saved_state(location: str, secret_file: str, at: str) -> bytes:
-    """The swarm's state in a repository.  Raises SwarmError, or OSError."""
+    """Return the swarm's state from a repository.  Raises SwarmError or OSError."""
     location = LOCATION.parse("--from", location)
     repository = _find_repository(location, secret_file)
     restic = Restic()
@@ -77,11 +77,15 @@ def saved_state(location: str, secret_file: str, at: str) -> bytes:
     data = asyncio.run(restic.read(repository, found["ID"]))
     if not (at and found["ID"].startswith(at)):
         _check_twins(data, listed[: backups.index(found) + 1], location)
-    return _pointed_to(data, location)
+    return _set_backup_location(data, location)
 
 
 def _check_twins(data: bytes, states: Sequence[Backup], location: str) -> None:
-    """Raise if the last of `states`, which is `data`, may be another swarm's than the user means."""
+    """Raise if several swarms have recently saved to this location, so that the user must choose.
+
+    `data` is the content of the last of `states`.  Older states of other swarms only cause a
+    warning.
+    """
     chosen = states[-1]
     cluster = restore(unpack(data, State).slices).cluster
     rivals = list_rival_states(find_ancestry(cluster), states) if cluster else []
@@ -120,7 +124,7 @@ def _format_time(at: Timestamp) -> str:
 
 
 def find_volume_time(location: str, secret_file: str, at: str) -> str:
-    """Return the `--at` for the volumes of the state that `at` names, since they have other ids.
+    """Return the `--at` for the volumes that go with the state `at`.  Their backups have other ids.
 
     A swarm's last state goes with its last backups, and an earlier one with those up to its time.
     """
@@ -131,7 +135,7 @@ def find_volume_time(location: str, secret_file: str, at: str) -> str:
     states = list(backups_among(snapshots, ""))
     chosen = next((state for state in reversed(states) if state.id.startswith(at)), None)
     if chosen is None:
-        return at  # a Unix time
+        return at  # `at` is not an id but a Unix time.
     is_last = all(state.at <= chosen.at for state in states if state.mark == chosen.mark)
     return "" if is_last else f"{rfc3339(chosen.at)[:19]}Z"
 
@@ -146,9 +150,9 @@ def _find_repository(location: str, secret_file: str) -> Repository:
 
 
 def describe_unsaved(data: bytes, location: str, secret_file: str) -> list[str]:
-    """A sentence for each image or folder that the state's services use, and the repository lacks.
+    """Describe each image or folder that the state's services use and the repository lacks.
 
-    It only warns of single files, since a backup of the volume may have those.
+    For single missing files it only prints a warning, since a backup of the volume may have them.
     """
     used = [need for need in list_needs(restore(unpack(data, State).slices)) if need.services]
     if not used:
@@ -171,8 +175,11 @@ def describe_unsaved(data: bytes, location: str, secret_file: str) -> list[str]:
     ]
 
 
-def _pointed_to(data: bytes, location: str) -> bytes:
-    """The state with this location for its backups.  One from a copy must not write to the original."""
+def _set_backup_location(data: bytes, location: str) -> bytes:
+    """Return the state with `location` as its backup target.
+
+    A swarm that is restored from a copy of a repository must not write to the original.
+    """
     replace = msgspec.structs.replace
     state = unpack(data, State)
     tables = restore(state.slices)
@@ -185,8 +192,8 @@ def _pointed_to(data: bytes, location: str) -> bytes:
 def replace_failing_keys(client: Client, location: str, secret_file: str) -> list[str]:
     """Give the restored swarm the file's keys, if its own do not work.  Returns the problems.
 
-    The state may be from before a change of keys.  If its keys work they stay, since the file's may
-    be temporary, or only read.
+    The state may be from before a change of keys.  If its keys work they stay, since the file's
+    keys may be temporary or read-only.
     """
     location = LOCATION.parse("--from", location)
     if not location.startswith("s3:"):
@@ -212,25 +219,26 @@ def _is_refused(client: Client, location: str) -> bool:
 
 
 def format_restore_command(at: str) -> str:
-    """The command that restores the lost slots as of the swarm's time, from `pin_time`."""
+    """Return the command that restores the lost slots as of `at`, a result of `pin_time`."""
     return "swarmd volume restore --lost" + (f" --at {at}" if at else "")
 
 
 def bring_back_volumes(client: Client, nodes: int, at: str) -> None:
-    """Wait for so many nodes, and for the verdict on the former ones.  Then restore the lost slots."""
+    """Wait for `nodes` ready nodes and for the former nodes to answer, then restore the lost slots."""
     click.echo()
     show_join_command(client, client.get("/info")["Swarm"]["NodeID"], ("worker",))
     click.echo(f"If you stop here, go on later with: {format_restore_command(at)}\n")
-    told = ""
-    for waiting in poll(lambda: _waiting(client, nodes), interval_s=_POLL_S):
+    shown = ""
+    for waiting in poll(lambda: _describe_wait(client, nodes), interval_s=_POLL_INTERVAL_S):
         if not waiting:
             break
-        if waiting != told:
-            click.echo(told := waiting)
+        if waiting != shown:
+            click.echo(waiting)
+            shown = waiting
     restore_lost(client, at, dry_run=False, detach=False)
 
 
-def _waiting(client: Client, nodes: int) -> str:
+def _describe_wait(client: Client, nodes: int) -> str:
     if client.get(OPERATIONS)["Silent"]:
         return "Waiting up to a minute for the former nodes: one that returns keeps its data."
     ready = sum(node["Status"]["State"] == "ready" for node in client.list("/nodes"))

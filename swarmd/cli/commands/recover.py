@@ -35,7 +35,7 @@ def recover(session: Session, args: list[str], *, yes: bool) -> None:
         )
     if info.get("Error") == IS_REMOVED:
         raise PreconditionError(IS_REMOVED)
-    if not info.get("ControlAvailable") and info["NodeID"] not in _managers(info):
+    if not info.get("ControlAvailable") and info["NodeID"] not in _get_manager_addresses(info):
         raise PreconditionError(
             "this node is a worker, which does not know the swarm's services: run this on a "
             "remaining manager. If there is none, restore a backup with 'swarmd restore FILE' on "
@@ -56,7 +56,7 @@ def recover(session: Session, args: list[str], *, yes: bool) -> None:
 
 
 def _has_majority(client: Client, info: Json) -> bool:
-    """Whether the swarm has several managers and a leader.  An only manager may always recover."""
+    """Whether the swarm has several managers and a leader.  A single manager may always recover."""
     if NO_LEADER_WARNING in (info.get("Warnings") or ()):
         return False  # the read below would take ten seconds to fail
     try:
@@ -68,7 +68,9 @@ def _has_majority(client: Client, info: Json) -> bool:
 
 def plan(info: Json) -> str:
     """Describe what the recovery will do; `info` is the `Swarm` part of `/info`."""
-    others = {node: at for node, at in _managers(info).items() if node != info["NodeID"]}
+    others = {
+        node: at for node, at in _get_manager_addresses(info).items() if node != info["NodeID"]
+    }
     lines = [
         f"The swarm continues with this node ({info['NodeAddr']}) as its only manager.",
         "Services, networks, secrets, configs and nodes stay as this node knows them.",
@@ -83,6 +85,6 @@ def plan(info: Json) -> str:
     return "\n".join(lines)
 
 
-def _managers(info: Json) -> dict[str, str]:
-    """The address of each manager that this node knows of, by its id."""
+def _get_manager_addresses(info: Json) -> dict[str, str]:
+    """Return the address of each manager that this node knows of, by its id."""
     return {manager["NodeID"]: manager["Addr"] for manager in info.get("RemoteManagers") or []}

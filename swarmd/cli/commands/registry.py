@@ -26,7 +26,7 @@ def login(session: Session, args: list[str], /, **flags: Any) -> None:
     """
     body = {"Registry": args[0] if args else _HUB}
     if not flags["program"]:
-        body |= _account(flags["username"], from_stdin=flags["password_stdin"])
+        body |= _read_account(flags["username"], from_stdin=flags["password_stdin"])
     elif flags["username"] or flags["password_stdin"]:
         raise InvalidArgumentError(
             "--program gives the user and the password: omit the other flags"
@@ -38,7 +38,7 @@ def login(session: Session, args: list[str], /, **flags: Any) -> None:
     click.echo(f"The swarm is logged in to {answer['Registry']}.")
 
 
-def _account(username: str, *, from_stdin: bool) -> dict[str, str]:
+def _read_account(username: str, *, from_stdin: bool) -> dict[str, str]:
     if username and from_stdin:
         try:
             password = sys.stdin.buffer.read().decode().rstrip("\r\n")

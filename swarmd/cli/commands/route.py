@@ -106,7 +106,7 @@ def ca(session: Session, _args: list[str]) -> None:
 
 
 def problems(found: Json) -> Iterator[str]:
-    """A line for each fault of a route, and of a node's proxy."""
+    """Yield a line for each problem of a route or of a node's proxy."""
     for route in found["Routes"]:
         if route["Problem"]:
             yield f"{route['Host']}{route['Path']}: {route['Problem']}"

@@ -13,8 +13,9 @@ from swarmd.client.polling import pause, poll
 from swarmd.lib.golang import size_text
 from swarmd.lib.printable import one_line
 
-#: The nodes sample this often.  The manager asks them all, so a large swarm is asked less often.
+#: The nodes take a sample this often.
 _PERIOD_S = 5.0
+#: The manager asks every node, so the period grows with the size of a large swarm.
 _PERIOD_PER_NODE_S = 0.03
 _HEADER = ("SERVICE", "NODE", "TASKS", "CPU %", "MEM USAGE", "CONNECTIONS/S")
 
@@ -37,7 +38,7 @@ def show(client: Client, *, is_once: bool) -> None:
 
 
 def _read(client: Client) -> tuple[Json, dict[str, str]]:
-    """The usage, and the names of services and nodes by their ids."""
+    """Return the usage, and the names of services and nodes by their ids."""
     usage = client.get("/swarmd/usage", {"services": "1"})
     names = {service["ID"]: service["Spec"]["Name"] for service in client.list("/services")}
     for node in client.list("/nodes"):

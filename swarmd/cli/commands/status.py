@@ -17,9 +17,10 @@ from swarmd.lib.golang import size_text
 from swarmd.lib.printable import one_line, quote_word
 from swarmd.model.node_names import choose_reference
 
-_INCIDENTS = 8
-_CHANGES = 6
-_MAX_UNSAVED = _MAX_OLD_COPIES = 5
+_MAX_INCIDENTS = 8
+_MAX_CHANGES = 6
+_MAX_UNSAVED = 5
+_MAX_OLD_COPIES = 5
 _NO_QUORUM = "quorum"
 
 
@@ -44,7 +45,7 @@ def status(
         _print_problems(problems, is_whole=True)
     else:
         nodes = client.list("/nodes")
-        click.echo(_counts(nodes, client.list("/services", {"status": "true"})))
+        click.echo(_format_counts(nodes, client.list("/services", {"status": "true"})))
         _print_problems(problems, is_whole=everything)
         if full := _list_full_nodes(problems):
             volumes = client.get("/swarmd/volumes", {"sizes": "1"})["Volumes"]
@@ -56,7 +57,7 @@ def status(
                     click.echo(line)
         if hint := describe_missing_backups(client):
             click.echo(f"\n{hint}")
-        query = {"kind": "service,node,swarm", "limit": str(_CHANGES), "skip-routine": "1"}
+        query = {"kind": "service,node,swarm", "limit": str(_MAX_CHANGES), "skip-routine": "1"}
         if events := client.get("/swarmd/history", query)["Events"]:
             click.echo(f"\nLast changes (more: swarmd history)\n{events_table(events)}")
     if any(problem["Severity"] == "critical" for problem in problems):
@@ -69,20 +70,24 @@ def _print_problems(problems: Sequence[Json], *, is_whole: bool) -> None:
 
 
 def _list_full_nodes(problems: Sequence[Json]) -> set[str]:
-    """The nodes whose old copies may go.  Beside a failing pool, any may be the last good copy."""
-    of_disks = [problem for problem in problems if problem["Kind"] == "disk"]
-    if all(problem.get("IsFull") for problem in of_disks):
-        return {problem["NodeID"] for problem in of_disks if not _can_grow(problem)}
+    """Return the nodes with a full disk whose old copies can be suggested for removal.
+
+    If any disk has another problem, such as a failing pool, return none: any old copy may then be
+    the last good one.
+    """
+    disk_problems = [problem for problem in problems if problem["Kind"] == "disk"]
+    if all(problem.get("IsFull") for problem in disk_problems):
+        return {problem["NodeID"] for problem in disk_problems if not _can_grow(problem)}
     return set()
 
 
 def _can_grow(problem: Json) -> bool:
-    """Whether it is of a pool that one command enlarges, so that nothing need be deleted."""
+    """Whether the problem is a pool that one command enlarges, so that nothing need be deleted."""
     return str(problem.get("Command")).startswith("swarmd volume pool grow ")
 
 
 def _describe_old_copies(volumes: Sequence[Json], node: str, *, is_whole: bool) -> Iterator[str]:
-    """The old copies among one node's volumes, the largest first."""
+    """Yield lines on the old copies among one node's volumes, the largest first."""
     copies = [volume for volume in volumes if volume["State"] == "old copy"]
     if not copies:
         return
@@ -99,7 +104,7 @@ def _describe_old_copies(volumes: Sequence[Json], node: str, *, is_whole: bool) 
 
 
 def describe_missing_backups(client: Client, stack: str = "") -> str:
-    """One line on the data that has no backup, of one stack or of all; empty if there is none."""
+    """Return one line on the data without a backup, in one stack or all, or "" if there is none."""
     listed = client.find(OPERATIONS, {"unsaved": "1"}) or {}
     unsaved = [entry for entry in listed.get("Unsaved", ()) if stack in ("", entry["Stack"])]
     names = [entry["Service"] for entry in unsaved]
@@ -107,7 +112,9 @@ def describe_missing_backups(client: Client, stack: str = "") -> str:
         return ""
     more = f" and {len(names) - _MAX_UNSAVED} more" if len(names) > _MAX_UNSAVED else ""
     advice = "See swarmd volume backup --help."
-    protectable = (e for e in unsaved if e.get("IsProject") or e.get("IsProtectable"))
+    protectable = (
+        entry for entry in unsaved if entry.get("IsProject") or entry.get("IsProtectable")
+    )
     if subjects := {entry["Stack"] or entry["Service"] for entry in protectable}:
         name = subjects.pop() if len(subjects) == 1 else "NAME"
         location = "" if listed["HasRepository"] else " --backup-to LOCATION"
@@ -115,18 +122,18 @@ def describe_missing_backups(client: Client, stack: str = "") -> str:
     return one_line(f"The data of {', '.join(names[:_MAX_UNSAVED])}{more} has no backup. {advice}")
 
 
-def _counts(nodes: Sequence[Json], services: Sequence[Json]) -> str:
+def _format_counts(nodes: Sequence[Json], services: Sequence[Json]) -> str:
     ready = sum(node["Status"]["State"] == "ready" for node in nodes)
     running = sum(service["ServiceStatus"]["RunningTasks"] for service in services)
     return f"Nodes ready: {ready} of {len(nodes)}   Services: {len(services)}   Tasks running: {running}"
 
 
 def problem_lines(problems: Sequence[Json], now: float, *, is_whole: bool) -> Iterator[str]:
-    """A paragraph for each incident."""
+    """Yield a paragraph for each incident, which is a problem that no other one has caused."""
     incidents = [problem for problem in problems if not problem["Follows"]]
     if not incidents:
         yield f"\n{click.style('Nothing is wrong.', fg='green')}"
-    shown = incidents if is_whole else incidents[:_INCIDENTS]
+    shown = incidents if is_whole else incidents[:_MAX_INCIDENTS]
     for problem in shown:
         effects = [effect for effect in problems if effect["Follows"] == problem["Key"]]
         yield from describe_incident(problem, effects, now, is_whole=is_whole)

@@ -29,7 +29,7 @@ def create(session: Session, args: list[str], /, **flags: Any) -> None:
     if flags["no_password"] and not flags["password_stdin"]:
         query = {"no-password": "1"}
     else:
-        body["PasswordHash"] = _new_hash(from_stdin=flags["password_stdin"])
+        body["PasswordHash"] = _read_password_hash(from_stdin=flags["password_stdin"])
     _check_understood(session.client, body)
     session.client.post(f"{_USERS}/create", body, query)
     click.echo(args[0])
@@ -49,7 +49,7 @@ def update(session: Session, args: list[str], /, **flags: Any) -> None:
         present = required("user", args[0], found)
     body = rights.changed_rights(flags, present)
     if flags["password"] or flags["password_stdin"]:
-        body["PasswordHash"] = _new_hash(from_stdin=flags["password_stdin"])
+        body["PasswordHash"] = _read_password_hash(from_stdin=flags["password_stdin"])
     if not body:
         raise InvalidArgumentError("name a change: --role, --password or --password-stdin")
     _check_understood(session.client, body)
@@ -58,7 +58,7 @@ def update(session: Session, args: list[str], /, **flags: Any) -> None:
 
 
 def _check_understood(client: Client, body: Json) -> None:
-    """An older leader would ignore the stacks, and give the user all of them."""
+    """Fail on an older leader, which would ignore the stacks and give the user all of them."""
     if body.get("Stacks") or body.get("Grants"):
         client.get("/swarmd/caller")
 
@@ -86,9 +86,9 @@ def rm(session: Session, args: list[str]) -> None:
     click.echo(args[0])
 
 
-def _new_hash(*, from_stdin: bool) -> str:
+def _read_password_hash(*, from_stdin: bool) -> str:
     if from_stdin:
-        password = _line_of_stdin()
+        password = _read_stdin_line()
     elif sys.stdin.isatty():
         password = click.prompt("Password", hide_input=True, confirmation_prompt=True, err=True)
     else:
@@ -100,8 +100,11 @@ def _new_hash(*, from_stdin: bool) -> str:
     return passwords.hashed(password, os.urandom(passwords.SALT_BYTES))
 
 
-def _line_of_stdin() -> str:
-    """The first line, as it would be typed.  Windows' tools write a byte order mark, or UTF-16."""
+def _read_stdin_line() -> str:
+    """Read the first line as it would be typed.
+
+    Tools on Windows may write a byte order mark, which is dropped, or UTF-16, which is refused.
+    """
     with contextlib.suppress(UnicodeError):
         line = sys.stdin.readline().encode().decode("utf-8-sig")
         if "\0" not in line:

@@ -19,6 +19,7 @@ from swarmd.client.http import Client
 from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.model.settings import API_CERTIFICATE, API_LISTEN, API_NAMES, value
 
+#: How much of the user's name goes into the certificate's name, which adds a random suffix.
 _NAME_CHARS = 57
 
 
@@ -36,7 +37,7 @@ def context(session: Session, args: list[str], *, address: str, ttl: int) -> Non
     labels = client.get("/swarm")["Spec"].get("Labels") or {}
     if not value(labels, API_LISTEN):
         raise PreconditionError(IS_OFF)
-    endpoint = {"Host": f"tcp://{_address(client, labels, address)}", "SkipTLSVerify": False}
+    endpoint = {"Host": f"tcp://{_choose_address(client, labels, address)}", "SkipTLSVerify": False}
     name = f"{args[0][:_NAME_CHARS]}-{os.urandom(3).hex()}"
     now = datetime.fromtimestamp(utc_now(), UTC)
     certificate, key = client_certificate(name, now, timedelta(microseconds=ttl // 1000))
@@ -48,16 +49,16 @@ def context(session: Session, args: list[str], *, address: str, ttl: int) -> Non
         ),
         "tls/docker/cert.pem": certificate,
         "tls/docker/key.pem": key,
-        # The client's own roots verify an operator's certificate.
+        # If the API has an operator's certificate, the client verifies it with its own roots.
         **({} if labels.get(API_CERTIFICATE) else {"tls/docker/ca.pem": root}),
     }
-    sys.stdout.buffer.write(_archive(files, now))
+    sys.stdout.buffer.write(_pack_archive(files, now))
     click.echo(f"Certificate {name} was created. `swarmd token rm {name}` revokes it.", err=True)
     if version := fetch_old_version(client):
         click.echo(describe_old_version(version), err=True)
 
 
-def _address(client: Client, labels: dict[str, str], given: str) -> str:
+def _choose_address(client: Client, labels: dict[str, str], given: str) -> str:
     listened, port = value(labels, API_LISTEN)
     given = given.removeprefix("tcp://").removeprefix("https://").rstrip("/")
     if given.count(":") == 1 or "]:" in given:
@@ -68,7 +69,7 @@ def _address(client: Client, labels: dict[str, str], given: str) -> str:
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
-def _archive(files: dict[str, str], now: datetime) -> bytes:
+def _pack_archive(files: dict[str, str], now: datetime) -> bytes:
     packed = io.BytesIO()
     with tarfile.open(fileobj=packed, mode="w") as archive:
         for name, text in files.items():

@@ -16,7 +16,7 @@ from swarmd.errors import InvalidArgumentError
 from swarmd.lib.printable import one_line
 
 #: If a service is on more nodes, only those that change are listed.
-_LISTED = 12
+_MAX_NODES = 12
 
 
 @command("whatif")
@@ -36,13 +36,13 @@ def whatif(session: Session, args: list[str], /, **flags: Any) -> None:
     """
     del args
     asked = {key: ",".join(flags[key]) for key in ("down", "drain", "add", "scale") if flags[key]}
-    stacks = _stacks(flags["stack"])
+    stacks = _parse_stacks(flags["stack"])
     if not (asked or stacks or flags["any_down"]):
         raise InvalidArgumentError(
             "name a change: --down NODE, --any-down, --drain NODE, --add NODE, --scale SERVICE=N "
             "or --stack STACK=FILE"
         )
-    client = _client(session, flags)
+    client = _make_client(session, flags)
     for stack, files in stacks.items():
         from swarmd.cli.commands.stack.deploy import deploy_files  # noqa: PLC0415 - slow to import
 
@@ -56,7 +56,7 @@ def whatif(session: Session, args: list[str], /, **flags: Any) -> None:
         click.echo(json.dumps(found, indent=4, ensure_ascii=False))
         return
     if asked or stacks:
-        click.echo("\n".join(map(one_line, (*told(found["Services"]), *_totals(found)))))
+        click.echo("\n".join(map(one_line, (*told(found["Services"]), *_describe_totals(found)))))
         for warning in found.get("Warnings", ()):
             click.echo(one_line(f"Warning: {warning}"))
     if flags["any_down"]:
@@ -65,7 +65,7 @@ def whatif(session: Session, args: list[str], /, **flags: Any) -> None:
 
 
 def _fetch_failures(client: PlannedClient, asked: Mapping[str, str]) -> Json:
-    """The forecast with all pages of its `Hosts`."""
+    """Fetch the forecast with all pages of its `Hosts`."""
     query = {**asked, "any-down": "1"}
     found = client.whatif(query)
     if "Hosts" not in found:
@@ -83,7 +83,7 @@ def _fetch_failures(client: PlannedClient, asked: Mapping[str, str]) -> Json:
     return found
 
 
-def _client(session: Session, flags: Mapping[str, Any]) -> PlannedClient:
+def _make_client(session: Session, flags: Mapping[str, Any]) -> PlannedClient:
     if flags["backup"]:
         from swarmd.cli.plan.backup_client import BackupClient  # noqa: PLC0415 - slow to import
 
@@ -93,8 +93,8 @@ def _client(session: Session, flags: Mapping[str, Any]) -> PlannedClient:
     return PlannedClient(session.client.host)
 
 
-def _stacks(given: Sequence[str]) -> dict[str, list[str]]:
-    """The files of each stack, in the order in which they are merged."""
+def _parse_stacks(given: Sequence[str]) -> dict[str, list[str]]:
+    """Return the files of each stack, in the order in which they are merged."""
     stacks: dict[str, list[str]] = {}
     for text in given:
         stack, _, file = text.partition("=")
@@ -104,11 +104,10 @@ def _stacks(given: Sequence[str]) -> dict[str, list[str]]:
     return stacks
 
 
-def _totals(found: Json) -> Iterator[str]:
+def _describe_totals(found: Json) -> Iterator[str]:
     if found["Services"] and "IsExact" in found:  # an older leader counts no moves
-        moves, waiting = (
-            sum(service[key] for service in found["Services"]) for key in ("Moves", "Waiting")
-        )
+        moves = sum(service["Moves"] for service in found["Services"])
+        waiting = sum(service["Waiting"] for service in found["Services"])
         yield from (
             "",
             f"Tasks that would move: {moves}. Tasks that would stay pending: {waiting}.",
@@ -118,29 +117,29 @@ def _totals(found: Json) -> Iterator[str]:
 
 
 def told(moves: Sequence[Json]) -> Iterator[str]:
-    """The forecast as human-readable lines, service by service."""
+    """Yield the forecast as human-readable lines, service by service."""
     if not moves:
         yield "Every task would stay where it is."
         return
     for move in moves:
         before = move["Before"]
         after = move["After"]
-        places = _places(before, after)
+        places = _describe_places(before, after)
         count = f"{sum(before.values())} → {sum(after.values())} tasks"
         yield f"{move['Service']}: {count}{f' ({places})' if places else ''}"
         if move["Waiting"]:
             yield f"  {move['Waiting']} without a node: {move['Reason'] or 'no suitable node'}"
 
 
-def _places(before: Json, after: Json) -> str:
+def _describe_places(before: Json, after: Json) -> str:
     names = listed = sorted({**before, **after})
-    if len(names) > _LISTED:
-        listed = [name for name in names if before.get(name) != after.get(name)][:_LISTED]
+    if len(names) > _MAX_NODES:
+        listed = [name for name in names if before.get(name) != after.get(name)][:_MAX_NODES]
     more = [f"nodes not shown: {len(names) - len(listed)}"] if listed != names else []
-    return ", ".join([*(_change(name, before, after) for name in listed), *more])
+    return ", ".join([*(_describe_change(name, before, after) for name in listed), *more])
 
 
-def _change(name: str, before: Json, after: Json) -> str:
-    count = before.get(name, 0)
-    other = after.get(name, 0)
-    return f"{name} {count}" if count == other else f"{name} {count} → {other}"
+def _describe_change(name: str, before: Json, after: Json) -> str:
+    old_count = before.get(name, 0)
+    new_count = after.get(name, 0)
+    return f"{name} {old_count}" if old_count == new_count else f"{name} {old_count} → {new_count}"

@@ -1,4 +1,4 @@
-"""`--mount`, `--network`, `--secret` and `--config`: the long syntaxes in CSV.  Pure."""
+"""Parses the CSV syntaxes of `--mount`, `--network`, `--secret` and `--config`.  Pure."""
 
 from collections.abc import Callable, Mapping
 
@@ -7,7 +7,7 @@ from swarmd.cli.format.tables import Json
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.storage.per_slot import PER
 
-_TRUTHS = {
+_BOOLEANS = {
     **dict.fromkeys(("1", "t", "T", "true", "TRUE", "True"), True),
     **dict.fromkeys(("0", "f", "F", "false", "FALSE", "False"), False),
 }
@@ -16,7 +16,7 @@ _RECURSIVE: Mapping[str, Json] = {
     "writable": {"ReadOnlyNonRecursive": True},
     "readonly": {"ReadOnlyForceRecursive": True},
 }
-#: Mount type by the options that only it has.
+#: The mount type to which each group of options belongs.
 _TYPES = {
     "VolumeOptions": "volume",
     "ImageOptions": "image",
@@ -26,19 +26,19 @@ _TYPES = {
 
 
 def mount(text: str, folder: str) -> Json:
-    """One mount; a bind source that begins with "." is taken from `folder`.
+    """Parse one `--mount`.  A source that begins with "." is relative to `folder`.
 
     Raises:
         InvalidArgumentError: unknown keys, bad values, options of another type.
     """
-    found = _Mount(folder)
+    found = _MountBuilder(folder)
     for field in csv_fields(text):
         found.add(field)
     return found.checked()
 
 
-class _Mount:
-    """A mount in the making."""
+class _MountBuilder:
+    """Builds a mount from the fields of its flag."""
 
     def __init__(self, folder: str) -> None:
         self._folder = folder
@@ -50,7 +50,7 @@ class _Mount:
             field += "=true"
         key, value = pair(field)
         if (key, value) == ("bind-recursive", "enabled"):
-            return  # the default, which Docker takes for every type
+            return  # This is the default, which Docker accepts for every type.
         group, _, name = key.partition("-")
         if name and group in ("bind", "volume", "image", "tmpfs"):
             options = self._mount.setdefault(f"{group.capitalize()}Options", {})
@@ -67,7 +67,7 @@ class _Mount:
             case "target" | "dst" | "destination":
                 self._mount["Target"] = value
             case "readonly" | "ro":
-                self._mount["ReadOnly"] = _truth(key, value)
+                self._mount["ReadOnly"] = _parse_bool(key, value)
             case "per":
                 self._mount[PER] = value.lower()
             case "consistency":
@@ -93,19 +93,19 @@ class _Mount:
             return
         match key:
             case "bind-recursive":
-                options |= _recursive(value)
+                options |= _parse_recursive(value)
             case "volume-label":
-                _put(options.setdefault("Labels", {}), value)
+                _add_assignment(options.setdefault("Labels", {}), value)
             case "volume-opt":
                 driver = options.setdefault("DriverConfig", {})
-                _put(driver.setdefault("Options", {}), value)
+                _add_assignment(driver.setdefault("Options", {}), value)
             case "volume-driver":
                 options.setdefault("DriverConfig", {})["Name"] = value
             case _:
                 raise InvalidArgumentError(f"unexpected key '{key}' in '{field}'")
 
     def checked(self) -> Json:
-        """The mount, if its parts fit together."""
+        """Return the mount, or raise InvalidArgumentError if its parts do not fit together."""
         if not self._mount["Type"]:
             raise InvalidArgumentError("type is required")
         if not self._mount.get("Target"):
@@ -136,7 +136,7 @@ class _Mount:
 
 
 def network(text: str) -> Json:
-    """`NAME`, or `name=…,alias=…,driver-opt=…`; the target is a name that is not resolved yet."""
+    """Parse `NAME`, or `name=…,alias=…,driver-opt=…`.  The target is a name, not yet an id."""
     if not is_long_syntax(text):
         return {"Target": text}
     found: Json = {"Target": ""}
@@ -162,9 +162,9 @@ def network(text: str) -> Json:
 
 
 def file_reference(text: str, kind: str) -> Json:
-    """A `--secret` or `--config` (`kind`): `NAME`, or `source=…,target=…,uid=…,gid=…,mode=…`.
+    """Parse a `--secret` or `--config` (`kind`): `NAME`, or `source=…,target=…,uid=…,gid=…,mode=…`.
 
-    Its id is not known yet.
+    The result has the object's name, but not yet its id.
     """
     file: Json = {"UID": "0", "GID": "0", "Mode": 0o444}
     fields = csv_fields(text)
@@ -182,7 +182,7 @@ def file_reference(text: str, kind: str) -> Json:
             case "uid" | "gid":
                 file[key.upper()] = value
             case "mode":
-                file["Mode"] = _mode(value)
+                file["Mode"] = _parse_mode(value)
             case _:
                 raise InvalidArgumentError(f"invalid field in {kind} request: {key}")
     if not source:
@@ -193,26 +193,26 @@ def file_reference(text: str, kind: str) -> Json:
     }
 
 
-def _mode(value: str) -> int:
+def _parse_mode(value: str) -> int:
     try:
         return unsigned(value, bits=32)
     except InvalidArgumentError as error:
         raise InvalidArgumentError(f"invalid mode specified: {error}") from error
 
 
-def _put(target: dict[str, str], assignment: str) -> None:
+def _add_assignment(target: dict[str, str], assignment: str) -> None:
     key, _, value = assignment.partition("=")
     if key:
         target[key] = value
 
 
-def _truth(key: str, value: str) -> bool:
-    if value not in _TRUTHS:
+def _parse_bool(key: str, value: str) -> bool:
+    if value not in _BOOLEANS:
         raise InvalidArgumentError(f"invalid value for {key}: {value}")
-    return _TRUTHS[value]
+    return _BOOLEANS[value]
 
 
-def _recursive(value: str) -> Json:
+def _parse_recursive(value: str) -> Json:
     if value not in _RECURSIVE:
         raise InvalidArgumentError(
             f"invalid value for bind-recursive: {value} "
@@ -221,27 +221,27 @@ def _recursive(value: str) -> Json:
     return _RECURSIVE[value]
 
 
-def _size(key: str, value: str) -> int:
+def _parse_size(key: str, value: str) -> int:
     try:
         return memory(value)
     except InvalidArgumentError as error:
         raise InvalidArgumentError(f"invalid value for {key}: {value}") from error
 
 
-def _octal(key: str, value: str) -> int:
+def _parse_octal(key: str, value: str) -> int:
     try:
         return unsigned(f"0o{value.removeprefix('0o')}", bits=32)
     except InvalidArgumentError as error:
         raise InvalidArgumentError(f"invalid value for {key}: {value}") from error
 
 
-#: Options with one value each: key → member, how the value is read.
+#: The options with a single value.  Each key maps to the API's field and the value's parser.
 _OPTIONS: Mapping[str, tuple[str, Callable[[str, str], object]]] = {
     "bind-propagation": ("Propagation", lambda _, value: value.lower()),
-    "bind-nonrecursive": ("NonRecursive", _truth),
-    "volume-nocopy": ("NoCopy", _truth),
+    "bind-nonrecursive": ("NonRecursive", _parse_bool),
+    "volume-nocopy": ("NoCopy", _parse_bool),
     "volume-subpath": ("Subpath", lambda _, value: value),
     "image-subpath": ("Subpath", lambda _, value: value),
-    "tmpfs-size": ("SizeBytes", _size),
-    "tmpfs-mode": ("Mode", _octal),
+    "tmpfs-size": ("SizeBytes", _parse_size),
+    "tmpfs-mode": ("Mode", _parse_octal),
 }

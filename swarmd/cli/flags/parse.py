@@ -15,7 +15,7 @@ from swarmd.lib import golang
 
 T = TypeVar("T")
 
-#: For help and errors: what `moment` takes.
+#: Examples of what `moment` accepts, for help and error messages.
 MOMENTS = 'such as "3h", "2d" or "2026-01-02T13:23"'
 
 _UNSIGNED = re.compile(r"0[xX](_?[0-9a-fA-F])+|0[oO]?(_?[0-7])+|0[bB](_?[01])+|0|[1-9](_?[0-9])*")
@@ -30,7 +30,7 @@ _ASSIGNMENT = re.compile(r"\w+=\w+(,\w+=\w+)*")
 
 
 def unsigned(text: str, bits: int = 64) -> int:
-    """An unsigned number; 0x…, 0o…, 0… and 1_000 as in Go."""
+    """Parse an unsigned number.  As in Go, 0x…, 0o…, 0… and 1_000 are accepted."""
     problem = f"strconv.ParseUint: parsing {golang.quoted(text)}: "
     value = _number(text)
     if value is None:
@@ -41,7 +41,7 @@ def unsigned(text: str, bits: int = 64) -> int:
 
 
 def integer(text: str, *, is_decimal: bool = False) -> int:
-    """A signed 64-bit number, written as `unsigned` takes it; with `is_decimal`, 010 is ten."""
+    """Parse a signed 64-bit number in the notation of `unsigned`.  With `is_decimal`, 010 is ten."""
     problem = f"strconv.ParseInt: parsing {golang.quoted(text)}: "
     digits = text[1:] if text.startswith(("+", "-")) else text
     if is_decimal:
@@ -57,14 +57,14 @@ def integer(text: str, *, is_decimal: bool = False) -> int:
 
 
 def _number(text: str) -> int | None:
-    """A number without a sign in Go's notation; None if it is none."""
+    """Parse a number without a sign in Go's notation, or return None if it is invalid."""
     if not _UNSIGNED.fullmatch(text):
         return None
     return int(text, 8 if re.fullmatch("0[0-7_]+", text) else 0)
 
 
 def ratio(text: str) -> float:
-    """A decimal number."""
+    """Parse a decimal number."""
     try:
         return float(text)
     except ValueError as error:
@@ -73,12 +73,12 @@ def ratio(text: str) -> float:
 
 
 def duration(text: str) -> int:
-    """A Go duration ("1m30s") in nanoseconds."""
+    """Parse a Go duration ("1m30s") into nanoseconds."""
     return _read(golang.nanoseconds, text)
 
 
 def positive_duration(text: str) -> int:
-    """A Go duration of at least zero."""
+    """Parse a Go duration that must not be negative."""
     found = duration(text)
     if found < 0:
         raise InvalidArgumentError("duration cannot be negative")
@@ -86,17 +86,17 @@ def positive_duration(text: str) -> int:
 
 
 def memory(text: str) -> int:
-    """A size in bytes: "64m", "1.5g", "1024"; units are binary."""
+    """Parse a size such as "64m", "1.5g" or "1024" into bytes.  Units are binary."""
     return _read(golang.size_bytes, text)
 
 
 def nano_cpus(text: str) -> int:
-    """Cores, "0.5" or "1/2", in billionths."""
+    """Parse a number of cores, such as "0.5" or "1/2", into billionths of a core."""
     return _read(golang.nano_cpus, text)
 
 
 def words(text: str) -> list[str]:
-    """A command line, cut into words."""
+    """Split a command line into words."""
     return _read(golang.split_command, text)
 
 
@@ -108,33 +108,33 @@ def _read(reader: Callable[[str], T], text: str) -> T:
 
 
 def csv_fields(text: str) -> list[str]:
-    """The fields of one line of CSV.  A second line is refused; Docker drops it without a word."""
+    """Split one line of CSV into fields.  A second line, which Docker silently drops, is refused."""
     text = text.strip("\r\n")
     fields: list[str] = []
-    at = 0
-    while text and at <= len(text):
-        field = _CSV_FIELD.match(text, at)
+    position = 0
+    while text and position <= len(text):
+        field = _CSV_FIELD.match(text, position)
         assert field is not None
-        at = field.end() + 1
-        follows = text[at - 1 : at]
+        position = field.end() + 1
+        next_char = text[position - 1 : position]
         is_quoted = field[1] is not None
-        if follows == "\n":
+        if next_char == "\n":
             raise InvalidArgumentError("the value has a line break: write all fields on one line")
-        if follows not in ("", ",") or (is_quoted and not field[2]):
+        if next_char not in ("", ",") or (is_quoted and not field[2]):
             problem = 'extraneous or missing " in quoted' if is_quoted else 'bare " in non-quoted'
-            column = at - 1 if field[2] else at
+            column = position - 1 if field[2] else position
             raise InvalidArgumentError(f"parse error on line 1, column {column}: {problem}-field")
         fields.append(field[1].replace('""', '"') if is_quoted else field[0])
     return fields
 
 
 def is_long_syntax(text: str) -> bool:
-    """True for `key=value,…`, as ports and networks tell their two syntaxes apart."""
+    """Whether the text has the form `key=value,…`, the long syntax of ports and networks."""
     return _ASSIGNMENT.search(text) is not None
 
 
 def pair(field: str) -> tuple[str, str]:
-    """`key=value` of a long syntax, the key in lower case."""
+    """Split a `key=value` field of a long syntax, and return the key in lower case."""
     key, equals, value = field.partition("=")
     if not equals or not key:
         raise InvalidArgumentError(f"invalid field '{field}' must be a key=value pair")
@@ -142,19 +142,19 @@ def pair(field: str) -> tuple[str, str]:
 
 
 def key_values(given: Iterable[str]) -> dict[str, str]:
-    """`key=value` and `key` to a mapping; the last of a key counts."""
+    """Turn `key=value` and `key` entries into a mapping.  The last entry of a key wins."""
     return {key: value for key, _, value in (text.partition("=") for text in given)}
 
 
 def label(text: str) -> str:
-    """`text`, if it can be a label."""
+    """Return `text` if it is a valid label."""
     if not text.partition("=")[0].strip():
         raise InvalidArgumentError(f"invalid label '{text}': empty name")
     return text
 
 
 def env(text: str, environment: Mapping[str, str]) -> str:
-    """`NAME=value`; `NAME` alone takes the client's value, if it has one."""
+    """Return `NAME=value`.  A bare `NAME` takes its value from `environment`, if that has one."""
     name, equals, _ = text.partition("=")
     if not name:
         raise InvalidArgumentError(f"invalid environment variable: {text}")
@@ -164,7 +164,7 @@ def env(text: str, environment: Mapping[str, str]) -> str:
 
 
 def env_file(text: str, name: str, environment: Mapping[str, str]) -> list[str]:
-    """The assignments of an `--env-file`; a name without value takes the client's or is left out."""
+    """Parse an `--env-file`.  A bare name takes its value from `environment`, or is left out."""
     found: list[str] = []
     for number, raw in enumerate(text.removeprefix("\ufeff").split("\n"), start=1):
         line = raw.lstrip()
@@ -172,7 +172,7 @@ def env_file(text: str, name: str, environment: Mapping[str, str]) -> list[str]:
             continue
         key, equals, _ = line.partition("=")
         if not key or re.search(r"\s", key):
-            # The line is not quoted: any part of it may be a password.
+            # The message does not quote the line, since any part of it may be a password.
             problem = "the variable name contains whitespace" if key else "no variable name"
             raise InvalidArgumentError(
                 f"invalid env file ({name}): line {number}: {problem}: write NAME=value"
@@ -183,7 +183,7 @@ def env_file(text: str, name: str, environment: Mapping[str, str]) -> list[str]:
 
 
 def ip(text: str) -> str:
-    """`text`, if it is an address."""
+    """Return the IP address in its normal form."""
     try:
         return str(ip_address(text.strip()))
     except ValueError as error:
@@ -191,7 +191,7 @@ def ip(text: str) -> str:
 
 
 def extra_host(text: str) -> str:
-    """`host:ip` or `host=ip` as `host:ip`; the address may be `host-gateway`."""
+    """Normalize `host:ip` or `host=ip` to `host:ip`.  The address may be `host-gateway`."""
     host, separator, address = (
         text.partition("=") if "=" in text.partition(":")[0] else text.partition(":")
     )
@@ -207,12 +207,12 @@ def extra_host(text: str) -> str:
 
 
 def swarm_hosts(given: Sequence[str]) -> list[str]:
-    """`host:ip` to the API's `ip host`."""
+    """Convert `host:ip` entries to the API's `ip host`."""
     return [f"{address} {host}" for host, _, address in (text.partition(":") for text in given)]
 
 
 def placement_preference(text: str) -> Json:
-    """`spread=<label>`."""
+    """Parse `spread=<label>`."""
     strategy, equals, descriptor = text.partition("=")
     if not equals or not strategy:
         problem = 'placement preference must be of the format "<strategy>=<arg>"'
@@ -224,7 +224,7 @@ def placement_preference(text: str) -> Json:
 
 
 def generic_resource(text: str) -> Json:
-    """`KIND=COUNT`; named resources cannot be asked for."""
+    """Parse `KIND=COUNT`.  Named resources cannot be requested."""
     kind, equals, count = text.partition("=")
     if not equals or not kind:
         raise InvalidArgumentError(
@@ -238,7 +238,7 @@ def generic_resource(text: str) -> Json:
 
 
 def ulimit(text: str) -> Json:
-    """`name=soft[:hard]`."""
+    """Parse `name=soft[:hard]`."""
     name, equals, limits = text.partition("=")
     if not equals:
         raise InvalidArgumentError(f"invalid ulimit argument: {text}")
@@ -259,7 +259,7 @@ def ulimit(text: str) -> Json:
 
 
 def credential_spec(text: str) -> Json:
-    """`config://…`, `file://…`, `registry://…`; empty for none."""
+    """Parse `config://…`, `file://…` or `registry://…`.  An empty text gives an empty spec."""
     for scheme, key in (("config", "Config"), ("file", "File"), ("registry", "Registry")):
         if text.startswith(f"{scheme}://"):
             return {key: text.removeprefix(f"{scheme}://")}

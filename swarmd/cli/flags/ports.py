@@ -11,22 +11,22 @@ _MAX_PORT = 65535
 
 
 def ports(text: str) -> list[Json]:
-    """The port configs that one `--publish` asks for; `port_addresses.to_label` finishes them.
+    """Return the port configs of one `--publish`.  `port_addresses.to_label` finishes them.
 
     Raises:
-        InvalidArgumentError: neither syntax.
+        InvalidArgumentError: the text has neither the short nor the long syntax.
     """
     if is_long_syntax(text):
-        return [_long(text)]
+        return [_parse_long(text)]
     address, rest = split_short(text)
-    return [port | _host_ip(address) for port in _short(rest)]
+    return [port | _host_ip(address) for port in _parse_short(rest)]
 
 
 def _host_ip(text: str) -> Json:
     return {HOST_IP: address} if (address := normal_address(text)) else {}
 
 
-def _long(text: str) -> Json:
+def _parse_long(text: str) -> Json:
     port: Json = {}
     for field in csv_fields(text):
         key, equals, value = field.lower().partition("=")
@@ -44,7 +44,7 @@ def _long(text: str) -> Json:
                     )
                 port["PublishMode"] = value
             case "target" | "published":
-                port[f"{key.capitalize()}Port"] = _number(value, key)
+                port[f"{key.capitalize()}Port"] = _parse_number(value, key)
             case "host_ip" | "host-ip":
                 port |= _host_ip(value)
             case _:
@@ -54,7 +54,7 @@ def _long(text: str) -> Json:
     return {"Protocol": "tcp", "PublishMode": "ingress", **port}
 
 
-def _number(text: str, name: str) -> int:
+def _parse_number(text: str, name: str) -> int:
     problem = f"invalid {name} port ({text}): value must be an integer: "
     if not text.isdecimal():
         raise InvalidArgumentError(f"{problem}invalid syntax")
@@ -63,7 +63,7 @@ def _number(text: str, name: str) -> int:
     return int(text)
 
 
-def _short(text: str) -> list[Json]:
+def _parse_short(text: str) -> list[Json]:
     spec, _, protocol = text.partition("/")
     protocol = protocol.lower() or "tcp"
     if protocol not in PROTOCOLS:
@@ -71,20 +71,20 @@ def _short(text: str) -> list[Json]:
     published, _, target = spec.rpartition(":")
     if not target:
         raise InvalidArgumentError(f"no port specified: {text}<empty>")
-    targets = _range(target, "containerPort")
+    targets = _parse_range(target, "containerPort")
     if not published:
-        return [_port(protocol, number, 0) for number in targets]
-    wanted = _range(published, "hostPort")
+        return [_build_port(protocol, number, 0) for number in targets]
+    wanted = _parse_range(published, "hostPort")
     if len(targets) == 1:
-        return [_port(protocol, targets[0], number) for number in wanted]
+        return [_build_port(protocol, targets[0], number) for number in wanted]
     if len(targets) != len(wanted):
         raise InvalidArgumentError(
             f"invalid ranges specified for container and host Ports: {target} and {published}"
         )
-    return [_port(protocol, *numbers) for numbers in zip(targets, wanted, strict=True)]
+    return [_build_port(protocol, *numbers) for numbers in zip(targets, wanted, strict=True)]
 
 
-def _range(text: str, name: str) -> range:
+def _parse_range(text: str, name: str) -> range:
     first, dash, last = text.partition("-")
     numbers = (first, last if dash else first)
     are_ports = all(number.isdecimal() and int(number) <= _MAX_PORT for number in numbers)
@@ -93,6 +93,6 @@ def _range(text: str, name: str) -> range:
     return range(int(numbers[0]), int(numbers[1]) + 1)
 
 
-def _port(protocol: str, target: int, published: int) -> Json:
+def _build_port(protocol: str, target: int, published: int) -> Json:
     port: Json = {"Protocol": protocol, "TargetPort": target, "PublishMode": "ingress"}
     return {**port, "PublishedPort": published} if published else port

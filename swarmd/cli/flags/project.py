@@ -21,7 +21,7 @@ _VERBS = (
     "config",
     "protect",
 )
-#: names, whether it may be repeated, help
+#: Each flag's names, whether it may be repeated, and its help.
 _FLAGS = (
     (("-f", "--file"), True, 'Path to a Compose file, or "-" to read from stdin'),
     (("-p", "--project-name"), False, "The name of the project, and of its stack"),
@@ -37,7 +37,7 @@ _CONFIG_OPTIONS = (
 
 
 def project_flags(*, with_profile: bool = True) -> Callable[[Function], Function]:
-    """A decorator for a command that takes these flags after its verb."""
+    """Return a decorator for a command that takes these flags after its verb."""
 
     def decorate(function: Function) -> Function:
         for names, many, text in reversed(_FLAGS):
@@ -49,7 +49,7 @@ def project_flags(*, with_profile: bool = True) -> Callable[[Function], Function
 
 
 def add_config_verb(group: click.Group) -> None:
-    """Without a subcommand, the group of Swarm's configs is Compose's verb of that name."""
+    """Make `swarmd config` without a subcommand act as `docker compose config`."""
     group.help = (
         f"{group.help}\n\nWithout a command, print the merged files of the Compose project."
     )
@@ -69,7 +69,7 @@ def _start_config(ctx: click.Context, /, *, quiet: bool, services: bool) -> None
 
 
 def read_flags(ctx: click.Context, flags: Mapping[str, object]) -> dict[str, object]:
-    """Those that were given.  Raises UsageError if the command would ignore them."""
+    """Return the project flags that were given.  Raises UsageError if the command would ignore them."""
     names = {option.name for option in OPTIONS}
     given = {name: value for name, value in flags.items() if value and name in names}
     if given and ctx.invoked_subcommand not in _VERBS:

@@ -31,15 +31,15 @@ ttl_flag = click.option(
 )
 
 
-def _with(function: Function, *flags: Any) -> Function:
+def _add_flags(function: Function, *flags: Any) -> Function:
     for flag in reversed(flags):
         function = flag(function)
     return function
 
 
 def new_rights_flags(function: Function) -> Function:
-    """The flags of a `create` command."""
-    return _with(
+    """Add the rights flags of a `create` command."""
+    return _add_flags(
         function,
         click.option("--role", type=_ROLES, help='Role to give (default "read")'),
         repeated(
@@ -50,8 +50,8 @@ def new_rights_flags(function: Function) -> Function:
 
 
 def changed_rights_flags(function: Function) -> Function:
-    """The flags of an `update` command."""
-    return _with(
+    """Add the rights flags of an `update` command."""
+    return _add_flags(
         function,
         click.option("--role", type=_ROLES, help="New role"),
         repeated("--stack-add", text="Add a stack to the allowed stacks"),
@@ -63,7 +63,7 @@ def changed_rights_flags(function: Function) -> Function:
 
 
 def new_rights(flags: Mapping[str, Any]) -> Json:
-    """The fields of a request that creates a user or token.  Raises InvalidArgumentError."""
+    """Return the rights fields of a request to create a user or token.  Raises InvalidArgumentError."""
     if flags["grant"] and not flags["role"]:
         raise InvalidArgumentError("grants are for deploying: add --role deploy")
     lists = {field: list(flags[flag]) for flag, field in _LISTS.items() if flags[flag]}
@@ -71,18 +71,18 @@ def new_rights(flags: Mapping[str, Any]) -> Json:
 
 
 def changed_rights(flags: Mapping[str, Any], present: Json) -> Json:
-    """The fields that change.  Raises InvalidArgumentError."""
+    """Return the fields of `present` that the flags change.  Raises InvalidArgumentError."""
     body = {"Role": flags["role"]} if flags["role"] else {}
     for flag, field in _LISTS.items():
-        has = present.get(field, [])
+        current = present.get(field, [])
         added = flags[f"{flag}_add"]
         removed = flags[f"{flag}_rm"]
-        if missing := [item for item in removed if item not in has]:
+        if missing := [item for item in removed if item not in current]:
             raise InvalidArgumentError(
-                f"{present['Name']} has no {flag} {missing[0]}; it has {', '.join(has) or 'none'}"
+                f"{present['Name']} has no {flag} {missing[0]}; it has {', '.join(current) or 'none'}"
             )
         if added or removed:
-            body[field] = [item for item in (*has, *added) if item not in removed]
+            body[field] = [item for item in (*current, *added) if item not in removed]
     if flags["all_stacks"]:
         body["Stacks"] = []
     elif body.get("Stacks") == []:
@@ -94,5 +94,5 @@ def changed_rights(flags: Mapping[str, Any], present: Json) -> Json:
 
 
 def rights_cells(one: Json) -> Sequence[str]:
-    """ROLE, STACKS and GRANTS of a list."""
+    """Return the ROLE, STACKS and GRANTS cells for `one`, which is a user or a token."""
     return one["Role"], ",".join(one.get("Stacks") or "*"), ",".join(one.get("Grants") or "-")

@@ -18,11 +18,11 @@ _PARSERS: Mapping[str, tuple[str, Callable[[str], Any]]] = {
 
 
 def setting_options(of: str) -> Iterator[tuple[str, dict[str, Any]]]:
-    """The flag of each setting of a service or of the swarm, with its arguments for click."""
+    """Yield each flag, with its arguments for click, for the settings `of` "service" or "swarm"."""
     for setting in list_flag_settings(of):
         text = f"{setting.help} (default {setting.default})" if setting.default else setting.help
         if setting.type.flag == "switch":
-            # None, so that `--sticky=false` can be told from no word about it.
+            # The default is None, so that `--sticky=false` differs from leaving the flag out.
             kind: dict[str, Any] = {"is_flag": True, "default": None}
         else:
             kind = {
@@ -34,13 +34,13 @@ def setting_options(of: str) -> Iterator[tuple[str, dict[str, Any]]]:
 
 
 def setting_labels(of: str, flags: Mapping[str, Any]) -> dict[str, str]:
-    """The labels for those flags that were given."""
+    """Return the labels for those flags that were given."""
     given = (
         (setting, flags.get(setting.flag[2:].replace("-", "_")))
         for setting in list_flag_settings(of)
     )
     return {
-        setting.label: _text(setting, value)
+        setting.label: _format_label_value(setting, value)
         for setting, value in given
         if value not in (None, (), [])
     }
@@ -51,7 +51,7 @@ def list_flag_settings(of: str) -> list[Setting]:
     return [setting for setting in SETTINGS.values() if setting.of == of and setting.has_flag]
 
 
-def _text(setting: Setting, value: Any) -> str:
+def _format_label_value(setting: Setting, value: Any) -> str:
     match setting.type.flag:
         case "switch":
             return "yes" if value else "no"

@@ -1,5 +1,8 @@
 """What the command line prints, in the docker CLI's forms.
 
+Scripts parse this output, so a `--format` gives the same values as in the docker CLI. What swarmd
+adds to a column of Docker appears only in the default table.
+
 tables                   tables, natural order, ages and sizes
 listing rows template    lists, with `--format` and `-q`
 cells                    the types of their rows and cells

@@ -2,18 +2,18 @@
 
 from collections.abc import Mapping
 
-#: Column name → value: text, or a truth for `Self`.
+#: Maps column names to values.  A value is text, or a boolean for `Self`.
 Row = Mapping[str, str | bool]
 
 
 class LabelsCell(str):
-    """Labels in a row, `a=1,b=2`; a template may ask for one: `{{.Label "a"}}`."""
+    """A cell of labels, such as `a=1,b=2`.  A template can select one with `{{.Label "a"}}`."""
 
     __slots__ = ("by_name",)
     by_name: Mapping[str, str]
 
     def __new__(cls, labels: Mapping[str, str]) -> "LabelsCell":
-        """All of them, sorted."""
+        """Join the labels, sorted by key."""
         cell = super().__new__(cls, ",".join(f"{key}={labels[key]}" for key in sorted(labels)))
         cell.by_name = labels
         return cell

@@ -1,10 +1,10 @@
 """What `inspect` templates see: the API's JSON as values of the docker CLI's Go types.
 
-The API leaves empty members out; in Go they are there, with their type's zero value: a template may
-name them, and one that names no member is wrong.  Structs are printed as `{a b}`, durations as
-`1m30s`, times as Go's.  `json` gives what the API said.
+The API leaves empty members out, but in Go they exist with their type's zero value.  A template
+may therefore name them, while naming an unknown member is an error.  Structs are printed as
+`{a b}`, durations as `1m30s`, and times as Go prints them.  `json` gives the API's original JSON.
 
-Source: moby api/types/swarm (API 1.51), whose order the members have.
+Source: moby api/types/swarm (API 1.51).  The members are in the same order as there.
 """
 
 import base64
@@ -153,7 +153,7 @@ def network_value(found: Json) -> object:
 
 _TEXT = Plain()
 _NUMBER = Plain(0)
-_TRUTH = Plain(zero=False)
+_BOOLEAN = Plain(zero=False)
 _DURATION = Duration()
 _TIME = Time()
 _TEXTS = Listed(_TEXT)
@@ -208,7 +208,9 @@ _NODE = Struct(
         ),
         "Status": Struct("swarm.NodeStatus", {"State": _TEXT, "Message": _TEXT, "Addr": _TEXT}),
         "ManagerStatus": Pointer(
-            Struct("swarm.ManagerStatus", {"Leader": _TRUTH, "Reachability": _TEXT, "Addr": _TEXT})
+            Struct(
+                "swarm.ManagerStatus", {"Leader": _BOOLEAN, "Reachability": _TEXT, "Addr": _TEXT}
+            )
         ),
     },
 )
@@ -235,9 +237,9 @@ _CONTAINER = Struct(
         **dict.fromkeys(("Dir", "User"), _TEXT),
         "Groups": _TEXTS,
         "Privileges": Pointer(_ANY),
-        "Init": Pointer(_TRUTH),
+        "Init": Pointer(_BOOLEAN),
         "StopSignal": _TEXT,
-        **dict.fromkeys(("TTY", "OpenStdin", "ReadOnly"), _TRUTH),
+        **dict.fromkeys(("TTY", "OpenStdin", "ReadOnly"), _BOOLEAN),
         "Mounts": Listed(_ANY),
         "StopGracePeriod": Pointer(_DURATION),
         "Healthcheck": Pointer(_HEALTH),
@@ -406,7 +408,7 @@ _NETWORK: Mapping[str, GoType] = {
     **dict.fromkeys(("Name", "Id"), _TEXT),
     "Created": _TIME,
     **dict.fromkeys(("Scope", "Driver"), _TEXT),
-    **dict.fromkeys(("EnableIPv4", "EnableIPv6"), _TRUTH),
+    **dict.fromkeys(("EnableIPv4", "EnableIPv6"), _BOOLEAN),
     "IPAM": Struct(
         "network.IPAM",
         {
@@ -423,9 +425,9 @@ _NETWORK: Mapping[str, GoType] = {
             ),
         },
     ),
-    **dict.fromkeys(("Internal", "Attachable", "Ingress"), _TRUTH),
+    **dict.fromkeys(("Internal", "Attachable", "Ingress"), _BOOLEAN),
     "ConfigFrom": Struct("network.ConfigReference", {"Network": _TEXT}),
-    "ConfigOnly": _TRUTH,
+    "ConfigOnly": _BOOLEAN,
     "Containers": Mapped(_ANY),
     **dict.fromkeys(("Options", "Labels"), _LABELS),
     "Peers": Listed(_ANY),

@@ -10,7 +10,7 @@ class GoList(list[object]):
 
     def __init__(self, raw: object, items: list[object]) -> None:
         super().__init__(items)
-        #: what the API said
+        #: The API's original JSON.
         self.raw = raw
 
 
@@ -19,7 +19,7 @@ class GoMap(dict[str, object]):
 
     def __init__(self, raw: object, items: dict[str, object]) -> None:
         super().__init__(items)
-        #: what the API said
+        #: The API's original JSON.
         self.raw = raw
 
 
@@ -28,5 +28,5 @@ class GoStruct(Struct):
 
     def __init__(self, name: str, raw: object, members: Mapping[str, object]) -> None:
         super().__init__(name, members)
-        #: what the API said
+        #: The API's original JSON.
         self.raw = raw

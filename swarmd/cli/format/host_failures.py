@@ -8,10 +8,10 @@ from swarmd.lib.golang import duration_text
 from swarmd.lib.printable import one_line
 
 _HEADER = ("HOST", "WHAT STOPS", "FOR HOW LONG", "LOST WITH THE HOST")
-#: Further names with the same fate go on the next line.
+#: The names of services with the same outcome wrap at this width.
 _NAMES_WIDTH = 36
-_NANO = 10**9
-#: The worst first.
+_NANOS_PER_SECOND = 10**9
+#: The text of the column FOR HOW LONG for each outcome, with the worst outcome first.
 _DURATIONS = {
     "no-quorum": "until the quorum is back",
     "waits": "until the host is back, or you act",
@@ -26,7 +26,7 @@ _DURATIONS = {
 
 
 def format_failures(hosts: Sequence[Json]) -> str:
-    """A row for each host, with a line for each fate, and then what to know or do."""
+    """Format a row for each host with a line for each outcome, followed by notes and advice."""
     hosts = sorted(hosts, key=lambda host: natural_key(host["Hostname"]))
     rows: list[Sequence[str]] = [_HEADER]
     for host in hosts:
@@ -47,7 +47,7 @@ def _list_lines(host: Json) -> Iterator[Sequence[str]]:
     groups: dict[tuple[str, str], list[str]] = {}
     for effect in sorted(host["Effects"], key=lambda effect: ranks.get(effect["Outcome"], 0)):
         lines = groups.setdefault((_describe_duration(effect), _describe_loss(effect)), [])
-        name = _name(effect)
+        name = _name_service(effect)
         if lines and len(lines[-1]) + len(name) < _NAMES_WIDTH:
             lines[-1] += f", {name}"
         else:
@@ -56,7 +56,7 @@ def _list_lines(host: Json) -> Iterator[Sequence[str]]:
         yield from ((names, *fate) for names in lines)
 
 
-def _name(effect: Json) -> str:
+def _name_service(effect: Json) -> str:
     service = str(effect["Service"])
     slot = str(effect["Slot"])
     if slot and slot.rpartition(".")[0] != service:
@@ -71,7 +71,11 @@ def _describe_duration(effect: Json) -> str:
     if effect.get("Risk") and effect["Outcome"] == "fails-over":
         return "it may not come back: see below"
     seconds = effect["DelaySeconds"]
-    delay = re.sub(r"(?<=[hm])0[ms]", "", duration_text(seconds * _NANO)) if seconds else "seconds"
+    delay = (
+        re.sub(r"(?<=[hm])0[ms]", "", duration_text(seconds * _NANOS_PER_SECOND))
+        if seconds
+        else "seconds"
+    )
     # A newer leader may know further outcomes.
     text = _DURATIONS.get(effect["Outcome"])
     if text is None:
@@ -104,7 +108,9 @@ def _list_notes(hosts: Sequence[Json]) -> Iterator[str]:
             yield f"Without {host['Hostname']}, {effect['Service']} is pending: {effect['Reason']}"
         if risk := effect.get("Risk"):
             yield f"Without {host['Hostname']}, {effect['Slot']} may not come back: {risk}"
-    if any(e["Outcome"] == "waits" and e["Loss"] == "since-backup" for _, e in effects):
+    if any(
+        effect["Outcome"] == "waits" and effect["Loss"] == "since-backup" for _, effect in effects
+    ):
         yield "To see how a waiting slot is restored: swarmd whatif --down HOST"
     if any(effect["Slot"] and effect["Loss"] == "all" for _, effect in effects):
         yield "To back up a sticky service: swarmd service update --backup @daily SERVICE"

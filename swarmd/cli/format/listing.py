@@ -1,7 +1,7 @@
 """Lists: rows of named columns, printed as a table, as JSON or by a template.  Pure.
 
-Each noun makes rows (column name → value) and says under which heading a column stands; `listed`
-does the rest, as docker's `--format` and `-q` ask for it.
+Each list command builds rows that map column names to values, and names each column's heading.
+`listed` then applies docker's `--format` and `-q`.
 """
 
 from collections.abc import Mapping, Sequence
@@ -24,11 +24,12 @@ def listed(
     is_quiet: bool,
     raw: Mapping[str, str] = MappingProxyType({}),
 ) -> str:
-    """The text of a list.
+    """Format the rows of a list.
 
-    `format_` is what the user asked for: "" or "table" for the `default` table (whose columns are
-    separated by tabs), "table TEMPLATE", "json", "raw" for a line per column of `raw` (the line's
-    name → column, the first one of an id), or a template for each row.
+    `format_` is the user's `--format`. "" or "table" selects the `default` table, whose columns are
+    separated by tabs.  The other values are "table TEMPLATE", "json", "raw", or a template for each
+    row. "raw" prints a line for each entry of `raw`, which maps the line's name to a column and
+    starts with the id.
 
     Raises:
         TemplateError: the template cannot be parsed or rendered.
@@ -44,14 +45,14 @@ def listed(
     source = format_.removeprefix("table").strip(" ")
     for escape, char in _ESCAPES.items():
         source = source.replace(escape, char)
-    # Commands that print no list are quicker without.
+    # This is imported late, so that commands that print no list start faster.
     from swarmd.cli.format.rows import rendered  # noqa: PLC0415
 
     return rendered(rows, headings, source, is_table=format_.startswith("table"))
 
 
 def parsed_filters(given: Sequence[str]) -> dict[str, list[str]]:
-    """`--filter` values, for a list's query: ("label=a", "name=b") → {"label": ["a"], …}."""
+    """Group `--filter` values for a query: ("label=a", "name=b") gives {"label": ["a"], …}."""
     filters: dict[str, list[str]] = {}
     for text in given:
         name, _, value = text.partition("=")
@@ -60,7 +61,7 @@ def parsed_filters(given: Sequence[str]) -> dict[str, list[str]]:
 
 
 def filter_value(text: str) -> str:
-    """`text`, if it can be a filter.
+    """Return `text` if it is a valid filter.
 
     Raises:
         InvalidArgumentError: it has no "=".

@@ -1,7 +1,7 @@
 """`inspect --pretty`: prepares the API's JSON for Docker's own templates.
 
-The templates are docker/cli's (service/formatter.go, node/formatter.go), so the output is the same
-to the tab; what are methods of Go structs there are plain values here.
+The templates are docker/cli's (service/formatter.go, node/formatter.go), so the output is
+identical, down to the tabs.  Where those call methods of Go structs, these read plain values.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -22,7 +22,7 @@ _NANO = 1e9
 
 
 def pretty_node(node: Json) -> str:
-    """A node as `inspect --pretty` prints it."""
+    """Format a node as `inspect --pretty` prints it."""
     tls_info = _tls_info(node.get("Description", {}).get("TLSInfo"))
     node = in_values(node)
     description = node.get("Description", {})
@@ -55,7 +55,7 @@ def pretty_node(node: Json) -> str:
 
 
 def _tls_info(info: Json | None) -> Json | None:
-    """A certificate has many lines."""
+    """Escape control characters in the TLS info, but keep a certificate's line breaks."""
     if info is None:
         return None
     return {name: "\n".join(map(one_line, text.split("\n"))) for name, text in info.items()}
@@ -69,7 +69,7 @@ def _plugins(plugins: Sequence[Json]) -> Mapping[str, str]:
 
 
 def pretty_service(service: Json, network_name: Callable[[str], str]) -> str:
-    """A service as `inspect --pretty` prints it; `network_name` maps a network's id to its name."""
+    """Format a service for `inspect --pretty`.  `network_name` maps a network's id to its name."""
     service = in_values(service, in_lines)  # a command may have several lines
     spec = service["Spec"]
     template = spec["TaskTemplate"]

@@ -13,14 +13,14 @@ from swarmd.old_errors import drop_rpc_prefix
 
 _MAX_EFFECTS = 4
 _COLOURS = {"critical": "red", "warning": "yellow"}
-#: A time as the daemon writes it in a sentence, or a command, which stays as it is.
+#: Matches a time in the daemon's text, or a quoted command, whose times must not be changed.
 _TIME_OR_COMMAND = re.compile(r"`[^`]*`|(?<!\S)(?P<time>\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ)")
 
 
 def describe_incident(
     problem: Json, effects: Sequence[Json], now: float, *, is_whole: bool
 ) -> Iterator[str]:
-    """The lines for a problem and those that follow from it, after an empty one."""
+    """Yield an empty line, and then the lines for a problem and its effects."""
     mark = click.style(f"{problem['Severity'].upper():<8}", fg=_COLOURS.get(problem["Severity"]))
     since = f" (began {age(problem['Since'], now).lower()})" if problem["Since"] else ""
     yield f"\n{mark}  {format_headline(problem, since)}"
@@ -34,13 +34,13 @@ def describe_incident(
 
 
 def format_headline(problem: Json, remark: str = "") -> str:
-    """What happened, with the remark, and whether to act.  An older manager does not say that."""
+    """Say what happened, with the remark, and whether to act if the manager has said so."""
     verdict = f". {problem['Verdict']}." if problem.get("Verdict") else ""
     return one_line(_reword(f"{problem['Title']}{remark}{verdict}"))
 
 
 def _list_steps(problem: Json, effects: Sequence[Json]) -> list[str]:
-    """One line for each step, and for the problem's command unless a step has it."""
+    """Return a line for each step, and one for the problem's command unless a step has it."""
     own = _read_advice(problem).steps
     further = (step for effect in effects for step in _read_advice(effect).steps if step.args)
     steps = merge_steps((*own, *further))
@@ -53,17 +53,17 @@ def _list_steps(problem: Json, effects: Sequence[Json]) -> list[str]:
 
 
 def _read_advice(problem: Json) -> Advice:
-    """An older manager has any steps in the sentences of its cause."""
+    """Return a problem's cause and steps.  An older manager has its steps in the cause's text."""
     return decode_advice(problem) or Advice(problem["Cause"])
 
 
 def _reword(text: str) -> str:
-    """The daemon's text for this reader."""
+    """Show the times in the daemon's text as local times, and drop any RPC prefix."""
     return _TIME_OR_COMMAND.sub(_localize, drop_rpc_prefix(text))
 
 
 def _localize(found: re.Match[str]) -> str:
     try:
         return local_time(found["time"]) if found["time"] else found[0]
-    except (ValueError, OverflowError):  # a container's words only look like a time
+    except (ValueError, OverflowError):  # A container's output may only look like a time.
         return found[0]

@@ -1,9 +1,9 @@
 """Computes a service's progress lines and verdict from its tasks and nodes.  Pure.
 
 A service has converged when every task it wants is running and no update is under way.  Docker's
-own client then waits five more seconds "to verify that tasks are stable"; that is the update
-monitor's work, which the cluster does itself and reports as a paused update or a rollback, so
-nothing is waited for here.
+own client then waits five more seconds "to verify that tasks are stable".  This one does not,
+because the leader's update monitor does that, and reports a failure as a paused update or a
+rollback.
 """
 
 from collections.abc import Mapping, Sequence
@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from swarmd.cli.format.tables import Json, parse_time, short_id
 from swarmd.lib.printable import one_line
 
-#: States in the order in which a task goes through them, from 1; those after running are ends.
+#: Numbers the task states from 1, in the order of a task's life.  Those after "running" are final.
 STATES = {
     state: number
     for number, state in enumerate(
@@ -62,7 +62,7 @@ class Progress:
     Attributes:
         lines: overall progress first, then a line for each task if they are few.
         is_done: the service has converged, or its rollback has ended.
-        error: why the wait is over without success; empty while there is hope.
+        error: why the wait has failed; empty if it has not.
         is_rolled_back: the service runs again as it did before its last update.
         notice: why the wait is over although the service has not converged.
     """
@@ -77,7 +77,8 @@ class Progress:
 def progress(service: Json, tasks: Sequence[Json], nodes: Sequence[Json]) -> Progress:
     """Compute a service's progress from one snapshot.
 
-    `tasks` are those up to date with the service's spec; `nodes` all of the cluster.
+    `tasks` are those that are up to date with the service's spec.  `nodes` are all of the
+    cluster's.
     """
     status = service.get("UpdateStatus") or {}
     state = status.get("State", "")
@@ -93,11 +94,13 @@ def progress(service: Json, tasks: Sequence[Json], nodes: Sequence[Json]) -> Pro
     mode = service["Spec"]["Mode"]
     active = {node["ID"] for node in nodes if node.get("Status", {}).get("State", "") != "down"}
     if "ReplicatedJob" in mode or "GlobalJob" in mode:
-        found = _job(service, tasks)
+        found = _job_progress(service, tasks)
     elif "Replicated" in mode:
-        found = _replicated(mode["Replicated"], tasks, active, is_rolling_back=is_rolling_back)
+        found = _replicated_progress(
+            mode["Replicated"], tasks, active, is_rolling_back=is_rolling_back
+        )
     else:
-        found = _global(tasks, active, is_rolling_back=is_rolling_back)
+        found = _global_progress(tasks, active, is_rolling_back=is_rolling_back)
     rollback = (Line("rollback", message),) if is_rolling_back and message else ()
     is_done = (found.is_done or _has_finished(service["Spec"], tasks)) and state not in _UPDATING
     is_rolled_back = is_done and is_rolling_back
@@ -109,8 +112,8 @@ def progress(service: Json, tasks: Sequence[Json], nodes: Sequence[Json]) -> Pro
 
 
 def run_progress(service: Json, tasks: Sequence[Json], run: int) -> Progress:
-    """The progress of a job's run after a later one has begun.  `tasks` are those of all runs."""
-    found = _job({**service, "JobStatus": {"JobIteration": {"Index": run}}}, tasks)
+    """Compute a job run's progress after a later one has begun.  `tasks` are those of all runs."""
+    found = _job_progress({**service, "JobStatus": {"JobIteration": {"Index": run}}}, tasks)
     own = [task for task in tasks if run_of(task) == run]
     is_done = found.is_done
     if "GlobalJob" in service["Spec"]["Mode"]:  # a task that the later run stopped counts too
@@ -125,12 +128,12 @@ def run_progress(service: Json, tasks: Sequence[Json], run: int) -> Progress:
 
 
 def given_up(service: Json, tasks: Sequence[Json]) -> list[Json]:
-    """The failed tasks that nothing will replace, once all other replicas run or have completed."""
+    """Return the failed tasks that nothing will replace, once all other replicas run or completed."""
     mode = service["Spec"]["Mode"].get("Replicated")
     if mode is None or (service.get("UpdateStatus") or {}).get("State") in _UPDATING:
         return []
     slots = _by_place([task for task in tasks if task["DesiredState"] != "remove"], "Slot").values()
-    lost = [s[0] for s in slots if _is_given_up(s[:1]) and not any(map(_is_wanted, s))]
+    lost = [slot[0] for slot in slots if _is_given_up(slot[:1]) and not any(map(_is_wanted, slot))]
     good = sum(any(map(_is_running, slot)) or _has_completed(slot[:1]) for slot in slots)
     return lost if len(lost) + good == len(slots) == mode.get("Replicas", 1) else []
 
@@ -150,38 +153,40 @@ def _has_finished(spec: Json, tasks: Sequence[Json]) -> bool:
     return bool(finished == spec["Mode"]["Replicated"].get("Replicas", 1))
 
 
-def _replicated(
+def _replicated_progress(
     mode: Json, tasks: Sequence[Json], active: set[str], *, is_rolling_back: bool
 ) -> Progress:
     replicas = mode.get("Replicas", 1)
     usable = [task for task in tasks if not task.get("NodeID") or task["NodeID"] in active]
-    by_slot = _foremost(usable, "Slot")
+    by_slot = _pick_current_tasks(usable, "Slot")
     running = sum(map(_is_running, by_slot.values()))
-    overall = _overall(running, replicas, is_rolling_back=is_rolling_back)
+    overall = _format_overall(running, replicas, is_rolling_back=is_rolling_back)
     bars: list[Line] = []
     if replicas <= _MAX_BARS:
         slots = [by_slot[slot] for slot in sorted(by_slot)][:replicas]
-        texts = [_bar(task) for task in slots] + [" "] * (replicas - len(slots))
-        bars = [Line(f"{n}/{replicas}", text) for n, text in enumerate(texts, start=1)]
+        texts = [_format_bar(task) for task in slots] + [" "] * (replicas - len(slots))
+        bars = [Line(f"{number}/{replicas}", text) for number, text in enumerate(texts, start=1)]
     return Progress((overall, *bars), running == replicas)
 
 
-def _global(tasks: Sequence[Json], active: set[str], *, is_rolling_back: bool) -> Progress:
-    """Which nodes are eligible only the scheduler knows: those that got a task are."""
+def _global_progress(tasks: Sequence[Json], active: set[str], *, is_rolling_back: bool) -> Progress:
+    """Compute a global service's progress over the nodes that the scheduler gave a task."""
     eligible = active & _by_node(tasks).keys()
-    by_node = _foremost([task for task in tasks if task.get("NodeID") in eligible], "NodeID")
+    by_node = _pick_current_tasks(
+        [task for task in tasks if task.get("NodeID") in eligible], "NodeID"
+    )
     if not by_node:
         return Progress((Line("overall progress", "waiting for new tasks"),), is_done=False)
     running = sum(map(_is_running, by_node.values()))
-    overall = _overall(running, len(by_node), is_rolling_back=is_rolling_back)
+    overall = _format_overall(running, len(by_node), is_rolling_back=is_rolling_back)
     bars: list[Line] = []
     if len(by_node) <= _MAX_BARS:
-        bars = [Line(short_id(str(node)), _bar(by_node[node])) for node in sorted(by_node)]
+        bars = [Line(short_id(str(node)), _format_bar(by_node[node])) for node in sorted(by_node)]
     return Progress((overall, *bars), running == len(by_node))
 
 
-def _job(service: Json, tasks: Sequence[Json]) -> Progress:
-    """Slots that have completed, those at work, and those that are not retried."""
+def _job_progress(service: Json, tasks: Sequence[Json]) -> Progress:
+    """Compute a job's progress from its completed, active and finally failed slots."""
     iteration = run_of(service.get("JobStatus"))
     mode = service["Spec"]["Mode"].get("ReplicatedJob")
     own = [task for task in tasks if run_of(task) == iteration]
@@ -192,12 +197,15 @@ def _job(service: Json, tasks: Sequence[Json]) -> Progress:
     completed = sum(map(_has_completed, slots.values()))
     lines = [Line("job progress", f"{completed:{len(str(total))}} out of {total} complete")]
     if mode is not None:
-        most = min(mode.get("MaxConcurrent", 1), total - completed)
+        max_active = min(mode.get("MaxConcurrent", 1), total - completed)
         active = sum(map(_is_active, slots.values()))
-        lines.append(Line("active tasks", f"{active} out of {most} tasks"))
+        lines.append(Line("active tasks", f"{active} out of {max_active} tasks"))
     if total <= _MAX_BARS:
         lines.extend(
-            Line(short_id(place) if isinstance(place, str) else f"{place + 1}/{total}", _work(slot))
+            Line(
+                short_id(place) if isinstance(place, str) else f"{place + 1}/{total}",
+                _describe_job_slot(slot),
+            )
             for place, slot in sorted(slots.items())
         )
     lost = sum(map(_is_given_up, slots.values()))
@@ -211,7 +219,7 @@ def _job(service: Json, tasks: Sequence[Json]) -> Progress:
 
 
 def _by_place(tasks: Sequence[Json], key: str) -> dict[int | str, list[Json]]:
-    """The tasks of each slot or node, newest first."""
+    """Group the tasks by `key`, which is "Slot" or "NodeID", newest first."""
     found: dict[int | str, list[Json]] = {}
     for task in sorted(tasks, key=lambda task: parse_time(task["CreatedAt"]), reverse=True):
         found.setdefault(task.get(key, 0), []).append(task)
@@ -219,7 +227,7 @@ def _by_place(tasks: Sequence[Json], key: str) -> dict[int | str, list[Json]]:
 
 
 def _by_node(tasks: Sequence[Json]) -> dict[int | str, list[Json]]:
-    """The tasks of each node, without nodes where the swarm stopped the task and made no other.
+    """Group the tasks by node, without nodes where the swarm stopped the task and made no other.
 
     Those are down, drained or no longer meet the constraints.
     """
@@ -244,25 +252,25 @@ def _is_active(slot: Sequence[Json]) -> bool:
 
 
 def _is_given_up(slot: Sequence[Json]) -> bool:
-    """The last attempt failed, and no other is to come."""
+    """Whether the slot's last attempt failed, and no other is to come."""
     has_failed = slot[0]["Status"]["State"] in ("failed", "rejected")
     return has_failed and not any(map(_is_wanted, slot)) and not _has_completed(slot)
 
 
-def _work(slot: Sequence[Json]) -> str:
-    """What its newest task does; nothing more is to be told of one that completed."""
-    return "complete" if _has_completed(slot) else _bar(slot[0])
+def _describe_job_slot(slot: Sequence[Json]) -> str:
+    """Return "complete", or else the progress bar of the slot's newest task."""
+    return "complete" if _has_completed(slot) else _format_bar(slot[0])
 
 
 def run_of(holder: Json | None) -> int:
-    """The number of the run in a task, or in a job's status."""
+    """Return the number of the job run in a task, or in a job's status."""
     index = ((holder or {}).get("JobIteration") or {}).get("Index", 0)
     assert isinstance(index, int)
     return index
 
 
-def _foremost(tasks: Sequence[Json], key: str) -> Mapping[int | str, Json]:
-    """Of the tasks of a slot or node the one with the lowest desired, then observed, state.
+def _pick_current_tasks(tasks: Sequence[Json], key: str) -> Mapping[int | str, Json]:
+    """Pick for each slot or node the task with the lowest desired, and then observed, state.
 
     There are several after a failure, and during an update that starts the new task first.
     """
@@ -283,12 +291,12 @@ def _is_running(task: Json) -> bool:
     return STATES[task["DesiredState"]] <= RUNNING and task["Status"]["State"] == "running"
 
 
-def _overall(running: int, wanted: int, *, is_rolling_back: bool) -> Line:
+def _format_overall(running: int, wanted: int, *, is_rolling_back: bool) -> Line:
     prefix = "rolling back update: " if is_rolling_back else ""
     return Line("overall progress", f"{prefix}{running} out of {wanted} tasks")
 
 
-def _bar(task: Json) -> str:
+def _format_bar(task: Json) -> str:
     error = one_line(task["Status"].get("Err", "").replace("\n", " "))
     if error:
         return error if len(error) <= _ERROR_WIDTH else error[: _ERROR_WIDTH - 1] + "…"

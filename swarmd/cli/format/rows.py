@@ -21,33 +21,37 @@ def rendered(
     """
     template = parse(source)
 
-    def free_line(row: Row) -> str:
-        """`json` escapes by itself, and must see the exact cells.  The template may add colours."""
-        line = template.render(_seen(row, str))
-        return line if in_lines(line) == line else template.render(_seen(row, in_lines))
+    def render_line(row: Row) -> str:
+        """Render a line outside a table, and escape the cells only if it has control characters.
+
+        `json` escapes by itself, and must see the exact cells.  The template may add colours.
+        """
+        line = template.render(_build_view(row, str))
+        return line if in_lines(line) == line else template.render(_build_view(row, in_lines))
 
     if not is_table:
-        return "".join(f"{free_line(row)}\n" for row in rows)
-    lines = [template.render(_seen(row, one_line)) for row in rows]
+        return "".join(f"{render_line(row)}\n" for row in rows)
+    lines = [template.render(_build_view(row, one_line)) for row in rows]
     header = template.header({**headings, "Label": Function(_label_heading, ("string",))})
     return table([line.split("\t") for line in (header, *lines)])
 
 
-def _seen(row: Row, in_place: Callable[[str], str]) -> Struct:
-    """A row as a template sees it.
+def _build_view(row: Row, escape: Callable[[str], str]) -> Struct:
+    """Return a row as a template sees it, with each text cell passed through `escape`.
 
-    In a table a tab in a host's name would be a column more, a line break in a task's error a row.
+    Otherwise a tab in a host's name would add a column to a table, and a line break would add a
+    row.
     """
-    seen: dict[str, object] = {
-        name: in_place(cell) if isinstance(cell, str) else cell for name, cell in row.items()
+    fields: dict[str, object] = {
+        name: escape(cell) if isinstance(cell, str) else cell for name, cell in row.items()
     }
     labels = row.get("Labels")
     if isinstance(labels, LabelsCell):
         by_name = labels.by_name
-        seen["Label"] = Function(lambda name: in_place(by_name.get(name, "")), ("string",))
-    return Struct("row", seen)
+        fields["Label"] = Function(lambda name: escape(by_name.get(name, "")), ("string",))
+    return Struct("row", fields)
 
 
 def _label_heading(name: str) -> str:
-    """`com.example.disk-kind` → `disk kind`."""
+    """Turn a label's name into a heading: `com.example.disk-kind` gives `disk kind`."""
     return name.rpartition(".")[2].replace("-", " ").replace("_", " ")

@@ -24,7 +24,7 @@ _NUMBER = re.compile(r"\d+|\D")
 
 
 def table(rows: Sequence[Sequence[str]]) -> str:
-    """The rows in columns, each line ended.  A row's last cell is not padded (Go's tabwriter)."""
+    """Align the rows in columns.  As in Go's tabwriter, a row's last cell is not padded."""
     widths: dict[int, int] = {}
     for row in rows:
         for column, cell in enumerate(row[:-1]):
@@ -42,19 +42,19 @@ def table(rows: Sequence[Sequence[str]]) -> str:
 
 
 def display_width(text: str) -> int:
-    """Columns on a terminal: wide East Asian characters take two."""
+    """Return the text's width on a terminal, where wide East Asian characters take two columns."""
     if text.isascii():
         return len(text)
     return sum(2 if unicodedata.east_asian_width(char) in "WF" else 1 for char in text)
 
 
 def short_id(object_id: str) -> str:
-    """The first twelve characters, without a digest's algorithm."""
+    """Return the first twelve characters of an id, without a digest's algorithm."""
     return object_id.rpartition(":")[2][:_SHORT_ID]
 
 
 def ellipsis(text: str, width: int) -> str:
-    """`text` cut to `width` columns, the last of them a "…" if anything was cut."""
+    """Cut `text` to `width` columns, and end it with "…" if anything was cut."""
     if display_width(text) <= width:
         return text
     kept = ""
@@ -68,7 +68,7 @@ def ellipsis(text: str, width: int) -> str:
 
 
 def capitalized(text: str) -> str:
-    """First letter upper case, the rest lower; a single letter lower (docker's PrettyPrint)."""
+    """Capitalize the text, but put a single letter in lower case, as docker's PrettyPrint does."""
     return text.lower() if len(text) == 1 else text[:1].upper() + text[1:].lower()
 
 
@@ -127,13 +127,13 @@ def go_time(text: str) -> str:
 
 
 def age(text: str, now: float) -> str:
-    """How long before `now` (seconds since 1970) that was: "5 seconds ago"."""
+    """Say how long before `now` (seconds since 1970) the API's time was: "5 seconds ago"."""
     return human_duration(now - parse_time(text)) + " ago"
 
 
 def utc_now() -> float:
-    """Seconds since 1970, for ages: the one clock that the command line reads."""
-    return datetime.now(UTC).timestamp()  # noqa: TID251 - the process is over before a port pays
+    """Return the current time in seconds since 1970."""
+    return datetime.now(UTC).timestamp()  # noqa: TID251 - a short-lived command needs no clock port
 
 
 def image_name(image: str) -> str:

@@ -1,8 +1,8 @@
 """The task list that `service ps`, `node ps` and `stack ps` share.
 
-A `--format` gets Docker's values, because scripts make containers' names of them.  The default table
-calls a job's first slot 0, as plans and logs do, marks removed nodes, and errors that it cuts follow
-in full.
+A `--format` gets exactly Docker's values, because scripts build container names from them.  The
+default table differs: it calls a job's first slot 0, as plans and logs do, marks removed nodes, and
+is followed by the full text of the errors that it truncates.
 """
 
 from collections.abc import Iterator, Sequence
@@ -49,9 +49,10 @@ _RAW = {
     "ports": "Ports",
 }
 _ERROR_WIDTH = 30
-#: So many different errors follow a table, each with so many names.
-_ERRORS = 10
-_NAMED = 3
+#: The most distinct errors that are printed below a table.
+_MAX_ERRORS = 10
+#: The most slots that are named with one error or warning.
+_MAX_NAMES = 3
 
 
 class Names:
@@ -72,7 +73,7 @@ class Names:
 
     def node_for_people(self, node_id: str) -> str:
         """Like `node`, but says so if the node was removed, instead of showing its id."""
-        is_removed = self._is_resolving and node_id and not self._found("nodes", node_id)
+        is_removed = self._is_resolving and node_id and not self._fetch("nodes", node_id)
         return "(removed)" if is_removed else self.node(node_id)
 
     def network(self, network_id: str) -> str:
@@ -80,17 +81,16 @@ class Names:
         return self._name("networks", network_id)
 
     def is_replicated_job(self, service_id: str) -> bool:
-        """Whether the service is known to be one."""
-        return "ReplicatedJob" in self._found("services", service_id).get("Spec", {}).get(
-            "Mode", {}
-        )
+        """Whether the service is known to be a replicated job."""
+        spec = self._fetch("services", service_id).get("Spec", {})
+        return "ReplicatedJob" in spec.get("Mode", {})
 
     def _name(self, kind: str, object_id: str) -> str:
-        found = self._found(kind, object_id)
+        found = self._fetch(kind, object_id)
         name = found.get("Name") or found.get("Spec", {}).get("Name")
         return name or found.get("Description", {}).get("Hostname") or object_id
 
-    def _found(self, kind: str, object_id: str) -> Json:
+    def _fetch(self, kind: str, object_id: str) -> Json:
         if self._is_resolving and object_id and object_id not in self._known:
             self._known[object_id] = self._client.find(path(kind, object_id)) or {}
         return self._known.get(object_id, {})
@@ -109,7 +109,7 @@ def print_tasks(
     is_default = format_ in ("", "table") and not is_quiet
     named = [(_task_name(task, names, is_dockers=not is_default), task) for task in tasks]
     named.sort(key=lambda pair: parse_time(pair[1].get("CreatedAt", "")), reverse=True)
-    errors = list(_cut_errors(named)) if is_default and is_truncating else []
+    errors = list(_list_truncated_errors(named)) if is_default and is_truncating else []
     named.sort(key=lambda pair: natural_key(pair[0]))
     is_table = not format_ or format_.startswith("table")
     rows: list[Row] = []
@@ -149,26 +149,26 @@ def _task_name(task: Json, names: Names, *, is_dockers: bool) -> str:
     return f"{names.service(service_id)}.{place}"
 
 
-def _cut_errors(named: Sequence[tuple[str, Json]]) -> Iterator[str]:
-    """A line for each error that is too long for its column, with the slots that have it."""
+def _list_truncated_errors(named: Sequence[tuple[str, Json]]) -> Iterator[str]:
+    """Yield a line for each error that is too long for its column, with the slots that have it."""
     found: dict[str, set[str]] = {}
     for name, task in named:
         error = task.get("Status", {}).get("Err", "")
         if ellipsis(error, _ERROR_WIDTH) != error:
             found.setdefault(error, set()).add(name)
-    for error, slots in list(found.items())[:_ERRORS]:
+    for error, slots in list(found.items())[:_MAX_ERRORS]:
         yield _format_remark(error, slots)
-    if len(found) > _ERRORS:
+    if len(found) > _MAX_ERRORS:
         yield "  To see the others, use --no-trunc."
 
 
 def _format_remark(text: str, slots: set[str]) -> str:
-    more = f" and {len(slots) - _NAMED} more" if len(slots) > _NAMED else ""
-    return one_line(f"  {', '.join(sorted(slots, key=natural_key)[:_NAMED])}{more}: {text}")
+    more = f" and {len(slots) - _MAX_NAMES} more" if len(slots) > _MAX_NAMES else ""
+    return one_line(f"  {', '.join(sorted(slots, key=natural_key)[:_MAX_NAMES])}{more}: {text}")
 
 
 def task_row(task: Json, now: float, *, is_truncating: bool) -> dict[str, str]:
-    """The columns that the task alone determines."""
+    """Return the columns that depend only on the task."""
     status = task.get("Status", {})
     error = status.get("Err", "")
     image = task.get("Spec", {}).get("ContainerSpec", {}).get("Image", "")
@@ -203,5 +203,5 @@ def tells_of_failure(event: Json) -> bool:
 
 
 def last_lines_hint(task_id: str) -> str:
-    """The way from a crash to its log, which works after the task is gone."""
+    """Return the command that shows a crashed task's log, which works even after the task is gone."""
     return f"Last lines before the failure: swarmd service logs --tail 50 {one_line(short_id(task_id))}"

@@ -3,8 +3,8 @@
     {{json .}}  {{upper .Name}}  {{title .State}}  {{join .Env ", "}}  {{split .Image ":"}}
     {{truncate .ID 5}}  {{pad .Name 1 2}}
 
-Objects are the API's JSON as Go's types (`go_types`); a plain mapping is a Go map, where what is
-not there is `<no value>`.
+Objects are the API's JSON as Go's types (`go_types`).  A plain mapping acts as a Go map, whose
+missing keys print as `<no value>`.
 """
 
 import json
@@ -34,10 +34,10 @@ class Template:
 
     def __init__(self, source: str) -> None:
         self._source = source
-        self._template = _parsed(source, FUNCTIONS)
+        self._template = _parse_template(source, FUNCTIONS)
 
     def render(self, dot: object) -> str:
-        """The text for one object.
+        """Render the template for one object.
 
         Raises:
             TemplateError: a field is unknown, or a value does not fit.
@@ -54,7 +54,7 @@ class Template:
         """
         parts: list[str] = []
         try:
-            _parsed(self._source, {**FUNCTIONS, **_OF_HEADERS}).write(names, parts)
+            _parse_template(self._source, {**FUNCTIONS, **_HEADER_FUNCTIONS}).write(names, parts)
         except gotemplate.errors.TemplateError:
             return "".join(parts)
         return "".join(parts)
@@ -69,7 +69,7 @@ def parse(source: str) -> Template:
     return Template(source)
 
 
-def _parsed(source: str, functions: Mapping[str, Function]) -> gotemplate.template.Template:
+def _parse_template(source: str, functions: Mapping[str, Function]) -> gotemplate.template.Template:
     try:
         return parse_go(source, functions=functions)
     except gotemplate.errors.TemplateError as error:
@@ -80,7 +80,7 @@ def _json(value: object) -> str:
     if isinstance(value, GoList | GoMap | GoStruct):
         value = value.raw
     elif isinstance(value, Struct):
-        # a list's row, which docker's own types escape
+        # This is a list's row, whose JSON docker escapes as Go's encoder does.
         cells = {name: cell for name, cell in value.items() if not isinstance(cell, Function)}
         return json_text(cells)
     elif isinstance(value, NilPointer):
@@ -103,7 +103,7 @@ def _split(text: str, separator: str) -> list[str]:
 
 
 def _title(text: str) -> str:
-    """Each word's first letter; the others stay."""
+    """Capitalize each word's first letter, and leave the others as they are."""
     return re.sub(r"(?<!\w)\w", lambda match: match[0].title(), text)
 
 
@@ -123,7 +123,7 @@ def _first(value: object, *_: object) -> object:
 
 _TEXT = ("string",)
 
-#: Beside those that every template has.
+#: The functions that the docker CLI adds to Go's built-in ones.
 FUNCTIONS: Mapping[str, Function] = {
     "json": Function(_json, ("any",)),
     "split": Function(_split, ("string", "string")),
@@ -134,7 +134,8 @@ FUNCTIONS: Mapping[str, Function] = {
     "pad": Function(_pad, ("string", "int", "int")),
     "truncate": Function(_truncate, ("string", "int")),
 }
-_OF_HEADERS: Mapping[str, Function] = {
+#: In a table's header, these functions return the column's name unchanged.
+_HEADER_FUNCTIONS: Mapping[str, Function] = {
     name: Function(_first, ("any",), "any")
     for name in ("json", "split", "join", "title", "lower", "upper", "truncate", "slice", "index")
 }

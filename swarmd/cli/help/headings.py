@@ -1,7 +1,7 @@
 """The headings under which help lists commands and flags, the common ones first.
 
-Each table is keyed by the words after `swarmd`.  A heading names its entries in their order, and
-`route*` stands for all that begin so.  The first match wins; the rest is listed under "Other".
+Each table is keyed by the words after `swarmd`.  A heading lists its entries in order, and `route*`
+stands for all that begin with "route".  The first match wins, and the rest go under "Other".
 """
 
 from collections.abc import Mapping

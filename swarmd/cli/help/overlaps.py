@@ -1,11 +1,12 @@
 """The commands whose purposes overlap, and when to use which.
 
-The help of each shows its whole group, and so does docs/reference/commands.md.
+The help of each such command shows its whole group, and so does docs/reference/commands.md.
 """
 
 from collections.abc import Mapping
 
-#: By heading: the words after `swarmd`, with a flag if only that overlaps, and what they are for.
+#: For each heading, the commands and what they are for.  A command is given as the words after
+#: `swarmd`, with a flag if only that flag overlaps.
 OVERLAPS: Mapping[str, Mapping[str, str]] = {
     "Ways to deploy": {
         "up": "For a Compose project, with its builds, files and data. If in doubt, use this",

@@ -48,7 +48,8 @@ class _OfflineClient(Client):
         found = json.loads(response.body)
         if response.status >= 400:
             error = ApiError(response.status, found["message"], response.headers[ERROR_CODE_HEADER])
-            error.args = (f"{self.host}: {error.message}",)  # no daemon said it
+            # Name the backup file in the message, since no daemon was involved.
+            error.args = (f"{self.host}: {error.message}",)
             raise error
         return JsonResponse({"Status": response.status, "Body": found})
 

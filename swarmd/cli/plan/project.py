@@ -1,4 +1,4 @@
-"""Prints a project's plan, warnings and progress: briefly, or with --verbose as the swarm has them."""
+"""Prints a project's plan, warnings and progress: briefly, or with --verbose in the swarm's terms."""
 
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
@@ -29,7 +29,7 @@ class ProjectPrinter:
         self.messages = Messages(self._print_progress, self.warn)
 
     def warn(self, text: str) -> None:
-        """Print a warning, unless it is known."""
+        """Print a warning, unless it has been printed before."""
         if text not in self._warned:
             self._warned.add(text)
             _print_risk(text if self.is_verbose else self._names.reword(text))
@@ -51,7 +51,7 @@ class ProjectPrinter:
             click.echo(one_line(line))
 
     def word_outcome(self, outcome: Json) -> Json:
-        """The forecast of a dry run, as it is to be shown."""
+        """Return a dry run's forecast, in the names of the Compose file unless it is verbose."""
         if self.is_verbose:
             return outcome
         return outcome | {"Differences": word_differences(self._names, outcome["Differences"])}

@@ -1,15 +1,18 @@
 """Compose's daily commands, which take the short names of a project's services.
 
+A short name means the service of the project in the current directory, in the swarm to which that
+project is pinned.  `target` decides this for all of these commands.
+
 target     finds the project, its services and their tasks
-ps logs    what runs, and what it prints
+ps logs    list the project's tasks, and print their output
 config     prints the merged files
 execute    `exec`
-run        its flags, and the creation of a one-off service
-overrides  its ports and mounts
-deployed   takes a followed project's or an app's own spec for it
-one_off    derives that service's spec
-attach     starts it, and waits for its end
+run        has the flags of `run`, and creates its one-off service
+overrides  adds the ports and mounts of those flags
+deployed   derives the service from a deployed one, in a followed project or an app
+one_off    derives the one-off service's spec
+attach     starts the one-off service, and waits for its end
 stopping   `stop`, `start` and `restart`
-forward    ports of a service on this machine
+forward    forwards ports of this machine to a service
 terminal   joins this process's terminal to a remote one
 """

@@ -1,4 +1,4 @@
-"""Sees a one-off service through: attach, start, wait, remove.
+"""Runs a one-off service: attaches to it, starts it, waits for its end, and removes it.
 
 The leader holds its task until the client has attached, so no byte of the output is missed.
 """
@@ -16,14 +16,14 @@ from swarmd.client.http import Json, path
 from swarmd.client.polling import Deadline, poll, retry
 from swarmd.errors import PreconditionError, SwarmError, UnavailableError
 
-#: From the end of the output until the leader knows of the exit.
+#: The longest time from the end of the output until the leader knows of the exit.
 _MAX_EXIT_DELAY_S = 10
 _PLACEMENT_TIMEOUT_S = 60
 _NODE_IS_GONE = "the command's node is gone, and its result is unknown"
 
 
 class OneOff:
-    """One run.  `flags` are those of `swarmd run`."""
+    """A single run of a one-off service.  `flags` are those of `swarmd run`."""
 
     def __init__(self, target: Target, service: Json, name: str, flags: Mapping[str, Any]) -> None:
         self._target = target
@@ -33,15 +33,18 @@ class OneOff:
         self._name = name
         self._was_started = self._has_ended = self._is_gone = False
         self._shown_error = ""
-        self._removes: bool = flags["rm"]
+        self._should_remove: bool = flags["rm"]
 
     def run(self) -> int:
-        """The command's exit status.  A lost connection does not stop it: it may be a migration."""
-        before = signal.signal(signal.SIGTERM, signal.default_int_handler)
+        """Run the command and return its exit status.
+
+        A lost connection does not stop the command, because it may be a migration.
+        """
+        previous_handler = signal.signal(signal.SIGTERM, signal.default_int_handler)
         try:
             return self._follow()
         except (KeyboardInterrupt, BrokenPipeError):
-            self._order("stop")
+            self._send_order("stop")
             self._has_ended = True
             raise
         except (SwarmError, OSError):
@@ -49,9 +52,9 @@ class OneOff:
                 warn(f"The command may still run: see `swarmd service ps {self._name}`")
             raise
         finally:
-            signal.signal(signal.SIGTERM, before)
-            is_due = not self._was_started or (self._has_ended and self._removes)
-            if is_due and not self._is_gone:
+            signal.signal(signal.SIGTERM, previous_handler)
+            should_remove = not self._was_started or (self._has_ended and self._should_remove)
+            if should_remove and not self._is_gone:
                 self._remove()
 
     def _remove(self) -> None:
@@ -80,23 +83,26 @@ class OneOff:
         deadline = Deadline(_MAX_EXIT_DELAY_S)
         code = int(self._wait(has_ended)["Status"]["ContainerStatus"]["ExitCode"])
         if deadline.has_passed:
-            self._removes = False
+            self._should_remove = False
             raise UnavailableError(
                 f"the command has exited with {code}, but its output broke off before: "
                 f"see `swarmd service logs {self._name}`"
             )
         return code
 
-    def _order(self, verb: str) -> None:
+    def _send_order(self, verb: str) -> None:
         self._client.post(path("swarmd", "services", self._service["ID"], verb))
 
     def _start(self) -> None:
         self._was_started = True
-        self._order("start")
+        self._send_order("start")
         self._wait(get_container_id)
 
     def _wait(self, is_reached: Callable[[Json], object]) -> Json:
-        """Raises SwarmError if the task ends in any other way than by its command's exit."""
+        """Poll the task until `is_reached` holds or the command has exited, and return the task.
+
+        Raises SwarmError if the task ends in any other way than by its command's exit.
+        """
         deadline = Deadline(_PLACEMENT_TIMEOUT_S)
         for tasks in poll(self._list_tasks):
             for task in tasks:

@@ -11,7 +11,10 @@ from swarmd.deploy.project import Asked, NoProjectError, find
 
 
 def print_project(ctx: click.Context, *, is_quiet: bool, lists_services: bool) -> None:
-    """Ask no swarm.  Without a project or a flag, print the help as `docker config` does."""
+    """Print the project's merged files, without contacting a swarm.
+
+    Without a project or a flag, print the help as `docker config` does.
+    """
     flags = ctx.obj.project_flags
     try:
         project = find(Asked.from_flags(flags), os.environ, warn)

@@ -14,14 +14,17 @@ from swarmd.client.http import Client, Json, path
 from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.model.storage.volumes import Spec
 
-#: They need the project's files.
+#: Flags that need the project's files.
 _FILE_FLAGS = ("build", "pull", "remove_orphans")
 
 
 def derive_from_deployed(
     target: Target, name: str, args: Sequence[str], flags: Mapping[str, Any], source: str
 ) -> Json:
-    """The one-off service's spec.  `source` says where the project comes from.  Raises SwarmError."""
+    """Return the one-off service's spec, derived from the deployed service.
+
+    `source` says where the project comes from, for error messages.  Raises SwarmError.
+    """
     reason = f"{target.project.name} {source}, so `run` takes the deployed service"
     if flag := next(filter(flags.get, _FILE_FLAGS), ""):
         raise InvalidArgumentError(f"{reason}: leave out --{flag.replace('_', '-')}")
@@ -46,7 +49,7 @@ def derive_from_deployed(
 
 
 def fetch_running_image(client: Client, service: str) -> str:
-    """The image of a deployed service, with its digest if that is known: its tag may have moved."""
+    """Return a service's image, with its digest if that is known, since the tag may have moved."""
     current = client.get(path("swarmd", "services", service, "versions"))["Current"]
     image = current["Image"]
     digest = current["Digest"]
@@ -54,7 +57,7 @@ def fetch_running_image(client: Client, service: str) -> str:
 
 
 def _convert_flags(target: Target, service: str, flags: Mapping[str, Any]) -> Spec:
-    """The spec of a service that has only the ports and mounts of the flags."""
+    """Return the spec of a service that has only the ports and mounts of the flags."""
     texts = {"run": json.dumps({"services": {service: {"image": "unused"}}})}
     project = add_overrides(replace(target.project, texts=texts), service, flags, ())
     specs = compose.specs(project.load()[0], project.name, read_data=payload_data)

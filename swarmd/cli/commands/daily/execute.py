@@ -66,12 +66,12 @@ def _build_body(argv: list[str], flags: Mapping[str, Any]) -> Json:
     has_tty = terminal.choose_tty(
         is_asked=flags["tty"], is_refused=flags["no_tty"], has_input=has_input
     )
-    filed = [
+    env_from_files = [
         line for file in flags["env_file"] for line in parse.env_file(text(file), file, os.environ)
     ]
     return {
         "Cmd": argv,
-        "Env": [*filed, *(parse.env(entry, os.environ) for entry in flags["env"])],
+        "Env": [*env_from_files, *(parse.env(entry, os.environ) for entry in flags["env"])],
         "User": flags["user"],
         "WorkingDir": flags["workdir"],
         "Privileged": flags["privileged"],

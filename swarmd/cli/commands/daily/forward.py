@@ -56,7 +56,7 @@ def _listen(local: int, remote: int) -> socket.socket:
 
 
 def _locate(target: Target, name: str, index: int) -> str:
-    """Each connection asks anew, so the forwarding outlasts a task."""
+    """Return the API path to a running task.  Each connection looks it up, as tasks get replaced."""
     return path("swarmd", "tasks", target.find_running_task(name, index)["ID"], "forward")
 
 

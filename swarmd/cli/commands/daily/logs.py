@@ -17,6 +17,7 @@ from swarmd.errors import InvalidArgumentError, PreconditionError, UnavailableEr
 from swarmd.lib.printable import one_line
 from swarmd.model.labels import SERVICE_ID_LABEL, TASK_ID_LABEL
 
+#: The stream numbers by which the daemon marks its own errors and warnings among the log lines.
 _SYSTEM_ERROR = 3
 _WARNING = 4
 _COLORS = ("cyan", "yellow", "green", "magenta", "blue")
@@ -84,7 +85,7 @@ class _Printer:
             if has_ended(task) and task["Spec"]["ContainerSpec"] not in current
         }
         self._prefixes: dict[str, bytes] = {}
-        #: the task whose last line has not ended: the engine cuts a long one into pieces
+        #: The task whose last line is incomplete, because the engine splits long lines.
         self._unfinished = ""
 
     def write(self, line: bytes) -> None:

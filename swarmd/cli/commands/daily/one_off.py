@@ -18,7 +18,8 @@ from swarmd.model.deployment.rollout import PULL_POLICY
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.storage.volumes import SHARED_HOME
 
-#: They say where and how a task may run.  Routes, schedules, backups and scaling stay with the service.
+#: The labels that say where and how a task may run.  Those for routes, schedules, backups and
+#: scaling stay with the original service.
 _KEPT_LABELS = (
     *(NAMESPACE_LABEL, IMAGE_LABEL, SHARED_HOME, PULL_POLICY, DOMAIN_NAME),
     *(settings.STICKY, settings.TOLERATE, settings.SHARE_IMAGE),
@@ -28,7 +29,10 @@ _KEPT_LABELS = (
 def derive_spec(
     spec: Mapping[str, Any], name: str, args: Sequence[str], flags: Mapping[str, Any]
 ) -> Json:
-    """`args` are the service's short name and the command.  Raises PreconditionError."""
+    """Return the spec of the one-off service `name`.
+
+    `args` are the original service's short name and the command.  Raises PreconditionError.
+    """
     if settings.is_sticky(spec["Labels"]) and not spec["Labels"].get(SHARED_HOME):
         raise PreconditionError(
             f"each replica of {args[0]} has a home of its own, which a one-off task cannot share: "
@@ -43,7 +47,7 @@ def derive_spec(
             network.pop("Aliases", None)
     for mount in template["ContainerSpec"].get("Mounts", ()):
         source = mount.pop("Source", "").replace("{{.Service.Name}}", spec["Name"])
-        # In Compose, a volume without a name is one container's own.
+        # In Compose, an anonymous volume belongs to one container, so it is not shared.
         if source and not source.startswith(f"{labels[NAMESPACE_LABEL]}_{UNNAMED}"):
             mount["Source"] = source
     _apply_flags(template["ContainerSpec"], args[1:], flags)
@@ -64,7 +68,7 @@ def _apply_flags(container: Json, argv: Sequence[str], flags: Mapping[str, Any])
         container["Args"] = list(argv)
     entries = (*container.get("Env", ()), *map(escape_templates, flags["env"]))
     container["Env"] = list({entry.partition("=")[0]: entry for entry in entries}.values())
-    # Checks and hooks expect the server, and would fail the command.
+    # Health checks and hooks expect the server to run, and would fail the command.
     container["Healthcheck"] = {"Test": ["NONE"]}
     for label in (READY, LIVE, POST_START, PRE_STOP):
         container["Labels"].pop(label, None)

@@ -14,7 +14,7 @@ from swarmd.errors import InvalidArgumentError
 def add_overrides(
     project: Project, service: str, flags: Mapping[str, Any], declared_volumes: Collection[str]
 ) -> Project:
-    """The project with those ports and mounts.  Raises InvalidArgumentError."""
+    """Return the project with the flags' ports and mounts.  Raises InvalidArgumentError."""
     texts = {}
     if ports := flags["publish"]:
         texts["--publish"] = (
@@ -36,7 +36,10 @@ def is_local_mount(project: Project, mount: str) -> bool:
 
 
 def _resolve_mount(project: Project, mount: str) -> str:
-    """A flag's relative path starts in the current directory, and a file's in the project's."""
+    """Make the local source of a `--volume` relative to the project's folder.
+
+    A relative path in a flag starts in the current directory, unlike one in a Compose file.
+    """
     source, _, rest = mount.partition(":")
     if not is_local_mount(project, mount):
         return mount

@@ -1,4 +1,4 @@
-"""`swarmd ps`: a line for each replica of the project, without the tasks that came before it."""
+"""`swarmd ps`: prints a line for each replica of the project, without its earlier tasks."""
 
 from collections.abc import Iterator, Sequence
 from typing import Any
@@ -80,12 +80,10 @@ def _build_rows(
     by_id = {service["ID"]: service for service in services}
     names = Names(target.client)
     slots: dict[tuple[str, object], list[Json]] = {}
-    for task in sorted(
-        target.list_tasks(services), key=lambda t: tables.parse_time(t["CreatedAt"])
-    ):
-        slots.setdefault((task["ServiceID"], task.get("Slot") or task.get("NodeID")), []).append(
-            task
-        )
+    all_tasks = target.list_tasks(services)
+    for task in sorted(all_tasks, key=lambda task: tables.parse_time(task["CreatedAt"])):
+        slot = task.get("Slot") or task.get("NodeID")
+        slots.setdefault((task["ServiceID"], slot), []).append(task)
     for (service_id, slot), tasks in slots.items():
         service = by_id[service_id]
         serving = [task for task in tasks[:-1] if task["DesiredState"] == "running"]
@@ -112,7 +110,7 @@ def _build_rows(
 
 
 def _name_image(service: Json, task: Json) -> str:
-    """A take-over may deploy an image by its id, and keeps its name in a label."""
+    """Return the image's name.  A take-over may deploy an image by id, with its name in a label."""
     image = task["Spec"]["ContainerSpec"]["Image"]
     spec = service["Spec"]
     if image.startswith("sha256:") and image == spec["TaskTemplate"]["ContainerSpec"]["Image"]:
@@ -125,7 +123,7 @@ def _exit_code(task: Json) -> int:
 
 
 def _describe_state(task: Json, earlier: Sequence[Json]) -> tuple[str, str]:
-    """The state in the engine's words, and a text for people."""
+    """Return the task's state in the engine's terms, and the text of the STATUS column."""
     status = task["Status"]
     elapsed = tables.human_duration(tables.utc_now() - tables.parse_time(status["Timestamp"]))
     error = f": {status['Err']}" if status.get("Err") else ""

@@ -1,4 +1,4 @@
-"""`swarmd run`: its flags, and the creation of a one-off service.  `attach` sees that through."""
+"""`swarmd run`: parses its flags, and creates the one-off service that `attach` then runs."""
 
 import contextlib
 import functools
@@ -94,7 +94,7 @@ def run(session: Session, args: list[str], /, **flags: Any) -> int:
     stack = target.project.name
     name = name_in(stack, args[0])[: MAX_DNS_NAME - len(suffix)] + suffix
     name = name_in(stack, flags["name"]) if flags["name"] else name
-    # Standard output is the command's alone.
+    # Standard output is reserved for the command's own output.
     with contextlib.redirect_stdout(io.StringIO() if flags["quiet"] else sys.stderr):
         deployed = fetch_project(target.client, stack)
         if deployed.source is not Source.FILES:
@@ -106,12 +106,12 @@ def run(session: Session, args: list[str], /, **flags: Any) -> int:
 
 
 def _resolve_flags(flags: Mapping[str, Any]) -> dict[str, Any]:
-    """With the variables and the terminal decided.  Raises InvalidArgumentError."""
+    """Return the flags with `pull`, `env` and `tty` resolved.  Raises InvalidArgumentError."""
     if flags["publish"] and flags["service_ports"]:
         raise InvalidArgumentError("--service-ports and --publish are incompatible")
     if flags["detach"] and flags["rm"]:
         raise InvalidArgumentError("--rm has to wait for the command: leave out --detach or --rm")
-    filed = [
+    env_from_files = [
         f"{key}={value}"
         for file in flags["env_from_file"]
         for key, value in parse_as_compose(text(file), os.environ, name=file, warn=warn).items()
@@ -120,7 +120,7 @@ def _resolve_flags(flags: Mapping[str, Any]) -> dict[str, Any]:
     return {
         **flags,
         "pull": "" if flags["pull"] in (None, "policy") else flags["pull"],
-        "env": [*filed, *(parse.env(entry, os.environ) for entry in flags["env"])],
+        "env": [*env_from_files, *(parse.env(entry, os.environ) for entry in flags["env"])],
         "tty": terminal.choose_tty(
             is_asked=flags["tty"], is_refused=flags["no_tty"], has_input=has_input
         ),
@@ -128,9 +128,10 @@ def _resolve_flags(flags: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _start_stopped(target: Target, names: Sequence[str]) -> None:
-    """Start those of the deployed servers that have stopped, as they are deployed."""
+    """Start those of the named services that are stopped or have exited, with their deployed specs."""
     stack = target.project.name
-    verdicts = {v["Name"]: v for v in ClientFacts(target.client, None).list_verdicts(stack)}
+    found = ClientFacts(target.client, None).list_verdicts(stack)
+    verdicts = {verdict["Name"]: verdict for verdict in found}
     own = {name: verdicts[key] for name in names if (key := name_in(stack, name)) in verdicts}
     for verdict in own.values():
         if verdict.get("IsStopped"):
@@ -144,7 +145,11 @@ def _start_stopped(target: Target, names: Sequence[str]) -> None:
 def _deploy_dependencies(
     target: Target, loaded: compose.Loaded, service: str, flags: Mapping[str, Any]
 ) -> None:
-    """Deploy only the missing ones: this machine's files may not be those of the running project."""
+    """Deploy the missing dependencies of a service, and start the stopped ones.
+
+    Deployed ones are not updated, because this machine's files may differ from the running
+    project's.
+    """
     needed = sorted(chosen(loaded, [service], with_dependencies=True) - {service})
     if (deployed := list(filter(target.find, needed))) and not flags["dry_run"]:
         _start_stopped(target, deployed)
@@ -155,13 +160,13 @@ def _deploy_dependencies(
         with up.make_context("up", ["--detach", "--no-deps", *args, "--", *names], root) as ctx:
             ctx.params["is_for_run"] = True
             up.invoke(ctx)
-        del target.services  # a second plan finds them deployed
+        del target.services  # Drop the cached list, so that a second plan finds them deployed.
 
 
 def _check_data(
     target: Target, spec: Spec, args: Sequence[str], flags: Mapping[str, Any], *, is_new: bool
 ) -> None:
-    """Refuse a second server on the data of a single one, and warn of another image on that data."""
+    """Refuse a second server on a single replica's data, and warn if the image would differ."""
     name = args[0]
     container = spec["TaskTemplate"]["ContainerSpec"]
     mounts = (mount for mount in container.get("Mounts", ()) if not mount.get("ReadOnly"))
@@ -206,7 +211,8 @@ def _create_from_deployed(
 def _create(target: Target, name: str, args: Sequence[str], flags: Mapping[str, Any]) -> str:
     """Create the one-off service, after all that it needs; return its id, or "" in a dry run."""
     loaded, _ = target.project.load(target.profiles, args[:1])
-    chosen(loaded, args[:1], with_dependencies=False)  # an override would create an unknown service
+    # Refuse an unknown service here, because an override would create it.
+    chosen(loaded, args[:1], with_dependencies=False)
     project = add_overrides(target.project, args[0], flags, loaded.written["volumes"])
     if not flags["no_deps"]:
         _deploy_dependencies(target, loaded, args[0], flags)
@@ -247,7 +253,7 @@ def _derive_specs(
     flags: Mapping[str, Any],
     specs: compose.StackSpecs,
 ) -> compose.StackSpecs:
-    """The specs with the one-off service in place of its origin."""
+    """Return the specs with the one-off service in place of the service that it derives from."""
     origin = name_in(specs.stack, args[0])
     spec = cast("api.ServiceSpec", derive_spec(specs.services[origin], name, args, flags))
     deployed = plan.data.swarm.services.get(origin, {"Labels": {}})

@@ -110,7 +110,7 @@ def restart(session: Session, names: list[str], /, **flags: Any) -> None:
 def _warn_of_mounted_files(
     target: Target, loaded: compose.Loaded | None, services: Sequence[Json]
 ) -> None:
-    """Under Compose, a restart is the usual way to apply an edit of a mounted file."""
+    """Warn that edits of mounted files need `up`, though under Compose a restart applies them."""
     written = loaded.model["services"] if loaded else {}
     if names := [
         name
@@ -126,7 +126,7 @@ def _has_project_files(service: model.Service) -> bool:
 
 
 def _find_followers(loaded: compose.Loaded, names: Collection[str]) -> list[str]:
-    """These services, and those that are to restart with them."""
+    """Return these services, and those that depend on them with `restart: true`."""
     found = list(names)
     for name in in_start_order(loaded.model["services"]):
         needs: Any = loaded.model["services"][name].get("depends_on")
@@ -140,7 +140,10 @@ def _find_followers(loaded: compose.Loaded, names: Collection[str]) -> list[str]
 def _select_in_order(
     target: Target, loaded: compose.Loaded | None, names: Sequence[str], *, must_exist: bool = False
 ) -> list[Json]:
-    """Dependencies first.  Without names, the services of the files' active profiles."""
+    """Return the named services, dependencies first.
+
+    Without names, return the services of the files' active profiles.
+    """
     order = in_start_order(loaded.model["services"]) if loaded else []
     named = [name for name in order if name in names or not names]
     services = target.select([*named, *names])
@@ -201,7 +204,7 @@ def _check_volumes(target: Target, services: Sequence[Json]) -> None:
 
 
 def _send(target: Target, service: Json, verb: str, flags: Mapping[str, Any]) -> bool:
-    """Whether the order was sent."""
+    """Send the order to the leader and return True, or in a dry run only print it and return False."""
     if flags["dry_run"]:
         warn(f"Would {verb} {target.shorten(service)}")
         return False
@@ -225,9 +228,9 @@ def _wait_until_stopped(target: Target, service: Json) -> None:
         timeout_s=2 * _get_grace_s(service) + _STOP_MARGIN_S,
         advice=advice,
     ):
-        left = [task for task in tasks if not has_ended(task)]
-        if all(task.get("NodeID") in down for task in left):
-            if left:
+        remaining = [task for task in tasks if not has_ended(task)]
+        if all(task.get("NodeID") in down for task in remaining):
+            if remaining:
                 warn(f"{name} may still run on a node that is down, and stops when that returns")
             warn(f"{name}  stopped")
             return
@@ -270,7 +273,10 @@ def _wait_until_started(target: Target, services: Sequence[Json], timeout_s: int
 
 
 def _wait_for_replicas(client: Client, service_id: str, deadline: Deadline) -> bool:
-    """Whether all replicas come up.  The verdict on a failed update outlasts a good restart."""
+    """Return whether all replicas come up although the service's last update has failed.
+
+    The leader's verdict stays "failed" after such an update, even if the restart succeeds.
+    """
     query = {"status": "true", **filters({"id": [service_id]})}
     for found in poll(
         lambda: client.list("/services", query),

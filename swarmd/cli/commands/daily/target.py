@@ -33,7 +33,7 @@ def has_ended(task: Json) -> bool:
 
 
 def get_container_id(task: Json) -> str:
-    """Empty until the task's process has started."""
+    """Return the id of the task's container, which is empty until its process has started."""
     return str(task["Status"].get("ContainerStatus", {}).get("ContainerID", ""))
 
 
@@ -52,29 +52,29 @@ class Target:
         session.follow_pin(self.project.pin)
         self.client = session.client
         self.profiles: Sequence[str] = flags.get("profile", ())
-        # With only a name, the files here may be another project's.
+        # If only a name was given, the files in this directory may belong to another project.
         self._has_files = bool(self.project.texts and (asked.files or not asked.name))
 
     @cached_property
     def services(self) -> dict[str, Json]:
-        """The deployed services by full name, with the one-off ones."""
+        """The project's deployed services by full name, including the one-off ones."""
         own = filters({"label": [f"{NAMESPACE_LABEL}={self.project.name}"]})
         return {service["Spec"]["Name"]: service for service in self.client.list("/services", own)}
 
     def load(self, names: Sequence[str] = ()) -> compose.Loaded | None:
-        """The project's files, if it has any here."""
+        """Load the project's files, or return None if they are not on this machine."""
         return self.project.load(self.profiles, names)[0] if self._has_files else None
 
     def shorten(self, service: Json) -> str:
-        """The service's name without the project's."""
+        """Return the service's name without the project's prefix."""
         return str(service["Spec"]["Name"]).removeprefix(f"{self.project.name}_")
 
     def find(self, name: str) -> Json | None:
-        """The deployed service of this short name."""
+        """Return the deployed service with this short name, if there is one."""
         return self.services.get(name_in(self.project.name, name))
 
     def find_replica(self, container_name: str) -> tuple[str, int] | None:
-        """The short name and index of the replica that Compose would give this name."""
+        """Return the short name and index of the replica that Compose would give this name."""
         match = re.fullmatch(
             rf"{re.escape(self.project.name)}-(.+)-([1-9][0-9]{{0,8}})", container_name
         )
@@ -88,7 +88,7 @@ class Target:
         return None
 
     def select(self, names: Sequence[str]) -> list[Json]:
-        """Those of the named services that are deployed; without names, all but the one-off ones.
+        """Return the named services that are deployed, or without names all but the one-off ones.
 
         Raises InvalidArgumentError for a name that neither the swarm nor the files have.
         """
@@ -108,12 +108,12 @@ class Target:
         return list(filter(None, map(self.find, dict.fromkeys(names)))) if names else regular
 
     def list_tasks(self, services: Sequence[Json]) -> list[Json]:
-        """The tasks of these services, with the ended ones."""
+        """Return the tasks of these services, including the ended ones."""
         ids = [service["ID"] for service in services]
         return self.client.list("/tasks", filters({"service": ids})) if ids else []
 
     def find_running_task(self, name: str, index: int) -> Json:
-        """The task of slot `index`, or for 0 the first that runs.  Raises SwarmError."""
+        """Return the running task of slot `index`, or for 0 the first one.  Raises SwarmError."""
         tasks = sorted(
             filter(is_running, self.list_tasks(self.select([name]))),
             key=lambda task: (task.get("Slot", 0), task["NodeID"]),
@@ -127,7 +127,10 @@ class Target:
 
 
 def find_target(session: Session) -> Target | None:
-    """The project here, for a command that also works without one.  The session follows its pin."""
+    """Return the current project, or None, for a command that also works without one.
+
+    If the project is pinned to a swarm, the session switches to that swarm.
+    """
     try:
         return Target(session)
     except (SwarmError, OSError) as error:
@@ -136,7 +139,7 @@ def find_target(session: Session) -> Target | None:
 
 
 def _check_unpinned(error: Exception) -> None:
-    """Raise the error of finding the project, if the command might go to another swarm without it."""
+    """Raise the lookup's error if the project may be pinned, so that no other swarm is used."""
     if isinstance(error, PinError) or may_be_pinned(os.environ):
         raise error
 
@@ -144,10 +147,11 @@ def _check_unpinned(error: Exception) -> None:
 def find_task(
     session: Session, name: str, index: int = 0, *, accepts_stopped: bool = False
 ) -> Json | None:
-    """The task of the project's service; None if the name is left to the daemon.
+    """Return a running task of the project's service `name`, or None to let the daemon resolve it.
 
-    Beside a deployed project, no container takes a name from it.  The exception, with
-    `accepts_stopped`, is the project's own that a take-over has stopped, by its name in Compose.
+    If the project is deployed, its services take precedence over containers of the same name.  With
+    `accepts_stopped` there is one exception: the project's own Compose container, which a take-over
+    has stopped, is still found by its name.
     """
     if session.project_flags:
         named = Target(session)
@@ -156,7 +160,12 @@ def find_task(
     if (target := _find_deployed_target(session, name)) is None:
         return None
     is_service = bool(target.find(name)) or name in _list_declared(target)
-    replica = (name, index) if is_service else None if index else _find_replica(target, name)
+    if is_service:
+        replica = (name, index)
+    elif index:
+        replica = None
+    else:
+        replica = _find_replica(target, name)
     if replica is None:
         return None
     if container := _find_container(session, name):
@@ -174,7 +183,11 @@ def find_task(
 
 
 def _find_deployed_target(session: Session, name: str) -> Target | None:
-    """The project here, if it is deployed.  Only the names in its files need a manager's answer."""
+    """Return the current project if it is deployed, or else None.
+
+    Most errors are raised only if `name` may be one of its services, so that containers can be
+    reached without a manager.
+    """
     try:
         target = Target(session)
     except (SwarmError, OSError) as error:
@@ -192,7 +205,7 @@ def _find_deployed_target(session: Session, name: str) -> Target | None:
 
 
 def _may_be_short_name(session: Session, name: str) -> bool:
-    """Whether some stack has such a service, for when a fault in the files hides the project."""
+    """Whether any stack has a service with this short name.  Used if the files cannot be read."""
     try:
         services = session.client.list("/services")
     except (SwarmError, OSError):
@@ -201,7 +214,7 @@ def _may_be_short_name(session: Session, name: str) -> bool:
 
 
 def _list_declared(target: Target) -> set[str]:
-    """The services in the project's files; none if those cannot be loaded."""
+    """Return the services in the project's files, or an empty set if those cannot be loaded."""
     try:
         loaded = target.load()
     except (SwarmError, OSError):
@@ -217,19 +230,19 @@ def _find_replica(target: Target, container_name: str) -> tuple[str, int] | None
 
 
 def _find_container(session: Session, name: str) -> Json | None:
-    """The container of exactly this name: `db` is also the beginning of one id in 256."""
+    """Find the container with exactly this name.  The engine would also take `db` as an id prefix."""
     container = session.client.find(path("containers", name, "json"))
     return container if container and container["Name"] == f"/{name}" else None
 
 
 def fetch_container_name(session: Session, task: Json) -> str:
-    """A node could claim another container's id, but not its name."""
+    """Return the name of a task's container.  A node could claim another's id, but not its name."""
     name = session.client.get(path("services", task["ServiceID"]))["Spec"]["Name"]
     return f"{name}.{task.get('Slot') or task['NodeID']}.{task['ID']}"
 
 
 def qualify_slot(session: Session, slot: str) -> str:
-    """The full name for the project's `db` or `db.1`.
+    """Return the full name for the project's `db` or `db.1`, and any other name unchanged.
 
     Raises InvalidArgumentError if that is also the full name of a service: advice that was printed
     for that one must not reach the project's data.

@@ -16,7 +16,7 @@ _STDOUT = 1
 
 
 def choose_tty(*, is_asked: bool | None, is_refused: bool, has_input: bool) -> bool:
-    """Whether to allocate a terminal: by default, if input and output both are one."""
+    """Whether to allocate a terminal.  The default is yes if both input and output are terminals."""
     if is_refused or is_asked is None:
         return not is_refused and os.isatty(0) and os.isatty(1)
     if is_asked and has_input and not os.isatty(0):
@@ -25,7 +25,7 @@ def choose_tty(*, is_asked: bool | None, is_refused: bool, has_input: bool) -> b
 
 
 def read_size() -> tuple[int, int] | None:
-    """The rows and columns of the output's terminal, if it is one."""
+    """Return the rows and columns of the terminal, or None if standard output is no terminal."""
     if not os.isatty(1):
         return None
     size = os.get_terminal_size(1)
@@ -41,14 +41,16 @@ def resize(client: Client, resize_path: str) -> None:
 
 @contextlib.contextmanager
 def lend_terminal(client: Client, resize_path: str, *, has_input: bool) -> Iterator[None]:
-    """Meanwhile all keys go to the remote terminal, and its size follows this one's."""
+    """Within this context, pass all keys to the remote terminal and keep its size in step."""
     with contextlib.ExitStack() as stack:
         if sys.platform != "win32":
             import termios  # noqa: PLC0415 - Windows has neither
             import tty  # noqa: PLC0415
 
-            before = signal.signal(signal.SIGWINCH, lambda *_: resize(client, resize_path))
-            stack.callback(signal.signal, signal.SIGWINCH, before)
+            previous_handler = signal.signal(
+                signal.SIGWINCH, lambda *_: resize(client, resize_path)
+            )
+            stack.callback(signal.signal, signal.SIGWINCH, previous_handler)
             if has_input:
                 stack.callback(termios.tcsetattr, 0, termios.TCSADRAIN, termios.tcgetattr(0))
                 tty.setraw(0, termios.TCSANOW)

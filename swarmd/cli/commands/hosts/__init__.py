@@ -1,14 +1,18 @@
 """The commands that work on hosts by ssh: `node add`, `node upgrade` and `node reboot`.
 
-facts     what a host says of itself, and what a package is for
+All hosts are checked before any is changed, and a command can be run again after an interruption.
+`facts` surveys the hosts, `joining` and `turns` decide from the answers alone, and `add` and
+`rolling` act through `remote`.
+
+facts     describes a host and a package
 checkout  finds the packages that `make package` built, for commands without `--package`
-installed packs the Debian package again that this command is from, likewise
+installed repacks the Debian package that this command was installed from, for the same use
 source    bundles this command's code, from which a host builds the package if none fits
 joining   decides which hosts can join, by which address, and which become managers
 _first_address  chooses the address of a host that forms a swarm alone
 turns     decides the order of hosts, and whether the swarm can spare one
 remote    runs scripts on a host as root, and waits
 add       `node add`
-finishing its last steps, which a take-over shares
+finishing the last steps of `node add`, which a take-over shares
 rolling   `node upgrade` and `node reboot`
 """

@@ -7,16 +7,17 @@ from swarmd.cli.commands.hosts.facts import Facts
 from swarmd.errors import PreconditionError
 
 _Address = IPv4Interface | IPv6Interface
-#: How the names of interfaces begin that lead to the host's own containers or virtual machines.
+#: Name prefixes of the interfaces that lead to the host's own containers or virtual machines.
 _GUEST_BRIDGES = ("lxdbr", "lxcbr", "incusbr", "mpqemubr", "podman", "cni", "vboxnet", "vmnet")
-#: Likewise of VPNs, whose other ends may be servers or laptops.
+#: Name prefixes of VPN interfaces, whose other ends may be servers or laptops.
 _TUNNELS = ("wg", "tun", "tap", "zt", "nebula")
 
 
 def may_be_local(host: Facts, address: _Address) -> bool:
-    """Whether it is a private address that may lead no further than the host.
+    """Whether the address is a private one that other hosts may be unable to reach.
 
-    One on the interface of a public address may belong to the hoster, as DigitalOcean's anchor does.
+    A private address on the same interface as a public one may belong to the hosting provider, as
+    DigitalOcean's anchor IP does.
     """
     interface = _name_interface(host, address)
     if not (interface and address.ip.is_private):
@@ -30,9 +31,9 @@ def may_be_local(host: Facts, address: _Address) -> bool:
 
 
 def choose_first_address(host: Facts, offered: Sequence[str]) -> str:
-    """The one of its `joining.candidates` that later hosts can reach.
+    """Return the address among `offered` (see `joining.candidates`) that later hosts can reach.
 
-    Raises PreconditionError if only the user knows that.
+    Raises PreconditionError if the host is in several networks, so that the user must choose.
     """
     own = {str(address.ip): address for address in map(ip_interface, host.addresses)}
     usable = [own[ip] for ip in offered if ip in own and not may_be_local(host, own[ip])]
@@ -40,17 +41,17 @@ def choose_first_address(host: Facts, offered: Sequence[str]) -> str:
         return offered[0]
     best = usable[0]
     is_tunnel = _name_interface(host, best).startswith(_TUNNELS)
-    rivals = [
+    alternatives = [
         address
         for address in usable
         if address.version == best.version
         and address.ip not in best.network
         and (address.ip.is_private or is_tunnel)
     ]
-    if rivals:
+    if alternatives:
         choices = (
             f"\n    --subnet {address.network} for {address.ip} on {_name_interface(host, address)}"
-            for address in (best, *rivals)
+            for address in (best, *alternatives)
         )
         raise PreconditionError(
             f"{host.name} is in several networks. Name a second host as well, or say in which "

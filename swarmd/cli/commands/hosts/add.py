@@ -1,7 +1,7 @@
-"""`swarmd node add`: makes nodes of hosts, by ssh.
+"""`swarmd node add`: turns hosts into nodes of a swarm, over ssh.
 
-Each step first looks whether it is done, so the command can run again after any interruption.  The
-join token travels only in the API's bodies, inside ssh.
+Each step first checks whether it is already done, so the command can run again after any
+interruption.  The join token travels only in the bodies of API requests, inside ssh.
 """
 
 from collections.abc import Mapping, Sequence
@@ -29,10 +29,10 @@ _PUBLIC_NOTE = (
     "Nodes will talk by public addresses. Open 4789/udp only to the other nodes, and see "
     "'Encrypted networks' in docs/reference/networking.md."
 )
-_PATIENCE_S = 120.0
+_TIMEOUT_S = 120.0
 
 
-def _subnet(text: str) -> IPv4Network | IPv6Network:
+def _parse_subnet(text: str) -> IPv4Network | IPv6Network:
     try:
         return ip_network(text, strict=False)
     except ValueError as error:
@@ -42,7 +42,9 @@ def _subnet(text: str) -> IPv4Network | IPv6Network:
 @command("add", "[USER@]HOST[:PORT]...", count=(1, None))
 @repeated("--package", text=remote.PACKAGE_HELP)
 @switch("--install-engine", text="Install the distribution's docker.io where there is no engine")
-@click.option("--subnet", type=Parsed("subnet", _subnet), help="Join by addresses in this subnet")
+@click.option(
+    "--subnet", type=Parsed("subnet", _parse_subnet), help="Join by addresses in this subnet"
+)
 @click.option(
     "--managers",
     type=click.IntRange(1),
@@ -63,9 +65,9 @@ def add(session: Session, args: list[str], /, **flags: Any) -> int:
         from swarmd.cli.commands.swarm_mode.take_over import take_over  # noqa: PLC0415 - slow to import
 
         return take_over(session, names, flags)
-    manager = _current_manager(session, flags.get("new_swarm"))
-    hosts, packages = _checked(names, manager, flags)
-    members = _members(manager, hosts)
+    manager = _find_current_manager(session, flags.get("new_swarm"))
+    hosts, packages = _check_hosts(names, manager, flags)
+    members = _list_member_ids(manager, hosts)
     new = [host for host in hosts if host.node_id not in members]
     first = next((host for host in hosts if host.members), hosts[0])
     swarm = manager or Client(remote.url(first.name))
@@ -73,15 +75,15 @@ def add(session: Session, args: list[str], /, **flags: Any) -> int:
     is_witness = flags.get("witness", False)
     if is_witness:
         _announce_witnesses(nodes, hosts, len(new), flags["managers"])
-    chosen = _addresses(hosts, new, nodes, flags["subnet"])
-    through = resolve_host(swarm.host)
+    addresses = _choose_addresses(hosts, new, nodes, flags["subnet"])
+    manager_host = resolve_host(swarm.host)
     for host in hosts:
-        goal = "forms a new swarm" if host == first and not members else f"joins {through}"
-        step = f"{goal}, at {chosen[host.name]}" if host in new else "is in the swarm already"
+        goal = "forms a new swarm" if host == first and not members else f"joins {manager_host}"
+        step = f"{goal}, at {addresses[host.name]}" if host in new else "is in the swarm already"
         remote.say(f"{host.name}: {step}")
         if warning := joining.describe_old_engine(host):
             remote.say(warning)
-    if any(ip_address(address).is_global for address in chosen.values()):
+    if any(ip_address(address).is_global for address in addresses.values()):
         remote.say(_PUBLIC_NOTE)
     if flags["dry_run"]:
         click.echo(remote.UNCHANGED)
@@ -90,7 +92,7 @@ def add(session: Session, args: list[str], /, **flags: Any) -> int:
         _prepare(host, package_for(host, packages[host.name]) if host in new else None)
     for host in new:
         joined = None if host == first and not members else swarm
-        _enter(host.name, chosen[host.name], joined, is_witness=is_witness)
+        _form_or_join(host.name, addresses[host.name], joined, is_witness=is_witness)
     ids = {Client(remote.url(name)).get("/info")["Swarm"]["NodeID"]: name for name in names}
     remembered.keep("logins", remembered.read("logins") | ids)
     _settle(swarm, ids, flags["managers"], is_witness=is_witness)
@@ -119,8 +121,8 @@ def _get_hostname(node: Json) -> str:
     return one_line(node.get("Description", {}).get("Hostname") or node["ID"])
 
 
-def _current_manager(session: Session, new_swarm: str | None = None) -> Client | None:
-    """The manager that commands go to; None if they go to no swarm."""
+def _find_current_manager(session: Session, new_swarm: str | None = None) -> Client | None:
+    """Return the manager that commands go to, or None if there is none or with `--new-swarm`."""
     if new_swarm is not None:
         named_swarms.check_unused(new_swarm)
         return None
@@ -134,24 +136,27 @@ def _current_manager(session: Session, new_swarm: str | None = None) -> Client |
     return session.client
 
 
-def _members(manager: Client | None, hosts: Sequence[Facts]) -> Sequence[str]:
+def _list_member_ids(manager: Client | None, hosts: Sequence[Facts]) -> Sequence[str]:
     if manager is not None:
         return [node["ID"] for node in manager.list("/nodes")]
     return next((host.members for host in hosts if host.members), ())
 
 
-def _checked(
+def _check_hosts(
     names: Sequence[str], manager: Client | None, flags: Json
 ) -> tuple[list[Facts], dict[str, list[Package]]]:
-    """The hosts, and the packages that each may get.  Only `--package` replaces a host's swarmd."""
+    """Survey and check the hosts, and return them with the packages that each may get.
+
+    Only `--package` replaces a swarmd that a host already has.  Raises SeveralError.
+    """
     hosts, problems = remote.survey_all(names)
-    takers = [host for host in hosts if flags["package"] or host.lacks_swarmd]
-    found = remote.packages(flags["package"], takers)
-    packages = {host.name: found if host in takers else [] for host in hosts}
-    members = _members(manager, hosts)
-    seen = dict[str, str]()
+    hosts_to_install = [host for host in hosts if flags["package"] or host.lacks_swarmd]
+    found = remote.packages(flags["package"], hosts_to_install)
+    packages = {host.name: found if host in hosts_to_install else [] for host in hosts}
+    members = _list_member_ids(manager, hosts)
+    names_by_boot = dict[str, str]()
     for host in hosts:
-        if (other := seen.setdefault(host.boot, host.name)) != host.name:
+        if (other := names_by_boot.setdefault(host.boot, host.name)) != host.name:
             problems.append(f"{other} and {host.name} are the same host: name it once.")
         problems.append(remote.forwarding_trouble(host.name))
         problems.append(
@@ -175,24 +180,26 @@ def _manager_addresses(nodes: Sequence[Json]) -> list[str]:
     ]
 
 
-def _addresses(
+def _choose_addresses(
     hosts: Sequence[Facts],
     new: Sequence[Facts],
     nodes: Sequence[Json],
     subnet: IPv4Network | IPv6Network | None,
 ) -> dict[str, str]:
-    known = [address.rpartition(":")[0].strip("[]") for address in _manager_addresses(nodes)]
+    manager_ips = [address.rpartition(":")[0].strip("[]") for address in _manager_addresses(nodes)]
     located = [replace(host, ssh_address=ssh.find_address(remote.url(host.name))) for host in hosts]
-    ranked = joining.candidates(located, known, subnet)
+    ranked = joining.candidates(located, manager_ips, subnet)
     offered = {host.name: ranked[host.name] for host in new}
     first = hosts[0]
     if len(hosts) == 1 and not nodes and subnet is None and offered[first.name]:
         return {first.name: choose_first_address(first, offered[first.name])}
     reached = {}
     for host in hosts:
-        asked = [address for name, own in offered.items() if name != host.name for address in own]
-        reached[host.name] = remote.reached(host.name, asked + (known if host in new else []))
-    return joining.addresses(offered, reached, known, has_one_node=len(nodes) == 1)
+        targets = [address for name, own in offered.items() if name != host.name for address in own]
+        reached[host.name] = remote.reached(
+            host.name, targets + (manager_ips if host in new else [])
+        )
+    return joining.addresses(offered, reached, manager_ips, has_one_node=len(nodes) == 1)
 
 
 def _prepare(host: Facts, package: Package | None) -> None:
@@ -205,11 +212,16 @@ def _prepare(host: Facts, package: Package | None) -> None:
     remote.start(host.name)
     client = Client(remote.url(host.name))
     silent = f"swarmd does not answer on {host.name}: see `journalctl -u swarmd` there"
-    remote.wait(lambda: "" if client.get("/info") else silent, _PATIENCE_S)
+    remote.wait(lambda: "" if client.get("/info") else silent, _TIMEOUT_S)
 
 
-def _enter(name: str, address: str, swarm: Client | None, *, is_witness: bool = False) -> None:
-    """Form a swarm, or join as a worker: a host that fails half way then costs no quorum."""
+def _form_or_join(
+    name: str, address: str, swarm: Client | None, *, is_witness: bool = False
+) -> None:
+    """Form a swarm if `swarm` is None, or else join it.
+
+    The host joins as a worker, so that a failure halfway does not cost the quorum.
+    """
     client = Client(remote.url(name))
     listen = LISTEN_ADDRESS.replace("0.0.0.0", "[::]") if ":" in address else LISTEN_ADDRESS  # noqa: S104
     request = {"ListenAddr": listen, "AdvertiseAddr": address}
@@ -234,15 +246,17 @@ def _settle(
     swarm: Client, ids: Mapping[str, str], wanted: int | None, *, is_witness: bool = False
 ) -> None:
     """Wait for the nodes, and promote some, one at a time."""
-    through = resolve_host(swarm.host)
+    manager_host = resolve_host(swarm.host)
     names = dict(ids)
 
     def trouble() -> str:
-        well = {node["ID"] for node in swarm.list("/nodes") if turns.is_well(node)}
-        ill = [name for node_id, name in names.items() if node_id not in well]
-        return f"{ill[0]} is not ready: see `swarmd -H {through} doctor`" if ill else ""
+        ready_ids = {node["ID"] for node in swarm.list("/nodes") if turns.is_well(node)}
+        unready = [name for node_id, name in names.items() if node_id not in ready_ids]
+        return (
+            f"{unready[0]} is not ready: see `swarmd -H {manager_host} doctor`" if unready else ""
+        )
 
-    remote.wait(trouble, _PATIENCE_S)
+    remote.wait(trouble, _TIMEOUT_S)
     nodes = swarm.list("/nodes")
     if is_witness:
         promoted = joining.promoted_with_witnesses(nodes, list(ids), 0, wanted)
@@ -255,7 +269,7 @@ def _settle(
         promoted = joining.promoted(nodes, list(ids), wanted)
     for node_id in promoted:
         update_node(swarm, node_id, lambda node: node["Spec"] | {"Role": "manager"})
-        remote.wait(trouble, _PATIENCE_S)
+        remote.wait(trouble, _TIMEOUT_S)
         remote.say(f"{names[node_id]}: is a manager")
     nodes = swarm.list("/nodes")
     managers = sum(node["Spec"]["Role"] == "manager" for node in nodes)
@@ -270,7 +284,7 @@ def _label_as_witness(node: Json) -> Json:
 
 
 def _has_lost_first_host(swarm: Client) -> bool:
-    """Whether another manager stands in for the recorded one, which is no manager any more."""
+    """Whether the recorded host is no longer a manager, so that another one is used in its place."""
     if not isinstance(swarm.host, SwarmHost) or resolve_host(swarm.host) == swarm.host:
         return False
     logins = remembered.read("logins")

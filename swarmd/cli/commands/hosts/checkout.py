@@ -1,7 +1,7 @@
 """Finds swarmd's packages in the checkout that this command was installed from.
 
-They are installed as root on every host.  So no other folder is searched, least of all the current
-one, and a file of another user is not taken.
+The packages are installed as root on every host.  For that reason no other folder is searched,
+least of all the current one, and only files of root or of this user are accepted.
 """
 
 import json
@@ -12,7 +12,7 @@ from urllib.parse import unquote, urlsplit
 
 
 def folder() -> Path | None:
-    """The checkout, as pip or uv has recorded it; None for a wheel, the package and the archive."""
+    """Return the checkout that pip or uv installed this command from, or None if there is none."""
     try:
         recorded = metadata.distribution("swarmd").read_text("direct_url.json")
     except metadata.PackageNotFoundError:
@@ -23,7 +23,7 @@ def folder() -> Path | None:
 
 
 def packages() -> list[str]:
-    """The files of the version that `make package` built last there, one for each architecture."""
+    """Return the files of the version that `make package` built last, one for each architecture."""
     checkout = folder()
     found = checkout.glob("dist/swarmd_*_*.deb") if checkout else ()
     own = [file for file in found if file.lstat().st_uid in (0, os.getuid()) and file.is_file()]
@@ -34,7 +34,7 @@ def packages() -> list[str]:
 
 
 def remedy(architecture: str) -> str:
-    """How to get a package to the hosts of this architecture."""
+    """Return advice on how to get a package for hosts of this architecture."""
     make = "make package-arm64" if architecture == "arm64" else "make package"
     flag = f"--package FOLDER/swarmd_VERSION_{architecture}.deb"
     if checkout := folder():

@@ -1,4 +1,4 @@
-"""What a host says of itself, and what a package is for."""
+"""The facts that a host reports about itself, and the packages that can be installed on it."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -8,7 +8,9 @@ from swarmd.errors import InvalidArgumentError
 ARCHITECTURES = ("amd64", "arm64")
 _OLDEST_FOR_PACKAGE = {"debian": 12, "ubuntu": 22}
 _OLDEST_FOR_BUILD = {"debian": 12, "ubuntu": 24}
-_ARCHIVE = b"!<arch>\n"
+#: A .deb is an ar archive with three members: its version, its control files and its data.
+_AR_MAGIC = b"!<arch>\n"
+_AR_HEADER_BYTES = 60
 #: Prints a line for each fact, and changes nothing.  A login script may print other lines.
 SURVEY = r"""
 say() { key=$1; shift; echo "swarmd.$key=$*"; }
@@ -41,35 +43,35 @@ say addresses $(ip -o addr show up scope global | awk '$2 !~ /^(docker|br-|virbr
 class Facts:
     """One host's answer to `SURVEY`."""
 
-    #: as the user wrote it: USER@HOST
+    #: The host as the user wrote it: USER@HOST.
     name: str
     system: str = ""
     architecture: str = ""
-    #: differs between hosts, and changes with each boot
+    #: The kernel's boot id, which differs between hosts and changes with each boot.
     boot: str = ""
     has_systemd: bool = False
     has_docker: bool = False
-    #: the state of the engine's own swarm mode; empty if the engine does not answer
+    #: The state of the engine's own swarm mode.  It is empty if the engine does not answer.
     engine: str = ""
-    #: of the package, if it is installed completely
+    #: The version of swarmd's package, if that is installed completely.
     version: str = ""
     has_stored_node: bool = False
-    #: swarmd's `LocalNodeState`; empty if it does not answer
+    #: swarmd's `LocalNodeState`.  It is empty if swarmd does not answer.
     state: str = ""
     node_id: str = ""
-    #: the ids of its swarm's nodes, if it is a manager with a leader
+    #: The ids of the nodes in the host's swarm, if the host is a manager with a leader.
     members: tuple[str, ...] = ()
-    #: each with its prefix length
+    #: The host's IP addresses, each with its prefix length.
     addresses: tuple[str, ...] = ()
-    #: the address by which ssh reaches it; behind 1:1 NAT it is on no interface
+    #: The address by which ssh reaches the host.  Behind 1:1 NAT, no interface has it.
     ssh_address: str = ""
-    #: what swarmd says of the state "error"
+    #: swarmd's error message in the state "error".
     error: str = ""
-    #: in the states "pending" and "error": the ids of the managers that it knows
+    #: The ids of the managers that the host knows, in the states "pending" and "error".
     managers: tuple[str, ...] = ()
-    #: the name of the interface of each of the `addresses`
+    #: The name of the interface of each of the `addresses`.
     interfaces: tuple[str, ...] = ()
-    #: the data directory of Docker's snap; empty unless that is in use
+    #: The data directory of Docker's snap.  It is empty unless the snap is in use.
     snap_root: str = ""
 
     @property
@@ -95,27 +97,27 @@ class Facts:
 def facts_of(name: str, output: str) -> Facts:
     """Read what `SURVEY` printed."""
     lines = (line.partition("swarmd.")[2].partition("=") for line in output.splitlines())
-    said = {key: value.strip() for key, _, value in lines}
-    state, _, node_id = said.get("swarm", "").partition(" ")
-    addresses = [word.partition("@") for word in said.get("addresses", "").split()]
+    values = {key: value.strip() for key, _, value in lines}
+    state, _, node_id = values.get("swarm", "").partition(" ")
+    addresses = [word.partition("@") for word in values.get("addresses", "").split()]
     return Facts(
         name=name,
-        system=said.get("system", ""),
-        architecture=said.get("architecture", ""),
-        boot=said.get("boot", ""),
-        has_systemd="systemd" in said,
-        has_docker="docker" in said,
-        engine=said.get("engine", ""),
-        version=said.get("version", ""),
-        has_stored_node="stored" in said,
+        system=values.get("system", ""),
+        architecture=values.get("architecture", ""),
+        boot=values.get("boot", ""),
+        has_systemd="systemd" in values,
+        has_docker="docker" in values,
+        engine=values.get("engine", ""),
+        version=values.get("version", ""),
+        has_stored_node="stored" in values,
         state=state,
         node_id=node_id,
-        members=tuple(said.get("members", "").split()),
+        members=tuple(values.get("members", "").split()),
         addresses=tuple(address for address, _, _ in addresses),
-        error=said.get("error", ""),
-        managers=tuple(said.get("managers", "").split()),
+        error=values.get("error", ""),
+        managers=tuple(values.get("managers", "").split()),
         interfaces=tuple(interface for _, _, interface in addresses),
-        snap_root=said.get("snap", ""),
+        snap_root=values.get("snap", ""),
     )
 
 
@@ -130,16 +132,18 @@ class Package:
 
 
 def head_of(data: bytes) -> bytes:
-    """The part of a .deb that describes it; empty if the file is none, or is cut short."""
-    ends = [len(_ARCHIVE)]
+    """Return the part of a .deb before its data, or nothing if the file is no complete .deb."""
+    # The offset of each member's header, and then the end.  Bytes 48 to 58 of a header hold the
+    # member's size, and members are padded to an even length.
+    ends = [len(_AR_MAGIC)]
     while len(ends) < 4 and (size := data[ends[-1] + 48 : ends[-1] + 58].strip()).isdigit():
-        ends.append(ends[-1] + 60 + int(size) + int(size) % 2)
-    is_whole = data.startswith(_ARCHIVE) and len(ends) == 4 and ends[3] <= len(data)
-    return data[: ends[2] + 60] if is_whole else b""
+        ends.append(ends[-1] + _AR_HEADER_BYTES + int(size) + int(size) % 2)
+    is_whole = data.startswith(_AR_MAGIC) and len(ends) == 4 and ends[3] <= len(data)
+    return data[: ends[2] + _AR_HEADER_BYTES] if is_whole else b""
 
 
 def package_of(file: str, data: bytes, control: str) -> Package:
-    """`control` is what dpkg read in the file's head.  Raises InvalidArgumentError."""
+    """Build a `Package` from a .deb and its control fields.  Raises InvalidArgumentError."""
     fields = dict(line.partition(": ")[::2] for line in control.splitlines())
     if fields.get("Package") != "swarmd":
         raise InvalidArgumentError(
@@ -149,6 +153,6 @@ def package_of(file: str, data: bytes, control: str) -> Package:
 
 
 def package_for(host: Facts, packages: Sequence[Package]) -> Package | None:
-    """The package of the host's architecture, unless the host would have to build it and cannot."""
+    """Return the package for the host's architecture, unless it is a source that it cannot build."""
     usable = (package for package in packages if host.can_build_package or not package.is_source)
     return next((package for package in usable if package.architecture == host.architecture), None)

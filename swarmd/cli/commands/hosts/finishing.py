@@ -12,23 +12,25 @@ from swarmd.client.http import Client, Json
 from swarmd.client.manager_choice import Record, format_record
 from swarmd.errors import UnavailableError
 
-#: A new node's networks take a moment.
+#: How long the networks of a new node may take to come up.
 SETTLING_S = 30.0
 _DOCTOR = "/swarmd/doctor"
-_ILL = "the doctor finds a problem"
+_HAS_PROBLEM = "the doctor finds a problem"
 
 
 def examine(swarm: Client, node_ids: Collection[str], patience_s: float) -> int:
     """Print the doctor's report, and return its exit status."""
-    with contextlib.suppress(UnavailableError):  # the report names what lasts
-        remote.wait(lambda: _ILL if _is_ill(swarm.get(_DOCTOR), node_ids) else "", patience_s)
+    with contextlib.suppress(UnavailableError):  # The report below names any problem that remains.
+        remote.wait(
+            lambda: _HAS_PROBLEM if _has_problem(swarm.get(_DOCTOR), node_ids) else "", patience_s
+        )
     report = swarm.get(_DOCTOR)
     click.echo(told(report), nl=False)
-    return int(_is_ill(report, node_ids))
+    return int(_has_problem(report, node_ids))
 
 
-def _is_ill(report: Json, node_ids: Collection[str]) -> bool:
-    """The probes count, and the listed problems of these nodes; a crashing service does not."""
+def _has_problem(report: Json, node_ids: Collection[str]) -> bool:
+    """Whether a probe failed or one of these nodes has a problem.  A crashing service is ignored."""
     return any(
         "Key" not in finding or finding["Key"].partition("/")[2] in node_ids
         for finding in report["Findings"]

@@ -10,54 +10,57 @@ from swarmd.errors import ProgramError
 from swarmd.lib.large_files import choose_large_temp_dir
 
 _PROGRAM = "/usr/lib/swarmd/swarmd"
-#: What dpkg adds to a package's own fields.
-_STATE = ("Status:", "Config-Version:", "Conffiles:", " /")
-#: A machine may be set to leave out manuals, and an administrator may delete settings.
-_OPTIONAL = ("/usr/share/", "/etc/")
+#: The prefixes of the lines that dpkg adds to a package's own fields.
+_STATUS_PREFIXES = ("Status:", "Config-Version:", "Conffiles:", " /")
+#: Files here may be missing: dpkg may be set to skip manuals, and settings may have been deleted.
+_OPTIONAL_FOLDERS = ("/usr/share/", "/etc/")
 
 
 def is_package() -> bool:
-    """Whether this command is the package's."""
+    """Whether this command was installed from the Debian package."""
     return Path(sys.executable).resolve() == Path(_PROGRAM)
 
 
 def package() -> bytes:
-    """The .deb.  It needs no root.  Raises ProgramError."""
+    """Rebuild the .deb and return its content.  This needs no root.  Raises ProgramError."""
     with tempfile.TemporaryDirectory(prefix="swarmd-", dir=choose_large_temp_dir()) as folder:
         tree = Path(folder, "tree")
         file = Path(folder, "swarmd.deb")
         for name in _query("--listfiles").splitlines():
             _copy(name, tree)
-        _describe(tree)
+        _write_control_files(tree)
         _run("dpkg-deb", "--root-owner-group", "-Zgzip", "-z1", "--build", str(tree), str(file))
         return file.read_bytes()
 
 
 def _copy(name: str, tree: Path) -> None:
     if not name.startswith("/"):
-        return  # a remark on a diversion
+        return  # This line is dpkg's note about a diversion, not a file.
     source = Path(name)
     target = tree / name.lstrip("/")
     try:
         if source.is_dir() and not (source.is_symlink() and name.startswith("/usr/lib/swarmd/")):
-            _make(target)
+            _make_folder(target)
         else:
             shutil.copy2(source, target, follow_symlinks=False)
     except FileNotFoundError as error:
-        if not name.startswith(_OPTIONAL):
+        if not name.startswith(_OPTIONAL_FOLDERS):
             raise ProgramError(
                 f"{name} is missing: install swarmd here again, or give --package"
             ) from error
 
 
-def _make(folder: Path) -> None:
+def _make_folder(folder: Path) -> None:
     folder.mkdir()
     folder.chmod(0o755)  # whatever the umask
 
 
-def _describe(tree: Path) -> None:
-    _make(folder := tree / "DEBIAN")
-    fields = (line for line in _query("--status").splitlines() if not line.startswith(_STATE))
+def _write_control_files(tree: Path) -> None:
+    folder = tree / "DEBIAN"
+    _make_folder(folder)
+    fields = (
+        line for line in _query("--status").splitlines() if not line.startswith(_STATUS_PREFIXES)
+    )
     (folder / "control").write_text("\n".join([*fields, ""]), encoding="utf-8")
     for name in {*_query("--control-list").split()} - {"md5sums", "conffiles"}:
         (folder / name).write_text(_query("--control-show", name), encoding="utf-8")

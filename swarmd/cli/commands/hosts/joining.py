@@ -11,7 +11,7 @@ from swarmd.errors import PreconditionError
 from swarmd.lib.printable import quote_word
 from swarmd.wire.errors import IS_REMOVED, LEAVE_SWARM_MODE
 
-#: Only for a swarm of one node: further ones would have to join again.
+#: This advice is only for a swarm of one node, because other nodes would have to join again.
 _READDRESS = (
     " If no other host can reach that address, give the manager another one of its own: run "
     "`swarmd swarm init --force-new-cluster --advertise-addr ADDRESS` there. Its services and data "
@@ -27,7 +27,7 @@ def refusal(
     installs_engine: bool,
     how_to_get: str,
 ) -> str:
-    """Why the host cannot be a node of the swarm of `members`, and the remedy; empty if it can.
+    """Return why the host cannot join the swarm of `members`, with a remedy, or "" if it can.
 
     `how_to_get` is the remedy if it needs a package and `packages` has none for it.
     """
@@ -97,7 +97,10 @@ def refusal(
 
 
 def _refuse_snap(host: Facts) -> str:
-    """The steps delete nothing, and the first one fails if another engine has data there."""
+    """Return the refusal of a host with Docker's snap, and the steps to replace the snap.
+
+    The steps delete nothing, and the first one fails if another engine has data on the host.
+    """
     refused = (
         "has Docker's snap, whose engine swarmd cannot work with. Do not remove the snap yet: that "
         "deletes its data"
@@ -118,17 +121,18 @@ def _refuse_snap(host: Facts) -> str:
 
 
 def _was_removed(host: Facts, members: Collection[str]) -> bool:
-    """Whether a host that is none of the `members` has lost its node.
+    """Whether a host that is not among the `members` was removed from its swarm.
 
-    It may not know that, if it has reached no manager yet, or its certificate has expired.  One that
-    is active works for another swarm, such as a twin that was restored from this one's backup.
+    The host itself may not know, if it has not reached a manager yet or its certificate has
+    expired.  An active host belongs to another swarm, such as one that was restored from this
+    swarm's backup.
     """
     knows_members = any(manager in members for manager in host.managers)
     return host.error == IS_REMOVED or (knows_members and host.state in ("pending", "error"))
 
 
 def describe_old_engine(host: Facts) -> str:
-    """The warning if `--install-engine` would give the host one that is too old for some clients."""
+    """Return a warning if `--install-engine` would install an engine too old for some clients."""
     if host.has_docker or host.system != "debian 12":
         return ""
     return (
@@ -141,12 +145,15 @@ def describe_old_engine(host: Facts) -> str:
 def candidates(
     hosts: Sequence[Facts], known: Collection[str], subnet: IPv4Network | IPv6Network | None
 ) -> dict[str, list[str]]:
-    """Each host's addresses, the best first.  `known` are those of the swarm's managers.
+    """Return each host's addresses, the best first.  `known` are those of the swarm's managers.
 
-    The best is in a subnet with the managers.  Otherwise it is private, since overlay networks are
-    not encrypted, unless the managers have only public addresses.  Next comes a subnet with most
-    other hosts.  An address that two hosts have leads to neither.
-    The last is the one by which ssh reaches the host, for hosts in different private networks.
+    The best address shares a subnet with a manager.  After that, IPv4 comes before IPv6, and
+    private addresses before public ones, since overlay networks are not encrypted.  Public ones
+    come first if the managers have no others.  Then the subnet with the most other hosts wins.  An
+    address that two hosts have is left out.
+
+    The address by which ssh reaches the host comes last.  It serves hosts in different private
+    networks.
     """
     found = {}
     is_public_swarm = bool(known) and all(ip_address(address).is_global for address in known)
@@ -188,7 +195,7 @@ def addresses(
     *,
     has_one_node: bool = False,
 ) -> dict[str, str]:
-    """For each new host, its best address that all others reach.  Raises PreconditionError."""
+    """Return for each new host its best address that all others reach.  Raises PreconditionError."""
     chosen = {}
     problems = []
     remedy = "open 2377/tcp, 7946/udp and 4789/udp between the hosts"
@@ -215,7 +222,7 @@ def addresses(
 
 
 def promoted(nodes: Sequence[Json], named: Sequence[str], wanted: int | None) -> list[str]:
-    """The ids among `named` that become managers.
+    """Return the ids among `named` that become managers.
 
     By default three nodes or more have three managers.  Two managers are worse than one, so nobody
     is promoted if too few are named.
@@ -229,7 +236,9 @@ def promoted(nodes: Sequence[Json], named: Sequence[str], wanted: int | None) ->
 def promoted_with_witnesses(
     nodes: Sequence[Json], named: Sequence[str], new: int, wanted: int | None
 ) -> list[str]:
-    """The ids of the nodes that become managers, where `named` ones and `new` hosts are witnesses.
+    """Return the ids of the nodes that become managers when witnesses are added.
+
+    The witnesses are the `named` nodes, and `new` more hosts that have not joined yet.
 
     The swarm's other workers are promoted if all of them are needed.  Raises PreconditionError.
     """
@@ -241,7 +250,11 @@ def promoted_with_witnesses(
             )
     workers = [node for node in nodes if node["Spec"]["Role"] != "manager"]
     own = [node["ID"] for node in workers if node["ID"] in named]
-    others = [n["ID"] for n in workers if n["ID"] not in named and n["Status"]["State"] == "ready"]
+    others = [
+        node["ID"]
+        for node in workers
+        if node["ID"] not in named and node["Status"]["State"] == "ready"
+    ]
     missing = (wanted or 3) - (len(nodes) - len(workers) + len(own) + new)
     if missing <= 0:
         return own

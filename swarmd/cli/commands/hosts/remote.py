@@ -26,9 +26,10 @@ _AS_ROOT = (
     'export PATH="$PATH:/usr/sbin:/sbin"; [ "$(id -u)" != 0 ] || exec sh -c "$0"; '
     f'sudo -n true || {{ echo {_NO_ROOT} >&2; exit 1; }}; exec sudo -n sh -c "$0"'
 )
-#: It first completes what an interruption has left.  Lists of packages are fetched only if needed,
-#: and one broken source is no obstacle.  apt itself can wait only for dpkg's lock, not for its own.
-#: needrestart must restart nothing here: the swarm may not be able to spare the host yet.
+#: Defines the shell function `add`, which installs packages.  It first completes an interrupted
+#: installation.  It updates the package lists only if needed, and tolerates a broken source.  It
+#: retries by itself, because apt can wait only for dpkg's lock, not for its own. needrestart is
+#: suspended, because the swarm may not be able to spare the host yet.
 _APT = """set -e
 export DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1
 tries=60
@@ -48,7 +49,7 @@ _OPTIONAL = {
     "git": ("git", "following a branch"),
     "keepalived": ("keepalived", "the floating address"),
 }
-#: One at a time, so that a package that apt lacks keeps out no other.
+#: Installs one optional package, so that a package that apt lacks does not block the others.
 _ADD_OPTIONAL = """command -v apt-get >/dev/null || exit 0
 command -v {program} >/dev/null || add --no-install-recommends {package} ||
   echo swarmd-lacks-{package}
@@ -57,7 +58,7 @@ command -v {program} >/dev/null || add --no-install-recommends {package} ||
 _INSTALL = "add --reinstall --install-recommends"
 _PACKAGE = f"""folder=$(mktemp -d -p /var/tmp); trap 'rm -rf "$folder"' EXIT; chmod 755 "$folder"
 cat >"$folder/swarmd.deb"; {_INSTALL} "$folder/swarmd.deb" """
-#: Not in /tmp, where a host may forbid programs.  Only the package outlasts the build.
+#: The build avoids /tmp, which may be mounted noexec.  Only the package is left here afterwards.
 _BUILD_FOLDER = "/var/cache/swarmd-build"
 #: The build of an interrupted command goes on, so the next one waits for it.
 _BUILD_LOCK = "/run/swarmd-build.lock"
@@ -68,11 +69,12 @@ add --no-install-recommends --no-upgrade python3-venv ca-certificates debian-arc
 sh {source.BUILD_SCRIPT} {{version}}; mv swarmd.deb .."""
 _BUILT_PACKAGE = f"trap 'rm -rf {_BUILD_FOLDER}' EXIT; {_INSTALL} {_BUILD_FOLDER}/swarmd.deb"
 _START = "set -e; systemctl start swarmd 2>&1 || [ -S /run/swarmd.sock ]\n"
-#: sshd opens swarmd's socket as the user who has logged in.
+#: Adds the ssh user to the group docker, because sshd opens swarmd's socket as that user.
 _ADMIT = """[ "${SUDO_USER:-root}" = root ] || id -nG "$SUDO_USER" | grep -qw docker ||
   { usermod -aG docker "$SUDO_USER"; echo swarmd-group; }"""
-#: A refusal comes from the host too: nothing listens there before it has joined.
-_KNOCK = """for to in {}; do
+#: Prints the addresses that answer on port 2377.  A refused connection counts as an answer, because
+#: nothing listens there before a host has joined.
+_PROBE_ADDRESSES = """for to in {}; do
   (said=$(LC_ALL=C timeout 10 bash -c ': </dev/tcp/$0/2377' "$to" 2>&1) ||
     echo "$said" | grep -q refused && echo "$to") &
 done; wait"""
@@ -81,46 +83,49 @@ _REMEDIES = {
     "Permission denied": "it refuses your key: run `ssh-copy-id {}`",
 }
 _SSH_FAILED = 255
-_POLL_S = 0.5
+_POLL_INTERVAL_S = 0.5
 #: `ufw limit ssh` rejects the sixth connection in 30 seconds, and counts the rejected ones too.
 _LOGIN_INTERVAL_S = 10.0
-#: A wait is silent for so long at its start, and after each line.
+#: A wait prints nothing for this long at its start, and after each line.
 _QUIET_S = 30.0
 
 
 def url(name: str) -> str:
-    """USER@HOST as `--host` takes it."""
+    """Return USER@HOST as a URL for `--host`."""
     return f"ssh://{name}"
 
 
 def build_argv(name: str, script: str) -> tuple[str, ...]:
-    """The command that runs a script on the host as root."""
+    """Return the ssh command that runs a script on the host as root."""
     *destination, target = ssh.destination(url(name))
     options = ("-T", "-oRemoteCommand=none", "-oClearAllForwardings=yes")
-    patience = ("-oConnectTimeout=20", "-oServerAliveInterval=15")
+    timeouts = ("-oConnectTimeout=20", "-oServerAliveInterval=15")
     words = shlex.join(("sh", "-c", _AS_ROOT, script))
     shared = ssh.share_connection(url(name))
-    return ("ssh", *options, *patience, *shared, *destination, target, words)
+    return ("ssh", *options, *timeouts, *shared, *destination, target, words)
 
 
 def run(name: str, script: str, data: bytes = b"") -> str:
-    """What the script printed.  Raises UnavailableError if ssh fails, ProgramError if the script does."""
+    """Run a script on the host as root, with `data` as its input, and return its output.
+
+    Raises UnavailableError if ssh fails, and ProgramError if the script does.
+    """
     *destination, target = ssh.destination(url(name))
-    done = subprocess.run(build_argv(name, script), input=data, capture_output=True, check=False)
-    said = done.stderr.decode(errors="replace").strip()
-    if done.returncode == _SSH_FAILED:
-        last = said.rpartition("\n")[2]
+    result = subprocess.run(build_argv(name, script), input=data, capture_output=True, check=False)
+    stderr = result.stderr.decode(errors="replace").strip()
+    if result.returncode == _SSH_FAILED:
+        last = stderr.rpartition("\n")[2]
         login = " ".join((*destination[:-1], target))
         remedies = (text for words, text in _REMEDIES.items() if words in last)
         remedy = next(remedies, "check that `ssh {}` works").format(login)
         raise ssh.LoginError(f"cannot log in to {name} ({last.rstrip('.')}): {remedy}.")
-    if _NO_ROOT in said:
+    if _NO_ROOT in stderr:
         raise ProgramError(f"{name} is not root: log in as root, or allow sudo without a password.")
-    output = done.stdout.decode(errors="replace")
-    if done.returncode:
-        # A cloud's image refuses root on the standard output, and names the right user there.
-        lines = [*output.strip().splitlines()[-3:], *said.splitlines()[-10:]]
-        heading = f"a command failed on {name}, with status {done.returncode}:"
+    output = result.stdout.decode(errors="replace")
+    if result.returncode:
+        # A cloud image refuses root on standard output, and names the right user there.
+        lines = [*output.strip().splitlines()[-3:], *stderr.splitlines()[-10:]]
+        heading = f"a command failed on {name}, with status {result.returncode}:"
         raise ProgramError("\n    ".join([heading, *lines]))
     return output
 
@@ -131,7 +136,10 @@ def survey(name: str) -> Facts:
 
 
 def survey_all(names: Sequence[str]) -> tuple[list[Facts], list[str]]:
-    """The hosts that answer, and why the others do not.  One at a time, since ssh may ask the user."""
+    """Return the facts of the hosts that answer, and the errors of the others.
+
+    The hosts are surveyed one at a time, because ssh may prompt the user.
+    """
     found = []
     problems = []
     for name in names:
@@ -143,24 +151,26 @@ def survey_all(names: Sequence[str]) -> tuple[list[Facts], list[str]]:
 
 
 def refuse(problems: Sequence[str]) -> None:
-    """Raises SeveralError if any text is not empty."""
+    """Raise SeveralError with the problems, unless all of them are empty."""
     if any(problems):
         raise SeveralError([*dict.fromkeys(filter(None, problems)), UNCHANGED])
 
 
 def reached(name: str, addresses: Collection[str]) -> list[str]:
-    """The addresses at which the host reaches the port of the swarm's control traffic."""
-    return run(name, _KNOCK.format(shlex.join(addresses))).split() if addresses else []
+    """Return the addresses at which the host reaches the port of the swarm's control traffic."""
+    return run(name, _PROBE_ADDRESSES.format(shlex.join(addresses))).split() if addresses else []
 
 
 def packages(files: Sequence[str], hosts: Sequence[Facts]) -> list[Package]:
-    """Read the files, or else those of this command.  A host's dpkg does that: this machine may have none.
+    """Return the packages in `files`, or by default this command's own.
+
+    A host's dpkg reads their fields, because this machine may have no dpkg.
 
     Without `files`, each architecture that has no package gets this command's source.
     """
     found = []
     for reader in [host.name for host in hosts if host.architecture][:1]:
-        for file, data in _offered(files):
+        for file, data in _read_package_files(files):
             control = run(reader, "dpkg-deb --field /dev/stdin || true", head_of(data))
             found.append(package_of(file, data, control))
             say(f"Package: {file}")
@@ -181,14 +191,14 @@ def explain_missing_package(host: Facts) -> str:
     return f"{remedy}. Only Debian 12, Ubuntu 24.04 and newer build it themselves"
 
 
-def _offered(files: Sequence[str]) -> list[tuple[str, bytes]]:
+def _read_package_files(files: Sequence[str]) -> list[tuple[str, bytes]]:
     if not files and installed.is_package():
         return [("the one that is installed on this machine", installed.package())]
     return [(file, Path(file).read_bytes()) for file in files or checkout.packages()]
 
 
 def forwarding_trouble(name: str) -> str:
-    """Why commands could not reach a swarmd on the host; empty if they can."""
+    """Return why ssh cannot forward swarmd's socket from the host, or "" if it can."""
     if ssh.forwards_sockets(url(name)):
         return ""
     return (
@@ -254,7 +264,7 @@ def _report_admission(name: str, output: str) -> None:
 
 
 def wait(trouble: Callable[[], str], patience_s: float) -> None:
-    """Wait until `trouble()` is empty, and print it if that takes long.
+    """Wait until `trouble()` returns an empty string, and print its text if that takes long.
 
     Raises UnavailableError with its last text.
     """
@@ -270,7 +280,7 @@ def wait(trouble: Callable[[], str], patience_s: float) -> None:
 
     quiet = Deadline(_QUIET_S)
     shown = ""
-    for text in poll(ask, interval_s=_POLL_S, timeout_s=patience_s):
+    for text in poll(ask, interval_s=_POLL_INTERVAL_S, timeout_s=patience_s):
         if not text:
             return
         if quiet.has_passed and text != shown:
@@ -281,5 +291,5 @@ def wait(trouble: Callable[[], str], patience_s: float) -> None:
 
 
 def say(text: str) -> None:
-    """Print a step.  Hosts say part of it."""
+    """Print a line of progress.  It is escaped, because parts of it come from the hosts."""
     click.echo(one_line(text))

@@ -1,7 +1,7 @@
-"""`swarmd node upgrade` and `node reboot`: one host after the other, by ssh.
+"""`swarmd node upgrade` and `node reboot`: work through the hosts one at a time, over ssh.
 
-An upgrade sees on each host whether it is done.  A reboot keeps notes on this machine: which hosts
-are done, and which node it has drained.
+Both can be run again after an interruption.  An upgrade checks each host's installed version.  A
+reboot keeps notes on this machine of which hosts are done, and which node it has drained.
 """
 
 import contextlib
@@ -24,11 +24,11 @@ from swarmd.errors import InvalidArgumentError, PreconditionError, SwarmError, U
 from swarmd.lib.printable import quote_word
 from swarmd.model.storage.volumes import SHARED_HOME
 
-_OWN_BOOT = Path("/proc/sys/kernel/random/boot_id")
-_ANSWER_S = 60.0
+_BOOT_ID_FILE = Path("/proc/sys/kernel/random/boot_id")
+_REQUEST_TIMEOUT_S = 60.0
 
 
-def _rolling(function: Callable[..., Any]) -> Callable[..., Any]:
+def _add_rolling_flags(function: Callable[..., Any]) -> Callable[..., Any]:
     for flag in (
         switch("--dry-run", text="Check the hosts and show their order, without changing them"),
         click.option(
@@ -49,7 +49,7 @@ def _rolling(function: Callable[..., Any]) -> Callable[..., Any]:
 
 @command("upgrade", "[NODE...]", count=(0, None))
 @repeated("--package", text=remote.PACKAGE_HELP)
-@_rolling
+@_add_rolling_flags
 def upgrade(session: Session, args: list[str], /, **flags: Any) -> None:
     """Install another version of swarmd on nodes by ssh, one after the other.
 
@@ -67,7 +67,7 @@ def upgrade(session: Session, args: list[str], /, **flags: Any) -> None:
             remedy = remote.explain_missing_package(host)
             problems.append(f"{host.name} needs the new version's package: {remedy}.")
         elif package.version == host.version:
-            with _stopping_at(host):  # an earlier run may not have seen it come back
+            with _stopping_at(host):  # An earlier run may have ended before the node was back.
                 fleet.wait_for_node(node, host)
             remote.say(f"{host.name}: has swarmd {host.version} already")
         elif remote.is_older(package, host):
@@ -94,7 +94,7 @@ def upgrade(session: Session, args: list[str], /, **flags: Any) -> None:
 
 
 @command("reboot", "[NODE...]", count=(0, None))
-@_rolling
+@_add_rolling_flags
 def reboot(session: Session, args: list[str], /, **flags: Any) -> None:
     """Drain nodes and reboot them by ssh, one after the other.
 
@@ -103,7 +103,7 @@ def reboot(session: Session, args: list[str], /, **flags: Any) -> None:
     fleet = _Fleet(session, args, flags)
     notes = remembered.read("reboots")
     hosts = fleet.hosts(begun=list(notes))
-    own_boot = _OWN_BOOT.read_text(encoding="ascii").strip() if _OWN_BOOT.exists() else None
+    own_boot = _BOOT_ID_FILE.read_text(encoding="ascii").strip() if _BOOT_ID_FILE.exists() else None
     problems = []
     for node, host in hosts:
         if host.boot == own_boot:
@@ -150,9 +150,9 @@ def _reboot(fleet: "_Fleet", node: Json, host: Facts, notes: Json) -> None:
         remote.say(f"{host.name}: rebooting")
         with contextlib.suppress(UnavailableError):  # sshd may end before it has answered
             remote.run(host.name, "systemctl reboot")
-        still = f"{host.name} has not rebooted: look at its console"
-        fleet.wait(lambda: still if remote.survey(host.name).boot == host.boot else "")
-        ssh.forwarded.cache_clear()  # a connection to this host has ended
+        not_rebooted = f"{host.name} has not rebooted: look at its console"
+        fleet.wait(lambda: not_rebooted if remote.survey(host.name).boot == host.boot else "")
+        ssh.forwarded.cache_clear()  # The forwarded connection to this host has ended.
     fleet.wait_for_node(node, host)
     fleet.set_availability(node, note["Availability"])
     fleet.wait_for_services()
@@ -163,6 +163,7 @@ def _reboot(fleet: "_Fleet", node: Json, host: Facts, notes: Json) -> None:
 
 @contextlib.contextmanager
 def _stopping_at(host: Facts) -> Iterator[None]:
+    """Add to any SwarmError the host at which the command stopped, and how to resume."""
     try:
         yield
     except SwarmError as error:
@@ -177,17 +178,19 @@ class _Fleet:
     def __init__(self, session: Session, names: Sequence[str], flags: Json) -> None:
         if bool(names) == flags["all"]:
             raise InvalidArgumentError("name some nodes, or give --all")
-        self._client = Client(session.host, _ANSWER_S)
+        self._client = Client(session.host, _REQUEST_TIMEOUT_S)
         self._names = names
         self._flags = flags
         self.allows_outage: bool = flags["allow_outage"]
 
     def hosts(self, begun: Sequence[str] = ()) -> list[tuple[Json, Facts]]:
-        """The nodes in order, each with its host.  Raises SwarmError unless ssh leads to all."""
+        """Return the nodes in order, each with its host.  Raises SwarmError unless ssh reaches all."""
         # Only a node that answers can be upgraded or rebooted, so its name is enough.
         given = (fetch_node(self._client, name, prefers_living=True) for name in self._names)
         named = {node["ID"]: node for node in given}
-        remote.refuse([turns.describe_left(n) for n in named.values() if turns.has_left(n)])
+        remote.refuse(
+            [turns.describe_left(node) for node in named.values() if turns.has_left(node)]
+        )
         nodes = turns.in_order(list(named.values()) or self._list_members(), begun)
         known = remembered.read("logins")
         logins = [known.get(node["ID"], turns.name_of(node)) for node in nodes]
@@ -206,7 +209,7 @@ class _Fleet:
         return found
 
     def _list_members(self) -> list[Json]:
-        """The nodes that have not left the swarm.  Prints a line for each of the others."""
+        """Return the nodes that have not left the swarm, and print a line for each of the others."""
         nodes = self._client.list("/nodes")
         for node in filter(turns.has_left, nodes):
             remote.say(f"Skipping a node: {turns.describe_left(node)}")
@@ -216,16 +219,16 @@ class _Fleet:
         return quote_word(refer_to_node(retry(lambda: self._client.list("/nodes")), node["ID"]))
 
     def wait(self, trouble: Callable[[], str]) -> None:
-        """Wait until `trouble()` is empty, as long as `--timeout` allows."""
+        """Wait until `trouble()` returns an empty string, for as long as `--timeout` allows."""
         remote.wait(trouble, self._flags["timeout"])
 
     def quorum_trouble(self, node: Json) -> str:
-        """Why the managers cannot spare the node now."""
+        """Return why the managers cannot spare the node now, or "" if they can."""
         nodes = self._client.list("/nodes")
         return turns.quorum_trouble(node, nodes, allows_outage=self.allows_outage)
 
     def stranded(self, node: Json, *, are_mirrors_moved: bool = False) -> dict[str, str]:
-        """The services that would wait for the node, each with the trouble."""
+        """Return a message for each service whose tasks would have to wait for the node."""
         forecast = self._client.get("/swarmd/whatif", {"drain": node["ID"]})
         operations = self._client.get(OPERATIONS)
         excused = set(self._flags["ignore"])
@@ -233,13 +236,14 @@ class _Fleet:
         if are_mirrors_moved and found:
             owners = {slot.rpartition(".")[0] for slot in turns.find_mirrors(node, operations)}
             labels = {
-                s["Spec"]["Name"]: s["Spec"]["Labels"] for s in self._client.list("/services")
+                service["Spec"]["Name"]: service["Spec"]["Labels"]
+                for service in self._client.list("/services")
             }
             excused |= {name for name in labels if labels[name].get(SHARED_HOME, name) in owners}
         return {name: text for name, text in found.items() if name not in excused}
 
     def list_left_data(self, node: Json) -> list[str]:
-        """The slots that a drain of the node would start without their data."""
+        """Return the slots that a drain of the node would start without their data."""
         forecast = retry(lambda: self._client.get("/swarmd/whatif", {"drain": node["ID"]}))
         return list(forecast.get("LeftData", ()))
 
@@ -250,7 +254,9 @@ class _Fleet:
             mirrors = turns.find_mirrors(node, self._client.get(OPERATIONS))
             ignored = self._flags["ignore"]
             return {
-                s: mirror for s, mirror in mirrors.items() if s.rpartition(".")[0] not in ignored
+                slot: mirror
+                for slot, mirror in mirrors.items()
+                if slot.rpartition(".")[0] not in ignored
             }
 
         if not find_mirrors():
@@ -268,7 +274,7 @@ class _Fleet:
             services = self._client.list("/services", {"status": "true"})
             return turns.service_trouble(services, [*excused, *self._flags["ignore"]])
 
-        with contextlib.suppress(SwarmError):  # the wait reports what lasts
+        with contextlib.suppress(SwarmError):  # If the error lasts, the wait below reports it.
             if text := trouble():
                 remote.say(f"Waiting, since {text}")
         self.wait(trouble)
@@ -283,31 +289,31 @@ class _Fleet:
         states = []
 
         def own_trouble() -> str:
-            now = remote.survey(host.name)
-            states.append(now.state)
-            return turns.host_trouble(node, now)
+            facts = remote.survey(host.name)
+            states.append(facts.state)
+            return turns.host_trouble(node, facts)
 
         self.wait(own_trouble)
         if states[-1] == "locked":
             raise PreconditionError(f"it is locked: run `swarmd -H ssh://{host.name} swarm unlock`")
-        ill = f"{host.name} is not ready: see `swarmd doctor`"
-        at = path("nodes", node["ID"])
-        self.wait(lambda: "" if turns.is_well(self._client.get(at)) else ill)
+        not_ready = f"{host.name} is not ready: see `swarmd doctor`"
+        node_path = path("nodes", node["ID"])
+        self.wait(lambda: "" if turns.is_well(self._client.get(node_path)) else not_ready)
 
     def set_availability(self, node: Json, availability: str) -> None:
-        """Change it, also while the managers elect a leader."""
+        """Set the node's availability, and retry while the managers elect a leader."""
 
         def change() -> str:
-            now = self._client.get(path("nodes", node["ID"]))
-            spec = now["Spec"] | {"Availability": availability}
-            version = {"version": str(now["Version"]["Index"])}
+            current = self._client.get(path("nodes", node["ID"]))
+            spec = current["Spec"] | {"Availability": availability}
+            version = {"version": str(current["Version"]["Index"])}
             self._client.post(path("nodes", node["ID"], "update"), spec, version)
             return ""
 
         self.wait(change)
 
     def drain(self, node: Json) -> None:
-        """Drain the node, and wait until its tasks have left.  The leader keeps their budgets."""
+        """Drain the node, and wait until its tasks have left.  The leader honours `--min-running`."""
         name = self._refer_to(node)
         self.set_availability(node, "drain")
         held = (

@@ -11,22 +11,22 @@ _ACCEPT = "add --allow-outage"
 
 
 def name_of(node: Json) -> str:
-    """Its host name, or its id until it has told one."""
+    """Return the node's host name, or its id if it has not reported a name yet."""
     return str(node.get("Description", {}).get("Hostname") or node["ID"])
 
 
 def has_left(node: Json) -> bool:
-    """Whether it has left the swarm.  Docker's API shows that only in the message."""
+    """Whether the node has left the swarm.  Docker's API shows that only in the status message."""
     return (node["Status"]["State"], node["Status"].get("Message")) == ("down", LEFT_MESSAGE)
 
 
 def describe_left(node: Json) -> str:
-    """Says how to remove the entry, by its id: the host may have joined again under its name."""
+    """Say how to remove a node that has left.  Use its id, as a new node may have the same name."""
     return f"{name_of(node)} has left the swarm. `swarmd node rm {node['ID']}` removes its entry."
 
 
 def in_order(nodes: Sequence[Json], begun: Collection[str] = ()) -> list[Json]:
-    """What an interrupted run has begun, then workers, then managers.
+    """Sort the nodes: first those that an interrupted run has begun, then workers, then managers.
 
     The leader comes last, so the swarm elects only once.
     """
@@ -39,16 +39,16 @@ def in_order(nodes: Sequence[Json], begun: Collection[str] = ()) -> list[Json]:
 
 
 def is_well(node: Json) -> bool:
-    """Whether it is ready, and reachable if it is a manager."""
+    """Whether the node is ready and, if it is a manager, reachable."""
     reachability = (node.get("ManagerStatus") or {}).get("Reachability")
     is_worker = node["Spec"]["Role"] == "worker"
     return node["Status"]["State"] == "ready" and (is_worker or reachability == "reachable")
 
 
 def host_trouble(node: Json, host: Facts) -> str:
-    """What has not started on the node's host; empty if its swarmd works, or waits to be unlocked."""
-    is_led = node["Spec"]["Role"] == "worker" or bool(host.members)
-    if host.state == "locked" or (host.state == "active" and is_led):
+    """Return what has not started on the node's host, or "" if its swarmd works or is locked."""
+    is_connected = node["Spec"]["Role"] == "worker" or bool(host.members)
+    if host.state == "locked" or (host.state == "active" and is_connected):
         return ""
     if not host.engine:
         return f"Docker Engine does not answer on {host.name}: see `journalctl -u docker` there"
@@ -56,9 +56,10 @@ def host_trouble(node: Json, host: Facts) -> str:
 
 
 def quorum_trouble(node: Json, nodes: Sequence[Json], *, allows_outage: bool) -> str:
-    """Why the managers cannot spare the node; empty if they can.
+    """Return why the managers cannot spare the node, or "" if they can.
 
-    An outage can be allowed only where no waiting helps: with one or two managers, all of them well.
+    `allows_outage` applies only where waiting cannot help: with one or two managers, all of them
+    healthy.
     """
     managers = [member for member in nodes if member["Spec"]["Role"] == "manager"]
     others = [member for member in managers if member["ID"] != node["ID"]]
@@ -75,7 +76,7 @@ def quorum_trouble(node: Json, nodes: Sequence[Json], *, allows_outage: bool) ->
 
 
 def service_trouble(services: Sequence[Json], excused: Collection[str]) -> str:
-    """Names a service that lacks tasks or is being updated; empty if there is none."""
+    """Describe the first service that lacks tasks or is being updated, or return ""."""
     for service in services:
         name = service["Spec"]["Name"]
         status = service.get("ServiceStatus") or {}
@@ -83,17 +84,17 @@ def service_trouble(services: Sequence[Json], excused: Collection[str]) -> str:
         is_one_shot = (service["Spec"].get("Labels") or {}).get(ONE_SHOT) == "yes"
         if name in excused or is_job or is_one_shot:
             continue
-        have = status.get("RunningTasks", 0)
+        running = status.get("RunningTasks", 0)
         remedy = f"see `swarmd service explain {name}`, or add --ignore {name}"
-        if have < (desired := status.get("DesiredTasks", 0)):
-            return f"{name} runs {have} of {desired} tasks: {remedy}"
+        if running < (desired := status.get("DesiredTasks", 0)):
+            return f"{name} runs {running} of {desired} tasks: {remedy}"
         if (service.get("UpdateStatus") or {}).get("State") in ("updating", "rollback_started"):
             return f"{name} is being updated: {remedy}"
     return ""
 
 
 def find_mirrors(node: Json, operations: Json) -> dict[str, Json]:
-    """By slot, the mirrors of the node's slots that have another node to copy them."""
+    """Return by slot the mirrors of the node's slots that have a node to copy to."""
     own = (home for home in operations["Homes"] if home["NodeID"] == node["ID"])
     slots = {home["Slot"] for home in own if home["IsWanted"]}
     mirrors = (mirror for mirror in operations.get("Mirrors", ()) if mirror["Node"])
@@ -101,7 +102,7 @@ def find_mirrors(node: Json, operations: Json) -> dict[str, Json]:
 
 
 def mirror_trouble(mirrors: Mapping[str, Json]) -> str:
-    """Names a mirror without a recent copy; empty if there is none."""
+    """Describe the first mirror that has no recent copy, or return ""."""
     for slot, mirror in sorted(mirrors.items()):
         if mirror.get("IsLate"):
             service = slot.rpartition(".")[0]
@@ -115,19 +116,18 @@ def mirror_trouble(mirrors: Mapping[str, Json]) -> str:
 def stranded(
     node: Json, forecast: Json, homes: Sequence[Json], reference: str = ""
 ) -> dict[str, str]:
-    """The services whose tasks would wait for the node, each with the trouble and its remedy.
+    """Return, for each service whose tasks would wait for the node, the problem and its remedy.
 
     `reference` names the node in a command.
     """
     name = name_of(node)
-    found = {
-        service[
-            "Service"
-        ]: f"no other node can take the tasks of {service['Service']} from {name}: see "
-        f"`swarmd whatif --drain {reference or name}`, or {_ACCEPT}"
-        for service in forecast["Services"] or ()
-        if service["Waiting"]
-    }
+    found = {}
+    for service in forecast["Services"] or ():
+        if service["Waiting"]:
+            found[service["Service"]] = (
+                f"no other node can take the tasks of {service['Service']} from {name}: see "
+                f"`swarmd whatif --drain {reference or name}`, or {_ACCEPT}"
+            )
     for slot in forecast.get("LeftData", ()):
         found[slot.rpartition(".")[0]] = (
             f"{slot} has its data on {name}. It would stop, and may start empty elsewhere unless "

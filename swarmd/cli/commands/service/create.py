@@ -1,4 +1,4 @@
-"""`swarmd service create`, `update` and `rollback`: specs from flags, names to ids, the wait."""
+"""`swarmd service create`, `update` and `rollback`: resolve names to ids, send the spec, and wait."""
 
 import os
 from collections.abc import Sequence
@@ -35,12 +35,12 @@ def create(session: Session, args: list[str], /, **flags: Any) -> None:
     env = [line for name in flags["env_file"] for line in env_file(text(name), name, os.environ)]
     resolved = {
         **flags,
-        "network": _attachments(client, flags["network"]),
-        **_files(client, flags, "secret", "config"),
+        "network": _resolve_networks(client, flags["network"]),
+        **_resolve_files(client, flags, "secret", "config"),
     }
     spec = create_spec(args[0], args[1:], resolved, [*env, *flags["env"]])
     headers = auth_header(args[0]) if flags["with_registry_auth"] else {}
-    spec, warning = _resolved(client, spec, headers, flags)
+    spec, warning = _resolve_image(client, spec, headers, flags)
     answer = client.post("/services/create", spec, headers=headers)
     show_warnings(answer, warning)
     _warn_of_following(spec, args[0])
@@ -90,17 +90,20 @@ def rollback(
 
 
 def _runs_later(spec: Json, flags: dict[str, Any]) -> bool:
-    """Whether nothing runs before the job's next due time; who says `--detach=false` waits for it."""
+    """Whether not to wait, because the job runs only when it is next due.
+
+    An explicit `--detach=false` waits for that run.
+    """
     return is_scheduled(spec) and flags["detach"] is None and not flags.get("force")
 
 
 def _update(client: Client, service: Json, flags: dict[str, Any]) -> Json:
-    """The new spec, written."""
+    """Send the update that the flags describe, and return the new spec."""
     resolved = {
         **flags,
-        "network_add": _attachments(client, flags["network_add"]),
-        "network_rm": [_network_id(client, name) for name in flags["network_rm"]],
-        **_files(client, flags, "secret_add", "config_add"),
+        "network_add": _resolve_networks(client, flags["network_add"]),
+        "network_rm": [_fetch_network_id(client, name) for name in flags["network_rm"]],
+        **_resolve_files(client, flags, "secret_add", "config_add"),
         "secret_rm": [name_of(client, "secret", given) for given in flags["secret_rm"]],
         "config_rm": [name_of(client, "config", given) for given in flags["config_rm"]],
     }
@@ -109,7 +112,7 @@ def _update(client: Client, service: Json, flags: dict[str, Any]) -> Json:
     headers = auth_header(image) if flags["with_registry_auth"] else {}
     warning = ""
     if flags["image"]:
-        spec, warning = _resolved(client, spec, headers, flags)
+        spec, warning = _resolve_image(client, spec, headers, flags)
     query = {} if headers else {"registryAuthFrom": "spec"}
     show_warnings(post_update(client, service, spec, query, headers), warning)
     for port_warning in list_port_warnings(service["Spec"], flags):
@@ -119,7 +122,7 @@ def _update(client: Client, service: Json, flags: dict[str, Any]) -> Json:
 
 
 def _warn_of_following(spec: Json, typed_image: str) -> None:
-    """Warn if a followed tag will undo what the user has typed."""
+    """Warn if the user gave a digest, which following the image's tag will replace."""
     if "@" in typed_image and updates_image(spec.get("Labels") or {}):
         click.echo(f"the digest lasts only until {FOLLOW_IMAGE} finds a new image", err=True)
 
@@ -146,20 +149,20 @@ def _return_to_last_good(client: Client, service: Json) -> Json:
     return restored
 
 
-def _resolved(
+def _resolve_image(
     client: Client, spec: Json, headers: dict[str, str], flags: dict[str, Any]
 ) -> tuple[Json, str]:
-    """The spec with its image pinned, unless that was declined, and a warning or ""."""
+    """Return the spec with its image pinned unless that was declined, and a warning or ""."""
     if flags["no_resolve_image"]:
         return tagged(spec), ""
     return Digests(client).pinned(spec, headers)
 
 
-def _attachments(client: Client, networks: Sequence[Json]) -> list[Json]:
-    return [{**item, "Target": _network_id(client, item["Target"])} for item in networks]
+def _resolve_networks(client: Client, networks: Sequence[Json]) -> list[Json]:
+    return [{**item, "Target": _fetch_network_id(client, item["Target"])} for item in networks]
 
 
-def _network_id(client: Client, name: str) -> str:
+def _fetch_network_id(client: Client, name: str) -> str:
     try:
         found = client.get(path("networks", name), {"scope": "swarm"})
     except ApiError as error:
@@ -181,24 +184,24 @@ def _missing_network(client: Client, name: str, error: ApiError) -> InvalidArgum
     return InvalidArgumentError(f"{error}. {advice}: {creation_of(name)}")
 
 
-def _files(
+def _resolve_files(
     client: Client, flags: dict[str, Any], secret_flag: str, config_flag: str
 ) -> dict[str, list[Json]]:
-    """Secrets and configs with ids, and a credential spec's config among them."""
+    """Return the flags' secrets and configs with their ids, including a credential spec's config."""
     configs = list(flags[config_flag])
     credentials = flags.get("credential_spec") or {}
     if "Config" in credentials:
         configs.append({"ConfigName": credentials["Config"], "Runtime": {}})
     found = {
-        secret_flag: _with_ids(client, flags[secret_flag], "secret"),
-        config_flag: _with_ids(client, configs, "config"),
+        secret_flag: _add_ids(client, flags[secret_flag], "secret"),
+        config_flag: _add_ids(client, configs, "config"),
     }
     if "Config" in credentials:
         credentials["Config"] = found[config_flag][-1]["ConfigID"]
     return found
 
 
-def _with_ids(client: Client, references: Sequence[Json], kind: str) -> list[Json]:
+def _add_ids(client: Client, references: Sequence[Json], kind: str) -> list[Json]:
     targets = [reference["File"]["Name"] for reference in references if "File" in reference]
     for target in targets:
         if targets.count(target) > 1:

@@ -1,8 +1,8 @@
 """The flags of `service create` and `service update`, as tables.
 
-Both have the plain values in common; what `create` takes as a list, `update` takes as a pair
-`--x-add`, `--x-rm`.  No flag has a default here: what was not given stays None or empty, and
-`spec` and `update` say what that means.
+Both commands share the flags with a single value.  Where `create` takes a list, `update` takes a
+pair of flags, `--x-add` and `--x-rm`.  No flag has a default here: one that was not given stays
+None or empty, and the modules `spec` and `update` decide what that means.
 """
 
 import os
@@ -16,6 +16,7 @@ from swarmd.cli.flags import mounts, parse, ports
 from swarmd.cli.flags.settings import list_flag_settings, setting_options
 from swarmd.model.containers.container_options import OFF, PARSERS
 
+#: A flag's value type: its name in the help, and the function that parses a value.
 Kind = tuple[str, Callable[[str], Any]]
 
 _TEXT: Kind = ("text", str)
@@ -174,7 +175,7 @@ _COMMON_LISTS: tuple[tuple[str, Kind, str], ...] = (
     ("--log-opt", _LIST, "Logging driver options"),
 )
 
-#: In `update`: --NAME-add and --NAME-rm; the kind is that of what is added.
+#: The pairs --NAME-add and --NAME-rm of `update`.  The kind is that of the value to add.
 _PAIRS: tuple[tuple[str, Kind, str], ...] = (
     ("config", _CONFIG, "a config file on a service"),
     ("constraint", _LIST, "a placement constraint"),
@@ -195,6 +196,7 @@ _PAIRS: tuple[tuple[str, Kind, str], ...] = (
     ("sysctl", _LIST, "a sysctl option"),
     ("ulimit", ("ulimit", parse.ulimit), "a ulimit option"),
 )
+#: For these, --NAME-rm parses its value as --NAME-add does.  The others take plain text.
 _REMOVED_AS_ADDED = ("placement-pref", "publish")
 
 _CREATE_LISTS: tuple[tuple[str, Kind, str], ...] = (
@@ -227,15 +229,15 @@ _CREATE_LISTS: tuple[tuple[str, Kind, str], ...] = (
 def add_create_flags(command: Command) -> Command:
     """Give `service create` its flags."""
     command.params += [
-        *_common(),
-        _value(
+        *_make_common_options(),
+        _make_option(
             "--mode",
             _TEXT,
             'Service mode ("replicated", "global", "replicated-job", "global-job") '
             '(default "replicated")',
         ),
-        _value("--name", _TEXT, "Service name"),
-        *(_value(*row, is_list=True) for row in _CREATE_LISTS),
+        _make_option("--name", _TEXT, "Service name"),
+        *(_make_option(*row, is_list=True) for row in _CREATE_LISTS),
     ]
     return command
 
@@ -243,38 +245,38 @@ def add_create_flags(command: Command) -> Command:
 def add_update_flags(command: Command) -> Command:
     """Give `service update` its flags."""
     command.params += [
-        *_common(),
-        _value("--image", _TEXT, "Service image tag"),
-        _value("--args", _WORDS, "Service command args"),
-        _switch("--force", "Force update even if no changes require it"),
-        _switch("--rollback", "Rollback to previous specification"),
-        *_pairs(),
+        *_make_common_options(),
+        _make_option("--image", _TEXT, "Service image tag"),
+        _make_option("--args", _WORDS, "Service command args"),
+        _make_switch("--force", "Force update even if no changes require it"),
+        _make_switch("--rollback", "Rollback to previous specification"),
+        *_make_pair_options(),
     ]
     return command
 
 
-def _common() -> Iterable[click.Option]:
+def _make_common_options() -> Iterable[click.Option]:
     for names, text in _COMMON_SWITCHES:
-        yield _switch(names, text)
+        yield _make_switch(names, text)
     for row in _COMMON_VALUES:
-        yield _value(*row)
+        yield _make_option(*row)
     for row in _COMMON_LISTS:
-        yield _value(*row, is_list=True)
+        yield _make_option(*row, is_list=True)
     for flag, arguments in setting_options("service"):
         yield click.Option([flag], **arguments)
 
 
-def _pairs() -> Iterable[click.Option]:
+def _make_pair_options() -> Iterable[click.Option]:
     for name, kind, text in _PAIRS:
         removed = kind if name in _REMOVED_AS_ADDED else _LIST
-        yield _value(f"--{name}-add", kind, f"Add or update {text}", is_list=True)
-        yield _value(f"--{name}-rm", removed, f"Remove {text}", is_list=True)
+        yield _make_option(f"--{name}-add", kind, f"Add or update {text}", is_list=True)
+        yield _make_option(f"--{name}-rm", removed, f"Remove {text}", is_list=True)
 
 
-def _switch(names: str, text: str) -> click.Option:
-    # None, so that `--tty=false` can be told from no word about a terminal.
+def _make_switch(names: str, text: str) -> click.Option:
+    # The default is None, so that `--tty=false` differs from leaving the flag out.
     return click.Option(names.split(), is_flag=True, default=None, help=text)
 
 
-def _value(names: str, kind: Kind, text: str, *, is_list: bool = False) -> click.Option:
+def _make_option(names: str, kind: Kind, text: str, *, is_list: bool = False) -> click.Option:
     return click.Option(names.split(), type=Parsed(*kind), multiple=is_list, help=text)

@@ -1,8 +1,9 @@
 """`swarmd service logs` and `stack logs`: many tasks' output in one stream, each line with its origin.
 
-The daemon sends frames (stream number, length, line); with `details` each line begins with the ids
-of the task, service and node it comes from, which are printed as names.  A span of time, a pattern
-or something that has ended makes it a search, which also covers the logs that nodes have kept.
+The daemon sends frames of a stream number, a length and a line.  With `details`, each line begins
+with the ids of its task, service and node, which are printed as names.  If the user gives a time
+span or a pattern, or names something that has ended, the command makes a search instead, which also
+covers the logs that nodes have kept.
 """
 
 import re
@@ -36,12 +37,13 @@ from swarmd.model.labels import (
 from swarmd.model.names import NAMESPACE_LABEL
 
 _STDERR = 2
+#: The stream numbers by which the daemon marks its own errors and warnings among the log lines.
 _SYSTEM_ERROR = 3
 _WARNING = 4
 _IDS = (NODE_ID_LABEL, SERVICE_ID_LABEL, TASK_ID_LABEL)
 _ENDED = ("complete", "shutdown", "failed", "orphaned")
 _WHOLE_ID = re.compile(r"\b[0-9a-z]{25}\b")
-#: A sequence that sets colours, and can do nothing else.
+#: Matches an escape sequence that sets colours, and can do nothing else.
 _COLOUR = re.compile(r"(\x1b\[[0-9;:]{0,64}m)")
 
 
@@ -93,7 +95,7 @@ def logs(session: Session, args: list[str], **flags: Any) -> None:
     """
     client = session.client
     target = args[0]
-    query = _query(flags)
+    query = _build_query(flags)
     if service := client.find(path("services", target)):
         kind = "service"
         template = service["Spec"]["TaskTemplate"]
@@ -117,7 +119,9 @@ def logs(session: Session, args: list[str], **flags: Any) -> None:
         client, {**query, "name": target}, slots, flags, is_past=is_unknown or has_ended
     )
     if is_unknown and (count == 0 or (count is None and not is_dotted)):
-        raise InvalidArgumentError(f"no such task or service: {target}{_nor_kept(flags, count)}")
+        raise InvalidArgumentError(
+            f"no such task or service: {target}{_describe_no_match(flags, count)}"
+        )
     if count is not None:
         return
     is_tty = template and (template.get("ContainerSpec") or {}).get("TTY")
@@ -125,7 +129,8 @@ def logs(session: Session, args: list[str], **flags: Any) -> None:
         body = client.call("GET", "/swarmd/logs", {**query, kind: target}).chunks()
         _print(client, frames(body), slots, flags)
         return
-    # Docker's own call, which managers of every version answer.  A terminal's log has no frames there.
+    # Use Docker's own call, which managers of all versions answer.  It sends a terminal's log
+    # without frames.
     body = client.call("GET", path(f"{kind}s", target, "logs"), query).chunks()
     _print(client, ((1, data) for data in body) if is_tty else frames(body), slots, flags)
 
@@ -136,12 +141,14 @@ def stack_logs(session: Session, args: list[str], **flags: Any) -> None:
     """Fetch the logs of all services in the stack."""
     client = session.client
     stack = valid_name(args[0])
-    query = _query(flags)
+    query = _build_query(flags)
     services = client.list("/services", filters({"label": [f"{NAMESPACE_LABEL}={stack}"]}))
     slots = {service["ID"]: _highest_slot(service) for service in services}
     count = _search(client, {**query, "stack": stack}, slots, flags, is_past=not services)
     if not (services or count):
-        raise PreconditionError(f"nothing found in stack: {stack}{_nor_kept(flags, count)}")
+        raise PreconditionError(
+            f"nothing found in stack: {stack}{_describe_no_match(flags, count)}"
+        )
     if count is None:
         body = client.call("GET", "/swarmd/logs", {**query, "stack": stack}).chunks()
         _print(client, frames(body), slots, flags)
@@ -155,7 +162,10 @@ def _search(
     *,
     is_past: object,
 ) -> int | None:
-    """Print what a search finds, and return how many lines.  None if none is needed or offered."""
+    """Print the lines that a search finds, and return their number.
+
+    Return None if no search is needed, or the daemon does not offer one.
+    """
     is_wanted = is_past or flags["since"] or flags["until"]
     # A search cannot follow, and kept lines have no details.
     if not flags["grep"] and (flags["follow"] or flags["details"] or not is_wanted):
@@ -167,7 +177,7 @@ def _search(
     except ApiError as error:
         if not error.is_not_found:
             raise
-        if error.code is ErrorCode.STACK_NOT_FOUND:  # one that the caller does not see
+        if error.code is ErrorCode.STACK_NOT_FOUND:  # This is a stack that the caller may not see.
             return 0
         if flags["grep"]:
             raise PreconditionError(
@@ -178,12 +188,12 @@ def _search(
     return _print(client, frames(body), slots, flags)
 
 
-def _nor_kept(flags: Mapping[str, Any], count: int | None) -> str:
+def _describe_no_match(flags: Mapping[str, Any], count: int | None) -> str:
     is_narrowed = count is not None and (flags["grep"] or flags["since"] or flags["until"])
     return ", and no kept line matches" if is_narrowed else ""
 
 
-def _query(flags: Mapping[str, Any]) -> dict[str, str]:
+def _build_query(flags: Mapping[str, Any]) -> dict[str, str]:
     if flags["grep"] and flags["follow"]:
         raise InvalidArgumentError(
             "--grep cannot follow: use --follow alone, and pipe it into grep"
@@ -213,7 +223,10 @@ def _print(
     slots: Mapping[str, int],
     flags: Mapping[str, Any],
 ) -> int:
-    """Print and count (stream, line) pairs.  `slots` has each service's highest, to line up names."""
+    """Print (stream, line) pairs, and return their number.
+
+    `slots` has each service's highest slot, which is used to align the names.
+    """
     style = Style(
         has_timestamps=flags["timestamps"],
         has_details=flags["details"],
@@ -227,7 +240,7 @@ def _print(
         default=0,
     )
     origins = _Origins(client, names, style, width)
-    #: stream → the origin of the line that it has left without an end
+    #: For each stream whose last line is incomplete, the origin of that line.
     unfinished: dict[int, bytes] = {}
     count = 0
     is_terminal = (sys.stdout.isatty(), sys.stderr.isatty())
@@ -244,8 +257,10 @@ def _print(
             continue
         # The engine cuts a long line into pieces, and only the first gets the origin.
         head, text = shown(line, style, origins)
-        before = unfinished.pop(stream, b"")
-        data = text if head == before else (b"\n" if before else b"") + head + text
+        unfinished_head = unfinished.pop(stream, b"")
+        data = (
+            text if head == unfinished_head else (b"\n" if unfinished_head else b"") + head + text
+        )
         _write(stream, as_text(data) if is_terminal[stream == _STDERR] else data)
         if not text.endswith(b"\n"):
             unfinished[stream] = head
@@ -253,13 +268,13 @@ def _print(
 
 
 def format_remark(frame: bytes, names: Names) -> str:
-    """The daemon's error or warning in a stream, with the names of nodes in place of their ids."""
+    """Return the daemon's error or warning in a stream, with nodes' names in place of their ids."""
     text = frame.decode(errors="replace").strip()
     return one_line(_WHOLE_ID.sub(lambda match: names.node(match[0]), text))
 
 
 def as_text(data: bytes) -> bytes:
-    """A line for a terminal.  Its colours end with it, and other control characters are escaped."""
+    """Make a line safe for a terminal: reset its colours at the end, and escape other controls."""
     text = data.decode(errors="backslashreplace").replace("\r\n", "\n")
     line = text.removesuffix("\n")
     if not line.isprintable():
@@ -270,11 +285,12 @@ def as_text(data: bytes) -> bytes:
 
 
 def frames(chunks: Iterator[bytes]) -> Iterator[tuple[int, bytes]]:
-    """(stream, payload) of each frame, however the chunks cut them.
+    """Yield the stream number and payload of each frame, wherever the chunks split the frames.
 
     Raises:
         WireError: the stream ended within a frame.
     """
+    # A frame's header has 8 bytes: the stream number, 3 unused bytes, and the payload's size.
     buffer = b""
     for chunk in chunks:
         buffer += chunk
@@ -286,19 +302,21 @@ def frames(chunks: Iterator[bytes]) -> Iterator[tuple[int, bytes]]:
 
 
 class _Origins:
-    """Where lines come from, asked for once for each task."""
+    """Formats the origins of log lines, and looks each task up only once."""
 
     def __init__(self, client: Client, names: Names, style: Style, width: int) -> None:
         self._client = client
         self._names = names
         self._style = style
         self._width = width
-        #: by node too, so that no node gets another's name by claiming its task
+        #: The key includes the node, so that no node gets another's name by claiming its task.
         self._known: dict[tuple[str, str], str] = {}
 
     def of(self, details: Mapping[str, str]) -> str:
-        """The like of "web.1.abcdefghijkl@node1", padded so that replicas line up."""
-        node_id, task_id = key = details[NODE_ID_LABEL], details[TASK_ID_LABEL]
+        """Return an origin such as "web.1.abcdefghijkl@node1", padded so that replicas line up."""
+        node_id = details[NODE_ID_LABEL]
+        task_id = details[TASK_ID_LABEL]
+        key = (node_id, task_id)
         if key not in self._known:
             name = one_line(self._slot_name(details))
             padding = " " * (self._width - len(name))
@@ -319,7 +337,9 @@ class _Origins:
 
 
 def shown(line: bytes, style: Style, origins: _Origins) -> tuple[bytes, bytes]:
-    """A log line's head and its text.  The head is the origin, with timestamp and details if requested.
+    """Split a log line into its head and its text.
+
+    The head is the origin, with the timestamp and details if they were requested.
 
     Raises:
         WireError: the daemon did not say where it comes from.

@@ -68,20 +68,24 @@ def ls(
 def listed_services(
     client: Client, wanted: Mapping[str, list[str]], *, is_quiet: bool
 ) -> list[Json]:
-    """The services that match, with how many of their tasks run unless `is_quiet`."""
+    """Return the matching services, with the counts of their tasks unless `is_quiet`."""
     query = filters(wanted)
     return client.list("/services", query if is_quiet else {**query, "status": "true"})
 
 
 def service_list(services: Sequence[Json], *, format_: str, is_quiet: bool) -> str:
-    """Services by name, as `service ls` and `stack services` print them."""
+    """Format services sorted by name, as `service ls` and `stack services` print them."""
     ordered = sorted(services, key=lambda service: natural_key(service["Spec"]["Name"]))
     rows = [service_row(service, has_state=format_ in ("", "table")) for service in ordered]
     return listed(rows, _HEADINGS, format_=format_, default=_COLUMNS, is_quiet=is_quiet, raw=_RAW)
 
 
 def service_row(service: Json, *, has_state: bool = False) -> Row:
-    """A service's columns.  Without the state of a job or an update they are Docker's, which scripts parse."""
+    """Return a service's columns.
+
+    `has_state` adds the state of a job or an update.  Without it the columns are exactly Docker's,
+    which scripts parse.
+    """
     spec = service["Spec"]
     mode = spec.get("Mode", {})
     image = spec.get("TaskTemplate", {}).get("ContainerSpec", {}).get("Image", "")
@@ -89,7 +93,7 @@ def service_row(service: Json, *, has_state: bool = False) -> Row:
         "ID": short_id(service["ID"]),
         "Name": spec["Name"],
         "Mode": next((words for key, words in _MODES.items() if key in mode), ""),
-        "Replicas": _replicas(service, mode, has_state=has_state)
+        "Replicas": _format_replicas(service, mode, has_state=has_state)
         + (_update_note(service) if has_state else ""),
         "Image": image_name(image),
         "Ports": published_ports(service.get("Endpoint", {}).get("Ports") or []),
@@ -97,7 +101,7 @@ def service_row(service: Json, *, has_state: bool = False) -> Row:
 
 
 def _update_note(service: Json) -> str:
-    """The tasks that are counted may then have another image than the one in the row."""
+    """Return a note for a canary or a paused update, whose tasks may not all run the row's image."""
     status = service.get("UpdateStatus") or {}
     if status.get("Awaits") in ("promotion", "verdict"):
         return " (canary)"
@@ -105,7 +109,7 @@ def _update_note(service: Json) -> str:
     return {"paused": " (update paused)", "rollback_paused": " (rollback paused)"}.get(state, "")
 
 
-def _replicas(service: Json, mode: Json, *, has_state: bool) -> str:
+def _format_replicas(service: Json, mode: Json, *, has_state: bool) -> str:
     status = service.get("ServiceStatus") or {}
     running = status.get("RunningTasks", 0)
     desired = status.get("DesiredTasks", 0)
@@ -119,12 +123,16 @@ def _replicas(service: Json, mode: Json, *, has_state: bool) -> str:
     if is_autoscaled(labels := service["Spec"].get("Labels") or {}):
         return f"{running}/{desired} (auto {labels.get(MIN) or 1}-{labels.get(MAX)})"
     placement = service["Spec"].get("TaskTemplate", {}).get("Placement") or {}
-    most = placement.get("MaxReplicas", 0) if "Replicated" in mode else 0
-    return f"{running}/{desired} (max {most} per node)" if most else f"{running}/{desired}"
+    max_per_node = placement.get("MaxReplicas", 0) if "Replicated" in mode else 0
+    return (
+        f"{running}/{desired} (max {max_per_node} per node)"
+        if max_per_node
+        else f"{running}/{desired}"
+    )
 
 
 def published_ports(ports: Sequence[Json]) -> str:
-    """Ports of the mesh, consecutive ones as a range: "*:80-81->80-81/tcp, [::1]:90->9/udp"."""
+    """Format ingress ports, consecutive ones as a range: "*:80-81->80-81/tcp, [::1]:90->9/udp"."""
     by_address: dict[str, list[Json]] = {}
     for port in ports:
         for address in port.get("HostIPs") or ("*",):
@@ -132,11 +140,12 @@ def published_ports(ports: Sequence[Json]) -> str:
     return ", ".join(
         f"{address}:{_range_text(group)}"
         for address in sorted(by_address)
-        for group in _ranges(by_address[address])
+        for group in _group_into_ranges(by_address[address])
     )
 
 
-def _ranges(ports: Sequence[Json]) -> list[list[tuple[int, int, str]]]:
+def _group_into_ranges(ports: Sequence[Json]) -> list[list[tuple[int, int, str]]]:
+    """Group the ingress ports into ranges, each a list of (published, target, protocol)."""
     groups: list[list[tuple[int, int, str]]] = []
     numbered = sorted(
         (port.get("Protocol", ""), port.get("PublishedPort", 0), port.get("TargetPort", 0))
@@ -154,6 +163,7 @@ def _ranges(ports: Sequence[Json]) -> list[list[tuple[int, int, str]]]:
 def _continues(
     group: Sequence[tuple[int, int, str]], published: int, target: int, protocol: str
 ) -> bool:
+    """Whether a port extends the range: it is the next one, with the same or the next target."""
     first_target = group[0][1]
     last_published, last_target, last_protocol = group[-1]
     is_fan_in = target == last_target == first_target
@@ -166,9 +176,11 @@ def _continues(
 def _range_text(group: Sequence[tuple[int, int, str]]) -> str:
     (published, target, protocol) = group[0]
     (last_published, last_target, _) = group[-1]
-    shown = str(published) if published == last_published else f"{published}-{last_published}"
-    behind = str(target) if target == last_target else f"{target}-{last_target}"
-    return f"{shown}->{behind}/{protocol}"
+    published_text = (
+        str(published) if published == last_published else f"{published}-{last_published}"
+    )
+    target_text = str(target) if target == last_target else f"{target}-{last_target}"
+    return f"{published_text}->{target_text}/{protocol}"
 
 
 @command("ps", "SERVICE [SERVICE...]", count=(1, None))
@@ -182,12 +194,12 @@ def ps(session: Session, args: list[str], *, filter_: Sequence[str], **shape: bo
     from swarmd.cli.format.tables import utc_now  # noqa: PLC0415 - keep `ls` lean
     from swarmd.cli.format.tasks import Names, print_tasks  # noqa: PLC0415
 
-    found, missing = _services_named(session.client, args)
+    found, missing = _find_services(session.client, args)
     if not found:
         raise SeveralError(missing)
     wanted = parsed_filters(filter_)
     wanted.setdefault("service", []).extend(service["ID"] for service in found)
-    wanted = {**wanted, **_own_node(session.client, wanted)}
+    wanted = {**wanted, **_resolve_self_filter(session.client, wanted)}
     print_tasks(
         session.client.list("/tasks", filters(wanted)),
         Names(session.client, is_resolving=not shape["no_resolve"]),
@@ -204,16 +216,16 @@ def ps(session: Session, args: list[str], *, filter_: Sequence[str], **shape: bo
         raise SeveralError(missing)
 
 
-def _own_node(client: Client, wanted: Mapping[str, list[str]]) -> dict[str, list[str]]:
-    """A `node=self` filter with this node's id."""
+def _resolve_self_filter(client: Client, wanted: Mapping[str, list[str]]) -> dict[str, list[str]]:
+    """Return the `node` filter with this node's id in place of "self", or nothing without "self"."""
     if "self" not in wanted.get("node", []):
         return {}
     own = client.get("/info")["Swarm"]["NodeID"]
     return {"node": [own if name == "self" else name for name in wanted["node"]]}
 
 
-def _services_named(client: Client, references: Sequence[str]) -> tuple[list[Json], list[str]]:
-    """The services that answer to a full id, a name or an id's beginning; complaints."""
+def _find_services(client: Client, references: Sequence[str]) -> tuple[list[Json], list[str]]:
+    """Return the services that match an id, a name or an id prefix, and an error for each miss."""
     by_id = client.list("/services", filters({"id": list(references)}))
     by_name = client.list("/services", filters({"name": list(references)}))
     found: list[Json] = []
@@ -221,12 +233,12 @@ def _services_named(client: Client, references: Sequence[str]) -> tuple[list[Jso
     for reference in references:
         exact = [service for service in by_id if service["ID"] == reference]
         exact += [service for service in by_name if service["Spec"]["Name"] == reference]
-        begun = exact or [service for service in by_id if service["ID"].startswith(reference)]
-        if len(begun) > 1 and not exact:
+        matches = exact or [service for service in by_id if service["ID"].startswith(reference)]
+        if len(matches) > 1 and not exact:
             raise InvalidArgumentError(f"multiple services found with provided prefix: {reference}")
-        if not begun:
+        if not matches:
             missing.append(f"no such service: {reference}")
-        found += begun[:1]
+        found += matches[:1]
     return found, missing
 
 

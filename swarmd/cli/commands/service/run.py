@@ -42,7 +42,7 @@ def run(session: Session, args: list[str], *, detach: bool, quiet: bool) -> None
 
 
 def _start(client: Client, service: Json, args: list[str]) -> None:
-    """Only an older swarm gets a forced update, which replaces the spec that a rollback restores."""
+    """Start a run.  An older swarm gets a forced update instead, which replaces the rollback spec."""
     try:
         client.post(path("swarmd", "services", service["ID"], "run"), {"Args": args})
     except ApiError as error:

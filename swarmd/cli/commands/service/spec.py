@@ -1,8 +1,7 @@
-"""Flags of `service create` → ServiceSpec, as Docker's client sends it.  Pure.
+"""Turns the flags of `service create` into a ServiceSpec, as Docker's client sends it.  Pure.
 
-What was not asked for is left out, as Go leaves out empty members; a policy is sent as soon as one
-of its flags is given, its other members then being Docker's defaults.
-Networks, secrets and configs are still names here; `resolve` in `create` makes them ids.
+What was not asked for is left out, as Go leaves out empty fields.  A policy is sent if any of its
+flags is given, with Docker's defaults for its other fields.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -20,7 +19,7 @@ from swarmd.model.networking.port_addresses import to_label
 from swarmd.model.settings import PUBLISH_ON
 from swarmd.model.storage.per_slot import expand_per_slot
 
-#: Values by flag, "-" written "_"; None or empty if not given.
+#: The values by flag name, with "_" for "-".  A flag that was not given is None or empty.
 Flags = Mapping[str, Any]
 
 UPDATE_DEFAULTS: Json = {
@@ -60,7 +59,7 @@ _ONLY_REPLICATED = "can only be used with replicated or replicated-job mode"
 
 
 def create_spec(image: str, args: Sequence[str], flags: Flags, env: Sequence[str]) -> Json:
-    """The spec that the flags describe.
+    """Return the spec that the flags describe.
 
     `env` are the assignments of the files and flags together, in their order.
 
@@ -89,12 +88,12 @@ def create_spec(image: str, args: Sequence[str], flags: Flags, env: Sequence[str
 
 
 def given(**members: object) -> Json:
-    """The members with non-zero values, like Go's omitempty."""
+    """Return the fields that have non-zero values, like Go's omitempty."""
     return {name: value for name, value in members.items() if value}
 
 
 def service_mode(flags: Flags) -> Json:
-    """The Mode member, from --mode, --replicas and --max-concurrent.
+    """Return the spec's Mode, from --mode, --replicas and --max-concurrent.
 
     Raises:
         InvalidArgumentError: a count does not go with the mode.
@@ -120,23 +119,25 @@ def service_mode(flags: Flags) -> Json:
         case "replicated-job":
             at_once = replicas if concurrent is None else concurrent
             job = {"MaxConcurrent": at_once, "TotalCompletions": replicas}
-            return {"ReplicatedJob": {key: n for key, n in job.items() if n is not None}}
+            return {
+                "ReplicatedJob": {key: value for key, value in job.items() if value is not None}
+            }
     raise InvalidArgumentError(f"Unknown mode: {mode}, only replicated and global supported")
 
 
 def policy(flags: Flags, prefix: str) -> Json:
-    """The UpdateConfig or RollbackConfig; empty if none of its flags is given."""
+    """Return the UpdateConfig or RollbackConfig, which is empty if none of its flags is given."""
     wanted = asked(flags, {key: prefix + flag for key, flag in UPDATE_FLAGS.items()})
     return {**UPDATE_DEFAULTS, **wanted} if wanted else {}
 
 
 def asked(flags: Flags, members: Mapping[str, str]) -> Json:
-    """The values of the `members` (name → flag) whose flags were given, including zeros."""
+    """Return the fields whose flags were given, even as zero.  `members` maps fields to flags."""
     return {name: flags[flag] for name, flag in members.items() if flags.get(flag) is not None}
 
 
 def health(flags: Flags) -> Json:
-    """The Healthcheck; empty if no health flag is given.
+    """Return the Healthcheck, which is empty if no health flag is given.
 
     Raises InvalidArgumentError if --no-healthcheck is combined with another health flag.
     """
@@ -150,7 +151,7 @@ def health(flags: Flags) -> Json:
 
 
 def merged_env(assignments: Iterable[str]) -> list[str]:
-    """The last assignment of each name, in the order in which they were made."""
+    """Keep the last assignment of each name, in the order in which they were made."""
     found: dict[str, str] = {}
     for assignment in assignments:
         name = assignment.partition("=")[0]
@@ -235,7 +236,7 @@ def _container_spec(image: str, args: Sequence[str], flags: Flags, env: Sequence
 
 
 def with_option_labels(labels: dict[str, str], flags: Flags) -> dict[str, str]:
-    """The container's labels after `--api`, `--ready` and `--live`."""
+    """Return the container's labels with `--api`, `--ready` and `--live` applied."""
     labels = dict(labels)
     for setting in list_flag_settings("container"):
         if (wanted := flags.get(setting.flag[2:].replace("-", "_"))) == OFF:

@@ -1,8 +1,7 @@
-"""A service's spec and the flags of `service update` → its new spec.  Pure.
+"""Applies the flags of `service update` to a service's spec.  Pure.
 
-Only what was asked for changes; lists are sorted where Docker sorts them, so that asking twice
-for the same changes nothing and restarts nothing.
-Networks, secrets and configs among the flags are already ids here.
+Only what was asked for changes.  Lists are sorted where Docker sorts them, so that repeating an
+update changes nothing and restarts nothing.
 """
 
 import json
@@ -28,6 +27,7 @@ from swarmd.model.networking.port_addresses import HOST_IP, from_label, to_label
 from swarmd.model.settings import PUBLISH_ON
 from swarmd.model.storage.per_slot import expand_per_slot
 
+#: The fields of the container spec that a flag simply replaces, each with its flag.
 _PLAIN = {
     "Image": "image",
     "Args": "args",
@@ -46,7 +46,7 @@ _PLAIN = {
 
 
 def updated_spec(spec: Json, flags: Flags) -> Json:
-    """The new spec; `spec` is left as it is.
+    """Return the new spec, and leave `spec` as it is.
 
     Raises:
         InvalidArgumentError: flags contradict each other or the spec.
@@ -55,9 +55,11 @@ def updated_spec(spec: Json, flags: Flags) -> Json:
     template = new["TaskTemplate"]
     container = template.setdefault("ContainerSpec", {})
     container |= asked(flags, _PLAIN)
-    new["Labels"] = _labels(new.get("Labels"), flags, "label") | setting_labels("service", flags)
+    new["Labels"] = _merge_labels(new.get("Labels"), flags, "label") | setting_labels(
+        "service", flags
+    )
     container["Labels"] = with_option_labels(
-        _labels(container.get("Labels"), flags, "container_label"), flags
+        _merge_labels(container.get("Labels"), flags, "container_label"), flags
     )
     for part, changes in (
         (container, _CONTAINER_CHANGES),
@@ -76,48 +78,48 @@ def is_other_flag_given(names: Iterable[str]) -> bool:
     return any(name not in ("rollback", "detach", "quiet", "dry_run", "json") for name in names)
 
 
-def _labels(labels: Mapping[str, str] | None, flags: Flags, name: str) -> dict[str, str]:
+def _merge_labels(labels: Mapping[str, str] | None, flags: Flags, name: str) -> dict[str, str]:
     removed = flags[f"{name}_rm"]
     kept = {key: value for key, value in (labels or {}).items() if key not in removed}
     return {**kept, **key_values(flags[f"{name}_add"])}
 
 
-def _changes(flags: Flags, *names: str) -> bool:
+def _is_changed(flags: Flags, *names: str) -> bool:
     return any(flags[f"{name}_add"] or flags[f"{name}_rm"] for name in names)
 
 
 def _update_lists(container: Json, flags: Flags) -> None:
-    if _changes(flags, "env"):
-        container["Env"] = _env(container.get("Env"), flags)
-    if _changes(flags, "group"):
-        container["Groups"] = _sorted_list(container.get("Groups"), flags, "group")
-    if _changes(flags, "host"):
-        container["Hosts"] = _hosts(container.get("Hosts"), flags)
-    if _changes(flags, "sysctl"):
-        container["Sysctls"] = _labels(container.get("Sysctls"), flags, "sysctl")
-    if _changes(flags, "ulimit"):
-        limits = _keyed(container.get("Ulimits"), flags, "ulimit", lambda item: item["Name"])
+    if _is_changed(flags, "env"):
+        container["Env"] = _merge_env(container.get("Env"), flags)
+    if _is_changed(flags, "group"):
+        container["Groups"] = _merge_sorted(container.get("Groups"), flags, "group")
+    if _is_changed(flags, "host"):
+        container["Hosts"] = _merge_hosts(container.get("Hosts"), flags)
+    if _is_changed(flags, "sysctl"):
+        container["Sysctls"] = _merge_labels(container.get("Sysctls"), flags, "sysctl")
+    if _is_changed(flags, "ulimit"):
+        limits = _merge_by_key(container.get("Ulimits"), flags, "ulimit", lambda item: item["Name"])
         container["Ulimits"] = [limits[name] for name in sorted(limits)]
-    if _changes(flags, "mount"):
-        mounts = _mounts(container.get("Mounts"), flags)
+    if _is_changed(flags, "mount"):
+        mounts = _merge_mounts(container.get("Mounts"), flags)
         container["Mounts"] = sorted(
             mounts, key=lambda mount: (mount.get("Source", ""), mount["Target"])
         )
 
 
-def _env(current: Sequence[str] | None, flags: Flags) -> list[str]:
+def _merge_env(current: Sequence[str] | None, flags: Flags) -> list[str]:
     removed = flags["env_rm"]
     found = {text.partition("=")[0]: text for text in current or ()}
     found = {name: text for name, text in found.items() if name not in removed}
     return list((found | {text.partition("=")[0]: text for text in flags["env_add"]}).values())
 
 
-def _sorted_list(current: Sequence[str] | None, flags: Flags, name: str) -> list[str]:
+def _merge_sorted(current: Sequence[str] | None, flags: Flags, name: str) -> list[str]:
     wanted = dict.fromkeys([*(current or ()), *flags[f"{name}_add"]])
     return sorted(item for item in wanted if item not in flags[f"{name}_rm"])
 
 
-def _keyed(
+def _merge_by_key(
     current: Sequence[Json] | None, flags: Flags, name: str, key: Callable[[Json], str]
 ) -> dict[str, Json]:
     found = {key(item): item for item in current or ()}
@@ -126,7 +128,7 @@ def _keyed(
     return found | {key(item): item for item in flags[f"{name}_add"]}
 
 
-def _mounts(current: Sequence[Json] | None, flags: Flags) -> list[Json]:
+def _merge_mounts(current: Sequence[Json] | None, flags: Flags) -> list[Json]:
     added = {mount["Target"]: mount for mount in flags["mount_add"]}
     if len(added) < len(flags["mount_add"]):
         raise InvalidArgumentError("duplicate mount target")
@@ -134,8 +136,11 @@ def _mounts(current: Sequence[Json] | None, flags: Flags) -> list[Json]:
     return [mount for target, mount in found.items() if target not in flags["mount_rm"]]
 
 
-def _hosts(current: Sequence[str] | None, flags: Flags) -> list[str]:
-    """An entry may hold several names for one address; a removal may name the address too."""
+def _merge_hosts(current: Sequence[str] | None, flags: Flags) -> list[str]:
+    """Apply --host-rm and --host-add.
+
+    An entry may hold several names for one address, and a removal may name the address too.
+    """
     found: list[str] = []
     for entry in current or ():
         address, *names = entry.split()
@@ -152,7 +157,7 @@ def _hosts(current: Sequence[str] | None, flags: Flags) -> list[str]:
 
 def _update_files(container: Json, flags: Flags) -> None:
     for kind, member in (("secret", "Secrets"), ("config", "Configs")):
-        if _changes(flags, kind):
+        if _is_changed(flags, kind):
             kept = [
                 reference
                 for reference in container.get(member) or ()
@@ -164,12 +169,12 @@ def _update_files(container: Json, flags: Flags) -> None:
 
 
 def _update_dns(container: Json, flags: Flags) -> None:
-    if not _changes(flags, "dns", "dns_search", "dns_option"):
+    if not _is_changed(flags, "dns", "dns_search", "dns_option"):
         return
     current = container.get("DNSConfig") or {}
     members = (("Nameservers", "dns"), ("Search", "dns_search"), ("Options", "dns_option"))
     container["DNSConfig"] = {
-        member: _sorted_list(current.get(member), flags, name) for member, name in members
+        member: _merge_sorted(current.get(member), flags, name) for member, name in members
     }
 
 
@@ -192,7 +197,7 @@ def _update_health(container: Json, flags: Flags) -> None:
 
 
 def _update_capabilities(container: Json, flags: Flags) -> None:
-    """Adding a dropped capability only takes it off that list, and the other way round."""
+    """Apply --cap-add and --cap-drop.  Adding a dropped capability only undoes that, and vice versa."""
     to_add = capabilities(flags["cap_add"])
     to_drop = capabilities(flags["cap_drop"])
     if not to_add and not to_drop:
@@ -200,11 +205,19 @@ def _update_capabilities(container: Json, flags: Flags) -> None:
     added = set() if "RESET" in to_add else set(container.get("CapabilityAdd") or ())
     dropped = set() if "RESET" in to_drop else set(container.get("CapabilityDrop") or ())
     for name in to_drop:
-        if name not in ("RESET", *to_add):
-            (added.discard if name in added else dropped.add)(name)
+        if name in ("RESET", *to_add):
+            continue
+        if name in added:
+            added.discard(name)
+        else:
+            dropped.add(name)
     for name in to_add:
-        if name != "RESET":
-            (dropped.discard if name in dropped else added.add)(name)
+        if name == "RESET":
+            continue
+        if name in dropped:
+            dropped.discard(name)
+        else:
+            added.add(name)
     container["CapabilityAdd"] = ["ALL"] if "ALL" in added else sorted(added)
     container["CapabilityDrop"] = ["ALL"] if "ALL" in dropped else sorted(dropped)
 
@@ -215,21 +228,21 @@ def _update_resources(template: Json, flags: Flags) -> None:
     )
     reserved = asked(flags, {"NanoCPUs": "reserve_cpu", "MemoryBytes": "reserve_memory"})
     swap = asked(flags, SWAP_FLAGS)
-    if not (limits or reserved or swap or _changes(flags, "generic_resource")):
+    if not (limits or reserved or swap or _is_changed(flags, "generic_resource")):
         return
     resources = {**(template.get("Resources") or {}), **swap}
     if limits.get("MemoryBytes") == 0 and "SwapBytes" not in swap:
-        resources.pop("SwapBytes", None)  # it cannot be without the limit
+        resources.pop("SwapBytes", None)  # Swap needs a memory limit.
     resources["Limits"] = {**(resources.get("Limits") or {}), **limits}
     reservations = {**(resources.get("Reservations") or {}), **reserved}
-    if _changes(flags, "generic_resource"):
+    if _is_changed(flags, "generic_resource"):
         current = reservations.get("GenericResources")
-        reservations["GenericResources"] = _generic_resources(current, flags)
+        reservations["GenericResources"] = _merge_generic_resources(current, flags)
     template["Resources"] = {**resources, "Reservations": reservations}
 
 
-def _generic_resources(current: Sequence[Json] | None, flags: Flags) -> list[Json]:
-    """One count of each kind, and the units that a client of the API reserved by name."""
+def _merge_generic_resources(current: Sequence[Json] | None, flags: Flags) -> list[Json]:
+    """Apply the flags, keeping one count per kind and the units that API clients reserved by name."""
     found = {
         _kind_and_unit(item): item for item in [*(current or ()), *flags["generic_resource_add"]]
     }
@@ -250,9 +263,9 @@ def _kind_and_unit(item: Json) -> tuple[str, str]:
 def _update_placement(template: Json, flags: Flags) -> None:
     placement = {**(template.get("Placement") or {})}
     placement |= asked(flags, {"MaxReplicas": "replicas_max_per_node"})
-    if _changes(flags, "constraint"):
-        placement["Constraints"] = _sorted_list(placement.get("Constraints"), flags, "constraint")
-    if _changes(flags, "placement_pref"):
+    if _is_changed(flags, "constraint"):
+        placement["Constraints"] = _merge_sorted(placement.get("Constraints"), flags, "constraint")
+    if _is_changed(flags, "placement_pref"):
         removed = flags["placement_pref_rm"]
         kept = [item for item in placement.get("Preferences") or () if item not in removed]
         placement["Preferences"] = [*kept, *flags["placement_pref_add"]]
@@ -277,7 +290,7 @@ def _update_log_driver(template: Json, flags: Flags) -> None:
 
 
 def _update_networks(spec: Json, flags: Flags) -> None:
-    if not _changes(flags, "network"):
+    if not _is_changed(flags, "network"):
         return
     template = spec["TaskTemplate"]
     current = template.get("Networks") or spec.pop("Networks", None) or ()
@@ -294,7 +307,7 @@ def _update_networks(spec: Json, flags: Flags) -> None:
 
 
 def _update_mode(spec: Json, flags: Flags) -> None:
-    """How many tasks; Docker takes --max-concurrent here and forgets it."""
+    """Apply --replicas and --max-concurrent.  Docker accepts the latter here, but ignores it."""
     replicas = flags.get("replicas")
     concurrent = flags.get("max_concurrent")
     mode = spec["Mode"]
@@ -319,8 +332,8 @@ def _update_policies(spec: Json, flags: Flags) -> None:
 def _update_endpoint(spec: Json, flags: Flags) -> None:
     endpoint = {**(spec.get("EndpointSpec") or {})}
     endpoint |= asked(flags, {"Mode": "endpoint_mode"})
-    if _changes(flags, "publish"):
-        ports = _ports(from_label(endpoint.get("Ports") or (), spec["Labels"]), flags)
+    if _is_changed(flags, "publish"):
+        ports = _merge_ports(from_label(endpoint.get("Ports") or (), spec["Labels"]), flags)
         spec["Labels"].pop(PUBLISH_ON, None)
         endpoint["Ports"], label = to_label(
             ports, key_values(flags["label_add"]).get(PUBLISH_ON, "")
@@ -329,31 +342,32 @@ def _update_endpoint(spec: Json, flags: Flags) -> None:
     spec["EndpointSpec"] = endpoint
 
 
-def _ports(current: Sequence[Json], flags: Flags) -> list[Json]:
-    """`current` has a port once for each of its addresses."""
+def _merge_ports(current: Sequence[Json], flags: Flags) -> list[Json]:
+    """Apply --publish-rm and --publish-add.  `current` has a port once for each of its addresses."""
     removed = [
         port
         for ports in flags["publish_rm"]
         for removed in ports
         for port in _match_ports(removed, current)
     ]
-    known = set(map(_port_text, current))
+    known = set(map(_port_key, current))
     added = [port for ports in flags["publish_add"] for port in ports]
-    # An address limits a port that answered on all.
-    replaced = {_port_text({**port, HOST_IP: ""}) for port in added if HOST_IP in port}
-    kept = [port for port in current if _port_text(port) not in replaced and port not in removed]
-    return sorted([*kept, *(p for p in added if _port_text(p) not in known)], key=_port_text)
+    # Adding a port with an address replaces the same port on all addresses.
+    replaced = {_port_key({**port, HOST_IP: ""}) for port in added if HOST_IP in port}
+    kept = [port for port in current if _port_key(port) not in replaced and port not in removed]
+    new = [port for port in added if _port_key(port) not in known]
+    return sorted([*kept, *new], key=_port_key)
 
 
 def _match_ports(removed: Json, current: Sequence[Json]) -> list[Json]:
-    """The named pair of ports; if there is none, all with that target, as in Docker."""
-    found = [port for port in current if _removes(removed, port)]
+    """Return the ports that `removed` names exactly, or else all with its target, as Docker does."""
+    found = [port for port in current if _is_removed_by(removed, port)]
     number = removed.get("PublishedPort")
     return [port for port in found if number and port.get("PublishedPort") == number] or found
 
 
 def list_port_warnings(spec: Json, flags: Flags) -> Iterator[str]:
-    """A warning for each port of --publish-rm that the service does not publish in that form."""
+    """Yield a warning for each --publish-rm port that the service does not publish in that form."""
     if not flags["publish_rm"]:
         return
     ports = (spec.get("EndpointSpec") or {}).get("Ports") or ()
@@ -373,7 +387,7 @@ def list_port_warnings(spec: Json, flags: Flags) -> Iterator[str]:
 
 
 def _format_port(port: Json) -> str:
-    """As the flags take it."""
+    """Format a port in the syntax of the flags."""
     protocol, target, mode = _port_target(port)
     number = port.get("PublishedPort")
     if mode == "ingress" and HOST_IP not in port:
@@ -389,8 +403,8 @@ def _format_port(port: Json) -> str:
     return ",".join(f"{key}={value}" for key, value in fields.items() if value)
 
 
-def _removes(removed: Json, port: Json) -> bool:
-    """Whether they have the same target.  With an address, a port's other addresses stay."""
+def _is_removed_by(removed: Json, port: Json) -> bool:
+    """Whether `port` has the target of `removed` and, if both have an address, the same one."""
     is_other = HOST_IP in removed and removed[HOST_IP] != port.get(HOST_IP, removed[HOST_IP])
     return _port_target(removed) == _port_target(port) and not is_other
 
@@ -399,7 +413,7 @@ def _port_target(port: Json) -> tuple[str, int, str]:
     return port.get("Protocol", "tcp"), port["TargetPort"], port.get("PublishMode", "ingress")
 
 
-def _port_text(port: Json) -> str:
+def _port_key(port: Json) -> str:
     protocol, target, mode = _port_target(port)
     return f"{port.get('PublishedPort', 0)}:{target}/{protocol}/{mode} {port.get(HOST_IP, '')}"
 

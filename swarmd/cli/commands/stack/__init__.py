@@ -1,5 +1,8 @@
 """The commands of `swarmd stack`.
 
+They parse flags and print.  The steps of a deployment are in `swarmd.deploy`, and the leader judges
+its outcome, so a deployment goes on if the command is interrupted.
+
 manage        ls, ps, services and rm
 deploy        deploy and plan
 wait          waits for a deployment, and reports its end

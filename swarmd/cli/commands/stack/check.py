@@ -14,7 +14,7 @@ from swarmd.compose.data_notes import placement_notes, writer_notes
 from swarmd.compose.unstartable import check_startable
 from swarmd.lib.printable import in_lines
 
-#: Any: what is checked is deployed under another.
+#: The stack's name during a check.  Any name will do, because nothing is deployed.
 _STACK = "stack"
 
 

@@ -34,11 +34,12 @@ from swarmd.errors import InvalidArgumentError, PreconditionError
 if TYPE_CHECKING:
     from swarmd.deploy.ship.copies import PendingCopies
 
+#: The only flags that may be given together with `--plan`.
 _WITH_A_PLAN = {"plan", "detach", "quiet", "atomic", "timeout", "message"}
 
 
 def _add_flags(function: Function) -> Function:
-    """What decides what is deployed."""
+    """Add the flags that decide what is deployed, which `deploy` and `plan` share."""
     for add in (
         click.option(
             "--resolve-image",
@@ -108,7 +109,7 @@ def deploy(ctx: click.Context, session: Session, args: list[str], /, **flags: An
         sent = apply_plan(DeploymentClient(client.host, terms), stack, flags["plan"], PRINTED)
     if flags["detach"] is False:
         wait_for(session.client, sent, is_quiet=flags["quiet"], timeout=timeout)
-        if copies:  # a detached command leaves them to the leader
+        if copies:  # A detached command leaves the copying of images to the leader.
             copies.wait(PRINTED)
 
 
@@ -142,7 +143,7 @@ def plan(session: Session, args: list[str], **flags: Any) -> int:
 
 
 def _load(session: Session, flags: Mapping[str, Any]) -> tuple[compose.Loaded, list[Json]]:
-    """Load the files, and turn the session to their swarm."""
+    """Load the files, and switch the session to the swarm to which they are pinned."""
     loaded, files = load_with_files(flags["compose_file"], flags["profile"])
     session.follow_pin(find_pin(flags["compose_file"], loaded, files))
     return loaded, files
@@ -157,7 +158,7 @@ def _build(
     *,
     copies: "PendingCopies | None" = None,
 ) -> compose.Loaded:
-    """With --build, the stack with its shipped images."""
+    """With --build, build and ship the images, and return the stack that uses them."""
     if flags["build"]:
         from swarmd.deploy.ship import build_and_ship  # noqa: PLC0415 - slow to import
 

@@ -15,18 +15,21 @@ from swarmd.errors import InvalidArgumentError
 def load(
     given: Sequence[str], profiles: Sequence[str], *, interpolate: bool = True
 ) -> compose.Loaded:
-    """As `load_with_files`, without the files."""
+    """Do what `load_with_files` does, but return only the loaded stack."""
     return load_with_files(given, profiles, interpolate=interpolate)[0]
 
 
 def folder_of(given: Sequence[str]) -> Path:
-    """The first file's folder, from which the paths in all the files are meant."""
+    """Return the first file's folder, to which the paths in all the files are relative."""
     first = given[0].partition(",")[0]
     return Path.cwd() if first == STDIN else Path(first).absolute().parent
 
 
 def find_pin(given: Sequence[str], loaded: compose.Loaded, files: Sequence[Json]) -> Pin | None:
-    """The pin in what `load_with_files` returned.  As in a project, included files have none."""
+    """Return the swarm pin of the files that `load_with_files` returned.
+
+    As in a project, a pin in an included file does not count.
+    """
     names = _split_names(given)
     texts = {file["Name"]: file["Text"] for file in files if file["Name"] in names}
     return read_pin(texts, loaded.environment)
@@ -39,7 +42,7 @@ def _split_names(given: Sequence[str]) -> list[str]:
 def load_with_files(
     given: Sequence[str], profiles: Sequence[str], *, interpolate: bool = True
 ) -> tuple[compose.Loaded, list[Json]]:
-    """As `load_files`; each value of `-c` may be a comma-separated list.
+    """Load the files with `load_files`.  Each value of `-c` may be a comma-separated list.
 
     Raises:
         InvalidArgumentError: none is named, or one is wrong.

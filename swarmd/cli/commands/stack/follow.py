@@ -64,7 +64,11 @@ def describe_branch(stack: str, branch: Json) -> str:
 
 
 def stop_following(client: Client, stack: str) -> None:
-    """End following before a stack is removed.  A limited caller's removal only suspends it."""
+    """End following before a stack is removed.
+
+    A caller with limited rights cannot end it, and its removal of the stack only suspends
+    following.
+    """
     try:
         if not client.is_limited() and (branch := client.find(branch_path(stack))):
             _revoke(client, stack, branch)
@@ -84,7 +88,8 @@ def wait_for_commit(client: Client, stack: str, timeout: int = 0) -> None:
         advice=advice,
     ):
         if (state := _describe_state(branch)) != shown:
-            click.echo(shown := state)
+            click.echo(state)
+            shown = state
         if problems := _list_problems(stack, branch):
             raise PreconditionError("\n".join(problems))
         if branch["State"] == CommitState.DEPLOYED:

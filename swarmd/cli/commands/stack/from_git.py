@@ -1,4 +1,4 @@
-"""The work of `swarmd up --git`, which a plain `up` does not import."""
+"""Implements `swarmd up --git`.  It is a separate module so that a plain `up` need not import it."""
 
 from collections.abc import Mapping
 from dataclasses import replace
@@ -66,7 +66,8 @@ def follow_branch(session: Session, flags: Mapping[str, Any]) -> None:
     )
     spec = msgspec.structs.replace(spec, interval=flags["follow_interval"] or spec.interval)
     deployed = fetch_project(client, stack)
-    env_secret = deployed.branch.env_secret if deployed.branch else ""  # an option that may change
+    # Changing this option does not count as replacing the source.
+    env_secret = deployed.branch.env_secret if deployed.branch else ""
     if deployed.is_replaced_by(Source.BRANCH, msgspec.structs.replace(spec, env_secret=env_secret)):
         confirm_replacement(stack, deployed, is_given=flags["replace"])
     click.echo(_NOTICE.format(flag="--env-secret"))

@@ -28,8 +28,8 @@ from swarmd.lib.printable import in_lines, one_line
 from swarmd.model.names import BUILT, built_prefix, short_image
 
 _HEADINGS = ("REVISION", "CREATED", "BY", "ACTION", "CHANGED", "OUTCOME", "IMAGES", "MESSAGE")
-#: Objects named in one row.
-_NAMED = 3
+#: How many objects a cell names before it counts the rest.
+_MAX_NAMES = 3
 
 
 @command("history", "STACK [REVISION]", count=(1, 2))
@@ -55,8 +55,10 @@ def _print_warnings(revisions: Sequence[Json]) -> None:
     for revision in revisions:
         for warning in revision.get("Warnings", ()):
             numbers.setdefault(warning, []).append(str(revision["Number"]))
-    for warning, of_warning in numbers.items():
-        click.echo(one_line(f"WARNING (revision {', '.join(of_warning)}): {warning}"), err=True)
+    for warning, revision_numbers in numbers.items():
+        click.echo(
+            one_line(f"WARNING (revision {', '.join(revision_numbers)}): {warning}"), err=True
+        )
 
 
 def _row(stack: str, revision: Json, now: float) -> list[str]:
@@ -68,17 +70,17 @@ def _row(stack: str, revision: Json, now: float) -> list[str]:
         age(revision["CreatedAt"], now),
         ", ".join(map(name_principal, revision["Principals"])) or "swarmd",
         revision["Action"],
-        _some(names),
+        _abbreviate(names),
         revision["Outcome"],
-        _some(list(dict.fromkeys(images))),
+        _abbreviate(list(dict.fromkeys(images))),
         revision.get("Message", ""),
     )
     return [one_line(cell) for cell in cells]
 
 
-def _some(names: Sequence[str]) -> str:
-    is_long = len(names) > _NAMED + 1
-    return ", ".join((*names[:_NAMED], f"{len(names) - _NAMED} more") if is_long else names)
+def _abbreviate(names: Sequence[str]) -> str:
+    is_long = len(names) > _MAX_NAMES + 1
+    return ", ".join((*names[:_MAX_NAMES], f"{len(names) - _MAX_NAMES} more") if is_long else names)
 
 
 def _print_files(stack: str, revision: Json) -> None:
@@ -203,7 +205,10 @@ def _follow_undo(
 
 
 def check_built(client: Client, stack: str, image: str) -> None:
-    """The swarm tells only of the stack's own images."""
+    """Raise PreconditionError if no node or backup has an image that was built for the stack.
+
+    Other images are not checked, because the swarm reports only on the stack's own.
+    """
     if not image.startswith(built_prefix(stack)):
         return
     found = client.get(path("swarmd", "stacks", stack, "images"), {"name": image})

@@ -15,7 +15,7 @@ from swarmd.lib.golang import size_text
 from swarmd.lib.printable import one_line
 
 _NONE = "none"
-#: flag → field of the API
+#: The API's field for each flag.
 _FIELDS = {
     "cpus": "NanoCPUs",
     "memory": "MemoryBytes",
@@ -23,7 +23,7 @@ _FIELDS = {
     "default_cpus": "DefaultNanoCPUs",
     "default_memory": "DefaultMemoryBytes",
 }
-#: field of the API → its name, and the text of a value
+#: For each field of the API, its display name and the function that formats a value.
 _RESOURCES: dict[str, tuple[str, Callable[[int], str]]] = {
     "NanoCPUs": ("cpus", lambda nano: f"{nano / 1e9:.12g}"),
     "MemoryBytes": ("memory", size_text),
@@ -70,18 +70,18 @@ def limit(
         if body:
             raise InvalidArgumentError("name the stack whose quota is to change")
         quotas = session.client.list("/swarmd/quotas")
-        click.echo(json.dumps(quotas, indent=4) if is_json else _listed(quotas))
+        click.echo(json.dumps(quotas, indent=4) if is_json else _format_quotas(quotas))
         return
     where = path("swarmd", "stacks", valid_name(args[0]), "quota")
     if body:
         session.client.post(where, body)
     found = session.client.get(where)
-    click.echo(json.dumps(found, indent=4) if is_json else _table(found))
-    for note in _notes(found):
+    click.echo(json.dumps(found, indent=4) if is_json else _format_quota(found))
+    for note in _list_notes(found):
         click.echo(one_line(note), err=True)
 
 
-def _table(found: Json) -> str:
+def _format_quota(found: Json) -> str:
     rows = [("RESOURCE", "BOOKED", "QUOTA", "DEFAULT LIMIT")]
     for field, (name, text) in _RESOURCES.items():
         bound = found["Quota"][field]
@@ -91,25 +91,28 @@ def _table(found: Json) -> str:
     return table(rows).rstrip()
 
 
-def _listed(quotas: list[Json]) -> str:
+def _format_quotas(quotas: list[Json]) -> str:
     rows = [["NAME", *(name.upper() for name, _ in _RESOURCES.values())]]
     for quota in quotas:
-        cells = (
-            f"{text(quota['Booked'][field])}/{text(bound) if (bound := quota['Quota'][field]) else '-'}"
-            for field, (_, text) in _RESOURCES.items()
-        )
-        rows.append([one_line(quota["Stack"]), *cells])
+        cells = [one_line(quota["Stack"])]
+        for field, (_, text) in _RESOURCES.items():
+            bound = quota["Quota"][field]
+            cells.append(f"{text(quota['Booked'][field])}/{text(bound) if bound else '-'}")
+        rows.append(cells)
     return table(rows).rstrip()
 
 
-def _notes(found: Json) -> Iterator[str]:
+def _list_notes(found: Json) -> Iterator[str]:
     stack = found["Stack"]
     quota = found["Quota"]
     if stack.endswith("*"):
         yield f"All stacks that match {stack} share this quota."
     elif not found["Services"]:
         yield f"Stack {stack} has no services."
-    if over := [n for f, (n, _) in _RESOURCES.items() if 0 < quota[f] < found["Booked"][f]]:
+    over = [
+        name for field, (name, _) in _RESOURCES.items() if 0 < quota[field] < found["Booked"][field]
+    ]
+    if over:
         yield (
             f"Stack {stack} is over its quota of {' and '.join(over)}. "
             "Its tasks keep running, but it cannot grow."

@@ -28,7 +28,7 @@ from swarmd.model.names import NAMESPACE_LABEL
 if TYPE_CHECKING:
     from swarmd.deploy.messages import Messages
 
-_POLL_S = 0.2
+_POLL_INTERVAL_S = 0.2
 _HEADINGS = {"Name": "NAME", "Services": "SERVICES", "Expires": "EXPIRES"}
 
 
@@ -65,7 +65,7 @@ def services(
     from swarmd.cli.commands.service.manage import listed_services, service_list  # noqa: PLC0415 - keep `ls` lean
 
     stack = valid_name(args[0])
-    found = listed_services(session.client, _of_stack(stack, filter_), is_quiet=quiet)
+    found = listed_services(session.client, _build_stack_filters(stack, filter_), is_quiet=quiet)
     if not found:
         click.echo(f"Nothing found in stack: {stack}", err=True)
         return
@@ -83,7 +83,7 @@ def ps(session: Session, args: list[str], *, filter_: Sequence[str], **shape: bo
     from swarmd.cli.format.tasks import Names, print_tasks  # noqa: PLC0415 - keep `ls` lean
 
     stack = valid_name(args[0])
-    tasks = session.client.list("/tasks", filters(_of_stack(stack, filter_)))
+    tasks = session.client.list("/tasks", filters(_build_stack_filters(stack, filter_)))
     if not tasks:
         raise PreconditionError(f"nothing found in stack: {stack}")
     print_tasks(
@@ -121,10 +121,16 @@ def remove_stacks(
     client = DeploymentClient(session.client.host)
     problems: list[str] = []
     for stack in map(valid_name, args):
-        found = [(kind, client.list(f"/{kind}s", filters(_of_stack(stack)))) for kind in _KINDS]
-        staying = {o["ID"] for o in dict(found)["service"] if ("service", name_of(o)) in kept}
         found = [
-            (kind, [o for o in some if (kind, name_of(o)) not in kept]) for kind, some in found
+            (kind, client.list(f"/{kind}s", filters(_build_stack_filters(stack))))
+            for kind in _KINDS
+        ]
+        staying = {
+            item["ID"] for item in dict(found)["service"] if ("service", name_of(item)) in kept
+        }
+        found = [
+            (kind, [item for item in items if (kind, name_of(item)) not in kept])
+            for kind, items in found
         ]
         if not purge and not any(objects for _, objects in found):
             click.echo(f"Nothing found in stack: {stack}", err=True)
@@ -144,23 +150,23 @@ def remove_stacks(
 
 
 def valid_name(name: str) -> str:
-    """`name`, if it can be a stack's.
+    """Return `name` if it is a valid stack name.
 
     Raises:
-        InvalidArgumentError: nothing but blanks and quotes.
+        InvalidArgumentError: it has nothing but blanks and quotes.
     """
     if not name.strip("\"' \t\r\n"):
         raise InvalidArgumentError(f'invalid stack name: "{name}"')
     return name
 
 
-def _of_stack(stack: str, given: Sequence[str] = ()) -> dict[str, list[str]]:
+def _build_stack_filters(stack: str, given: Sequence[str] = ()) -> dict[str, list[str]]:
     wanted = parsed_filters(given)
     wanted.setdefault("label", []).append(f"{NAMESPACE_LABEL}={stack}")
     return wanted
 
 
-#: In the order in which they may go: networks last, because services use them.
+#: The kinds in the order of their removal.  Networks come last, because services use them.
 _KINDS = ("service", "secret", "config", "network")
 
 
@@ -169,9 +175,11 @@ def _wait_for_tasks(client: Client, stack: str, staying: Container[str]) -> None
 
     `staying` has the ids of the services that were not removed.
     """
-    query = filters(_of_stack(stack))
+    query = filters(_build_stack_filters(stack))
     advice = f"Stack {stack} is removed, but its tasks may still run."
-    for tasks in poll(lambda: client.list("/tasks", query), interval_s=_POLL_S, advice=advice):
+    for tasks in poll(
+        lambda: client.list("/tasks", query), interval_s=_POLL_INTERVAL_S, advice=advice
+    ):
         busy = {
             task.get("NodeID", "")
             for task in tasks

@@ -60,9 +60,10 @@ class TtlPlan:
         self._client = client
         self._stack = stack
         self._old = fetch_expiries(client).get(stack)
-        #: as `send_ttl` takes it
+        #: The requested TTL in nanoseconds, 0 for a permanent stack, or None to keep the current
+        #: one.
         self._requested = requested
-        #: A stack that is created again needs the flag again.
+        #: Whether the stack will have a TTL. A stack that is created again needs the flag again.
         self._expires = bool(self._old and is_deployed if requested is None else requested)
         self._is_relevant = bool(requested or self._old)
 
@@ -73,7 +74,7 @@ class TtlPlan:
 
     @property
     def is_change(self) -> bool:
-        """Whether it does more than renew a running TTL."""
+        """Whether this deployment does more than renew a running TTL."""
         if self._old is None or self._requested is None:
             return bool(self._requested)
         return (self._old["TTL"], self._old["State"]) != (self._requested, "running")
@@ -92,7 +93,7 @@ class TtlPlan:
             click.echo("  it loses its TTL, and becomes permanent")
 
     def start(self) -> None:
-        """Set the TTL.  That must precede the first volume, which an upload may create."""
+        """Set the TTL. This must happen before the first volume exists, which an upload may create."""
         if self._is_relevant:
             send_ttl(self._client, self._stack, self._requested)
 

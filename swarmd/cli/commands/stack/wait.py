@@ -1,8 +1,8 @@
 """Waits until a deployment has ended, and shows one line for each service that changes.
 
-The leader judges each service (`stacks.progress`).  On a terminal the lines are redrawn
-in place; elsewhere a line is printed when it changes.  A failure goes to standard error, with the
-failed task's last log lines and the next command.  So does the log of a service's first crash.
+The leader judges each service (`stacks.progress`).  On a terminal the lines are redrawn in place;
+elsewhere a line is printed when it changes.  A failure goes to standard error, with the failed
+task's last log lines and a command to run next.  So does the log of a service's first crash.
 """
 
 import math
@@ -28,14 +28,17 @@ from swarmd.model.deployment.rollout import PREPARING
 
 _LOG_LINES = 10
 _LOG_CHARS = 300
-_LOG_S = 5.0
-#: Pauses between requests.  A leader before 0.4 answers at once, without waiting for a change.
+_LOG_TIMEOUT_S = 5.0
+#: The pause between requests to a leader that holds each one until something changes.
 _LONG_POLL_PAUSE_S = 0.02
+#: The pause for a leader before 0.4, which answers at once.
 _OLD_LEADER_PAUSE_S = 0.1
 _COLOUR = re.compile(r"\x1b\[[0-9;]*m")
+#: Matches the start of a progress text that has a count of tasks.
 _COUNT = re.compile(r"\w+, \d+/\d+ ")
-_FAILED = ("recovering", "failed")
-_OPEN = ("sending", "watched", "failed")
+_FAILED_STATES = ("recovering", "failed")
+#: The states of an atomic deployment in which the leader has yet to decide its outcome.
+_UNDECIDED_STATES = ("sending", "watched", "failed")
 
 
 def wait_for(  # noqa: PLR0913 - options, by keyword
@@ -50,14 +53,17 @@ def wait_for(  # noqa: PLR0913 - options, by keyword
 ) -> None:
     """Return when the deployment has succeeded; `timeout` is in nanoseconds, 0 for none.
 
-    With `is_start_enough` it returns when all new tasks run, while the leader still watches them.
-    Otherwise it calls `on_started` then, which may print, unless the deployment has already ended.
-    With `is_brief`, services have the names of the Compose file, and their lines do not go back.
+    With `is_start_enough`, it returns once all new tasks run, while the leader still watches them.
+    Otherwise it calls `on_started` at that point, unless the deployment has already ended.  That
+    function may print.  With `is_brief`, services have their names from the Compose file, and a
+    line never returns to an earlier stage.
 
     Raises:
         PreconditionError: it has failed; the message is the whole report.
     """
-    progress = retry(lambda: fetch_progress(client, sent.stack), advice=_describe_rest(sent.stack))
+    progress = retry(
+        lambda: fetch_progress(client, sent.stack), advice=_describe_continuation(sent.stack)
+    )
     if progress is None:
         _wait_for_each(client, sent.service_ids, is_quiet=is_quiet)
         return
@@ -78,7 +84,7 @@ def wait_for(  # noqa: PLR0913 - options, by keyword
         raise
 
 
-def _describe_rest(stack: str, *, is_watched: bool = False) -> str:
+def _describe_continuation(stack: str, *, is_watched: bool = False) -> str:
     undo = ", and the leader takes it back if it fails before it may have migrated data"
     watch = undo if is_watched else ""
     return f"The deployment goes on{watch}. To see how far it is: swarmd stack ps {stack}"
@@ -100,7 +106,7 @@ def _wait_for_each(client: Client, service_ids: Sequence[str], *, is_quiet: bool
 
 
 class _Wait:
-    """One wait."""
+    """Follows one deployment through the leader's progress reports, until it has ended."""
 
     def __init__(
         self,
@@ -117,32 +123,34 @@ class _Wait:
         self._timeout = timeout
         self._is_start_enough = is_start_enough
         self._pause_s = pause_s
-        self._until = Deadline(timeout / 1e9 or math.inf)
+        self._deadline = Deadline(timeout / 1e9 or math.inf)
         self._revision = sent.revision
         self._services: list[Json] = []
         changed = sent.revision["Changed"] if sent.revision else ()
-        #: ids of the services that get a line: those that changed, or were not done at some time
+        #: The ids of the services that get a line: those that changed, or were ever seen
+        #: unfinished.
         self._shown = {service["ID"] for service in changed}
         self._changed = {item["Name"] for item in changed if item["Kind"] == "service"}
-        #: names of the deployment's services that still have surplus containers
+        #: The names of the deployment's services that still have surplus containers.
         self._stopping: list[str] = []
-        #: service id → its state when it had failed, and the end of the failed task's log
+        #: For each failed service's id, its state at the failure and the end of the task's log.
         self._failures: dict[str, tuple[Json, list[str]]] = {}
-        #: the revision that it waits for, also if an earlier command has made that
+        #: The revision that is awaited, even if an earlier command has made it.
         self._since = ""
-        #: the services that it waits for, and those of them that another client has replaced
+        #: The names of the awaited services.
         self._names = {member["Name"] for member in changed if member["ID"] in sent.service_ids}
+        #: The awaited services that another client has changed since.
         self._superseded: list[str] = []
-        #: of the last answer; the leader holds the next one back until its state is newer
+        #: The index of the last answer.  The leader holds the next one until its state is newer.
         self._index = ""
-        #: ids of the services whose first crash is still to be shown
-        self._unexplained = set(() if is_quiet else sent.service_ids)
-        #: the last revision in which the failed services have worked, if the leader has named one
-        self._way_back = 0
+        #: The ids of the services whose first crash is still to be shown.
+        self._awaiting_crash_log = set(() if is_quiet else sent.service_ids)
+        #: The last revision in which the failed services worked, if the leader has named one.
+        self._last_good_revision = 0
         self._board = Board(is_quiet=is_quiet)
-        #: None for the swarm's names
+        #: Translates to the Compose file's names.  If it is None, the swarm's names are shown.
         self.names: FileNames | None = None
-        #: by service id, the texts that it has had while working; the present one is the last
+        #: For each service's id, the texts that it has had while working.  The last is current.
         self._texts: dict[str, list[str]] = {}
 
     def run(self, on_started: Callable[[], None] | None) -> None:
@@ -166,7 +174,7 @@ class _Wait:
             self._fail(
                 f"{self._title()} goes on, but --timeout {duration_text(self._timeout)} has passed."
             )
-        self._board.finish(self._lines(), self._summary(self._success()))
+        self._board.finish(self._format_lines(), self._summary(self._describe_success()))
         _echo_error(
             [
                 self._reword(f"{service['Name']}: {service['Warning']}")
@@ -176,33 +184,35 @@ class _Wait:
         )
 
     def goes_on(self) -> str:
-        """What to say when the command ends before the deployment does."""
-        return _describe_rest(self._sent.stack, is_watched=self._atomic_state() in _OPEN)
+        """Return the message for a command that ends before the deployment does."""
+        return _describe_continuation(
+            self._sent.stack, is_watched=self._atomic_state() in _UNDECIDED_STATES
+        )
 
-    # ---- watching
+    # ---- polling
 
     def _poll(
         self, has_ended: Callable[[], bool], on_started: Callable[[], None] | None = None
     ) -> None:
         self._index = ""
         self._texts = {}
-        for _ in poll(self._look, interval_s=self._pause_s, advice=self.goes_on()):
+        for _ in poll(self._refresh, interval_s=self._pause_s, advice=self.goes_on()):
             if has_ended():
                 return
             if on_started and self._is_only_watching():
-                self._board.show(self._lines())
+                self._board.show(self._format_lines())
                 self._board.make_room()
                 on_started()
                 on_started = None
                 click.echo("The new tasks run.  Watching them for their monitor period.")
             self._explain_retries()
-            self._board.show(self._lines())
+            self._board.show(self._format_lines())
 
     def _explain_retries(self) -> None:
         for service in self._services:
-            if service.get("Retry") and service["ID"] in self._unexplained:
-                self._unexplained.remove(service["ID"])
-                log = self._label_log(service, _log_end(self._client, service["TaskID"]))
+            if service.get("Retry") and service["ID"] in self._awaiting_crash_log:
+                self._awaiting_crash_log.remove(service["ID"])
+                log = self._label_log(service, _fetch_log_tail(self._client, service["TaskID"]))
                 self._board.make_room()
                 _echo_error([self._reword(f"{service['Name']}: {service['Retry']}"), *log])
 
@@ -211,7 +221,7 @@ class _Wait:
         is_sound = not self._failures and self._atomic_state() in ("", "watched")
         return bool(unfinished) and is_sound and all(row.get("HasStarted") for row in unfinished)
 
-    def _look(self) -> None:
+    def _refresh(self) -> None:
         query = {"revision": str(self._revision["Number"])} if self._revision else {}
         if self._since:
             query["since"] = self._since
@@ -222,9 +232,11 @@ class _Wait:
         found = self._client.get(path("swarmd", "stacks", self._sent.stack, "progress"), query)
         self._revision = found["Revision"]
         self._index = str(found.get("Index", ""))
-        self._way_back = found.get("WayBack", self._way_back)
+        self._last_good_revision = found.get("WayBack", self._last_good_revision)
         by_id = {service["ID"]: service for service in found["Services"]}
-        self._services = [self._keep_ahead(by_id[i]) for i in self._sent.service_ids if i in by_id]
+        self._services = [
+            self._hide_setbacks(by_id[i]) for i in self._sent.service_ids if i in by_id
+        ]
         self._shown.update(
             service["ID"] for service in self._services if service["State"] != "done"
         )
@@ -236,14 +248,17 @@ class _Wait:
         is_frozen = self._atomic_state() in ("undone", "stuck") or self._list_undone()
         for status in self._services:
             known = self._failures.get(status["ID"])
-            if status["State"] in _FAILED and not (is_frozen or self._is_overtaken(status)):
-                lines = known[1] if known else _log_end(self._client, status["TaskID"])
+            if status["State"] in _FAILED_STATES and not (is_frozen or self._is_overtaken(status)):
+                lines = known[1] if known else _fetch_log_tail(self._client, status["TaskID"])
                 self._failures[status["ID"]] = (status, lines)
             elif self._atomic_state() in ("watched", "succeeded"):
                 self._failures.pop(status["ID"], None)
 
-    def _keep_ahead(self, service: Json) -> Json:
-        """A setback is told once, with its cause.  Further attempts leave the line as it is."""
+    def _hide_setbacks(self, service: Json) -> Json:
+        """Return the service with a text that does not go back to an earlier stage.
+
+        A setback is reported once, with its cause.  Further attempts leave the line as it is.
+        """
         if self.names is None or service["State"] != "working":
             self._texts.pop(service["ID"], None)
             return service
@@ -255,7 +270,7 @@ class _Wait:
         return {**service, "Text": earlier[-1]}
 
     def _is_overtaken(self, service: Json) -> bool:
-        """Whether its state is that of another client's release, and no longer decides this one."""
+        """Whether another client has changed the service, so that its state no longer counts here."""
         has_ended = self._atomic_state() in ("", "succeeded", "superseded")
         return has_ended and service["Name"] in self._superseded
 
@@ -263,10 +278,11 @@ class _Wait:
         return str(((self._revision or {}).get("Atomic") or {}).get("State", ""))
 
     def _list_undone(self) -> list[str]:
-        """The services of a partial rollback."""
+        """Return the services that a partial rollback takes back."""
         return list(((self._revision or {}).get("Atomic") or {}).get("Undone", ()))
 
     def _is_settled(self) -> bool:
+        """Whether no service is still changing.  In a partial rollback, only the undone ones count."""
         busy = {
             service["Name"]
             for service in self._services
@@ -276,10 +292,10 @@ class _Wait:
         return busy.isdisjoint(self._list_undone() or busy)
 
     def _is_late(self) -> bool:
-        return self._until.has_passed
+        return self._deadline.has_passed
 
     def _list_interrupted(self) -> list[str]:
-        """The services that were stopped before their version had worked."""
+        """Return the services that were stopped before their new version had worked."""
         waiting = (service for service in self._services if service["State"] == "waiting")
         return [service["Name"] for service in waiting if service.get("IsStopped")]
 
@@ -289,8 +305,8 @@ class _Wait:
         if self._revision and self._atomic_state() == "watched":
             has_started = self._is_start_enough and self._is_settled() and not self._failures
             return "IsGuarded" in self._revision["Atomic"] and (has_started or self._is_late())
-        if self._atomic_state() in _OPEN:
-            return False  # the leader decides, and keeps the time
+        if self._atomic_state() in _UNDECIDED_STATES:
+            return False  # The leader decides the outcome, and enforces the timeout.
         if self._atomic_state() not in ("", "succeeded") or self._superseded or self._is_late():
             return True
         is_recovering = any(service["State"] == "recovering" for service in self._services)
@@ -300,8 +316,9 @@ class _Wait:
         assert self._revision is not None
         outcome = self._revision["Outcome"]
         to = self._revision["Atomic"]["To"]
-        self._board.keep()  # the last look shows the rollback already
-        _echo_error(self._failure_lines())
+        # The latest answer already shows the rollback, so keep the lines from before it.
+        self._board.keep()
+        _echo_error(self._format_failures())
         more = self._next_command()
         if self._atomic_state() == "stuck":
             raise PreconditionError(one_line(f"{self._title()} {outcome}.  {more}"))
@@ -311,13 +328,14 @@ class _Wait:
         )
         self._shown = set()
         self._await_rollback()
-        self._board.finish(self._lines(), "")
+        self._board.finish(self._format_lines(), "")
         is_back = self._is_settled() and to
-        state = (
-            "was removed"
-            if not to
-            else f"is {'back at' if is_back else 'going back to'} revision {to}"
-        )
+        if not to:
+            state = "was removed"
+        elif is_back:
+            state = f"is back at revision {to}"
+        else:
+            state = f"is going back to revision {to}"
         raise PreconditionError(one_line(f"Stack {self._sent.stack} {state}.  {more}"))
 
     def _follow_partial_rollback(self) -> None:
@@ -340,32 +358,32 @@ class _Wait:
 
     def _describe_ways_back(self) -> list[str]:
         atomic = (self._revision or {}).get("Atomic") or {}
-        revision = self._way_back or atomic.get("To")
+        revision = self._last_good_revision or atomic.get("To")
         lines = describe_ways_back(self._client, self._sent.stack, revision) if revision else []
         return [one_line(self._reword(line)) for line in lines]
 
     def _await_rollback(self) -> None:
-        self._until = Deadline(self._timeout / 1e9 or math.inf)
+        self._deadline = Deadline(self._timeout / 1e9 or math.inf)
         self._poll(lambda: self._is_settled() or self._is_late())
 
-    # ---- words
+    # ---- formatting
 
     def _reword(self, text: str) -> str:
         return self.names.reword(text) if self.names else text
 
-    def _line(self, service: Json) -> str:
+    def _format_line(self, service: Json) -> str:
         width = len(self._reword(max((row["Name"] for row in (service, *self._services)), key=len)))
-        failed = f"failed: {service['Cause']}" if service["State"] in _FAILED else ""
+        failed = f"failed: {service['Cause']}" if service["State"] in _FAILED_STATES else ""
         text = self._reword("; ".join(filter(None, (failed, service["Text"]))))
         return one_line(f"{self._reword(service['Name']):<{width}}  {text}")
 
-    def _lines(self) -> dict[str, str]:
-        """Those for standard output, by service id."""
+    def _format_lines(self) -> dict[str, str]:
+        """Return the lines for standard output, by service id."""
         reported = [
             service for service, _ in self._failures.values() if service["State"] == "failed"
         ]
         lines = {
-            service["ID"]: self._line(service)
+            service["ID"]: self._format_line(service)
             for service in self._services
             if service["ID"] in self._shown
             and service not in reported
@@ -377,10 +395,10 @@ class _Wait:
             )
         return lines
 
-    def _failure_lines(self) -> list[str]:
+    def _format_failures(self) -> list[str]:
         lines = []
         for service, log in self._failures.values():
-            lines += [self._line(service), *self._label_log(service, log)]
+            lines += [self._format_line(service), *self._label_log(service, log)]
         return [one_line(line) for line in lines]
 
     def _label_log(self, service: Json, log: Sequence[str]) -> list[str]:
@@ -390,7 +408,7 @@ class _Wait:
     def _title(self) -> str:
         return f"Revision {self._revision['Number']}" if self._revision else "The deployment"
 
-    def _success(self) -> str:
+    def _describe_success(self) -> str:
         if waiting := [
             service["Name"] for service in self._services if service["State"] == "waiting"
         ]:
@@ -425,9 +443,9 @@ class _Wait:
         return f"More: swarmd service explain {first['Name']}"
 
     def _fail(self, sentence: str, advice: Sequence[str] = ()) -> None:
-        self._board.finish(self._lines(), "")
+        self._board.finish(self._format_lines(), "")
         summary = self._summary(sentence, self._next_command())
-        raise PreconditionError("\n".join((*self._failure_lines(), summary, *advice)))
+        raise PreconditionError("\n".join((*self._format_failures(), summary, *advice)))
 
 
 def _echo_error(lines: Collection[str]) -> None:
@@ -435,17 +453,17 @@ def _echo_error(lines: Collection[str]) -> None:
         click.echo(one_line(line), err=True)
 
 
-def _log_end(client: Client, task_id: str) -> list[str]:
-    """The last lines of a task's log, or why there are none."""
+def _fetch_log_tail(client: Client, task_id: str) -> list[str]:
+    """Return the last lines of a task's log, or a line that says why it cannot be read."""
     from swarmd.cli.commands.service.logs import frames  # noqa: PLC0415 - slow to import
 
     if not task_id:
         return []
-    impatient = Client(client.host, patience_s=_LOG_S)
+    log_client = Client(client.host, patience_s=_LOG_TIMEOUT_S)
     query = {"stdout": "1", "stderr": "1", "tail": str(_LOG_LINES)}
     try:
-        container = impatient.get(path("tasks", task_id))["Spec"].get("ContainerSpec") or {}
-        chunks = impatient.call("GET", path("tasks", task_id, "logs"), query).chunks()
+        container = log_client.get(path("tasks", task_id))["Spec"].get("ContainerSpec") or {}
+        chunks = log_client.call("GET", path("tasks", task_id, "logs"), query).chunks()
         data = b"".join(chunks if container.get("TTY") else (line for _, line in frames(chunks)))
     except (SwarmError, OSError) as error:
         return [f"(its log could not be read: {error})"]

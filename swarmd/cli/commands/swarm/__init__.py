@@ -1,5 +1,8 @@
 """The commands of `swarmd swarm`.
 
+A command that changes this node's own membership calls `session.pin_host()` first, so that it is
+never sent to another manager in that node's place.
+
 manage      init, join, join-token, update and leave
 flags       the flags that several of them share
 leave_plan  the dry run of leave

@@ -15,7 +15,7 @@ from swarmd.client.polling import poll, retry
 from swarmd.errors import InvalidArgumentError, PreconditionError, UnavailableError
 from swarmd.lib.printable import one_line
 
-_POLL_S = 0.2
+_POLL_INTERVAL_S = 0.2
 _ROTATION_FLAGS = ("ca_cert", "ca_key", "cert_expiry", "external_ca")
 
 
@@ -47,7 +47,7 @@ def ca(ctx: click.Context, session: Session, args: list[str], /, **flags: Any) -
     del args
     client = session.client
     swarm = client.get("/swarm")
-    _check(given_names(ctx), flags)
+    _check_flags(given_names(ctx), flags)
     if flags["rotate"]:
         start_rotation(client, swarm, flags)
         if flags["detach"]:
@@ -62,7 +62,7 @@ def ca(ctx: click.Context, session: Session, args: list[str], /, **flags: Any) -
     click.echo(root)
 
 
-def _check(given: Sequence[str], flags: Any) -> None:
+def _check_flags(given: Sequence[str], flags: Any) -> None:
     if not flags["rotate"]:
         for name in _ROTATION_FLAGS:
             if name in given:
@@ -91,7 +91,7 @@ def start_rotation(client: Client, swarm: Json, flags: Any) -> None:
 
 
 def rotated_spec(spec: Json, flags: Any) -> Json:
-    """The spec that asks for another root: the one given, or a new one."""
+    """Return the spec that requests a new root CA: the one in the flags, or a generated one."""
     certificate = flags.get("ca_cert") or ""
     key = flags.get("ca_key") or ""
     external = [{"CACert": certificate, **item} for item in flags.get("external_ca", ())]
@@ -103,16 +103,18 @@ def rotated_spec(spec: Json, flags: Any) -> Json:
 
 
 def advise_removal(restore: str = "swarmd volume restore --lost") -> str:
-    """How to remove the nodes that a rotation waits for.  Without --force, no data is given up."""
+    """Say how to remove the nodes that a rotation waits for, without --force, so no data is lost."""
     return f"`{restore}`, `swarmd node demote NODE` and `swarmd node rm NODE` if they are lost for good"
 
 
 def rotation_lines(swarm: Json, nodes: Sequence[Json]) -> tuple[tuple[Line, ...], bool]:
-    """The progress lines of a root rotation, and whether it is done."""
+    """Return the progress lines of a root rotation, and whether it is done."""
     wanted = swarm.get("TLSInfo", {})
     infos = [node.get("Description", {}).get("TLSInfo") or {} for node in nodes]
     issuer = ("CertIssuerPublicKey", "CertIssuerSubject")
-    certificates = sum(all(info.get(k, "") == wanted.get(k, "") for k in issuer) for info in infos)
+    certificates = sum(
+        all(info.get(key, "") == wanted.get(key, "") for key in issuer) for info in infos
+    )
     is_settled = certificates == len(nodes) and not swarm.get("RootRotationInProgress")
     roots = sum(info.get("TrustRoot") == wanted.get("TrustRoot") for info in infos)
     shown = roots if is_settled else 0
@@ -120,20 +122,20 @@ def rotation_lines(swarm: Json, nodes: Sequence[Json]) -> tuple[tuple[Line, ...]
         Line("  rotated TLS certificates", f"{certificates}/{len(nodes)} nodes"),
         Line("  rotated CA certificates", f"{shown}/{len(nodes)} nodes"),
     )
-    away = [
+    down_nodes = [
         str(node.get("Description", {}).get("Hostname") or node["ID"])
         for node, info in zip(nodes, infos, strict=True)
         if node.get("Status", {}).get("State") == "down"
-        and any(info.get(k, "") != wanted.get(k, "") for k in issuer)
+        and any(info.get(key, "") != wanted.get(key, "") for key in issuer)
     ]
-    if away:
-        help_ = f"down: start them, or remove them with {advise_removal()}"
-        lines = (*lines, Line("  waits for", f"{', '.join(away)} ({help_})"))
+    if down_nodes:
+        advice = f"down: start them, or remove them with {advise_removal()}"
+        lines = (*lines, Line("  waits for", f"{', '.join(down_nodes)} ({advice})"))
     return lines, is_settled and roots == len(nodes)
 
 
 def _describe_outages(client: Client, node_ids: set[str]) -> list[str]:
-    """The problems of these nodes, which give the age of their slots' backups."""
+    """Describe the problems of these nodes, which include the age of their slots' backups."""
     try:
         problems = client.list("/swarmd/problems")
     except (ApiError, UnavailableError):
@@ -151,7 +153,7 @@ def _wait(client: Client, *, is_quiet: bool) -> None:
     try:
         for swarm, nodes in poll(
             lambda: (client.get("/swarm"), client.list("/nodes")),
-            interval_s=_POLL_S,
+            interval_s=_POLL_INTERVAL_S,
             advice="The rotation goes on without this command.",
         ):
             down = {node["ID"] for node in nodes if node.get("Status", {}).get("State") == "down"}

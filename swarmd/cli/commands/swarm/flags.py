@@ -65,7 +65,7 @@ def ca_flags(function: Callable[..., Any]) -> Callable[..., Any]:
 
 
 def merged_spec(spec: Json, flags: Mapping[str, Any]) -> Json:
-    """The swarm's spec with what the flags ask for."""
+    """Return the swarm's spec with the flags applied."""
     new = dict(spec)
     for part, member, flag in (
         ("Orchestration", "TaskHistoryRetentionLimit", "task_history_limit"),
@@ -85,7 +85,7 @@ def merged_spec(spec: Json, flags: Mapping[str, Any]) -> Json:
 
 
 def availability(text: str | None) -> Json:
-    """The `Availability` field of a join or init request.
+    """Return the `Availability` field of a join or init request.
 
     Raises:
         InvalidArgumentError: no such availability.
@@ -100,7 +100,7 @@ def availability(text: str | None) -> Json:
 
 
 def listen_address(text: str) -> str:
-    """ADDRESS[:PORT] with the default port, 2377."""
+    """Return ADDRESS[:PORT] with the default port, 2377, if it has none."""
     is_bare_ipv6 = text.count(":") > 1 and not text.endswith("]") and "]:" not in text
     if is_bare_ipv6:
         return f"[{text}]:{NODE_PORT}"
@@ -111,7 +111,7 @@ def listen_address(text: str) -> str:
 
 
 def external_ca(text: str) -> Json:
-    """`protocol=cfssl,url=…[,cacert=FILE]`."""
+    """Parse `protocol=cfssl,url=…[,cacert=FILE]`."""
     found: Json = {"Options": {}}
     for field in csv_fields(text):
         key, equals, value = field.partition("=")
@@ -135,7 +135,7 @@ def external_ca(text: str) -> Json:
 
 
 def pem_file(name: str) -> str:
-    """The text of a PEM file.
+    """Return the text of a PEM file.
 
     Raises:
         InvalidArgumentError: it cannot be read, or is something else.

@@ -14,14 +14,18 @@ from swarmd.model.labels import SERVICE_NAME_LABEL, TASK_ID_LABEL, TASK_NAME_LAB
 
 
 def check_leave(client: Client, *, force: bool) -> Json:
-    """The daemon's forecast for this node's data; empty from an older one.  Raises its refusal."""
+    """Return the daemon's forecast for this node's data, or raise its refusal to leave.
+
+    The forecast of an older daemon is empty.
+    """
     return client.find("/swarmd/node/leave", {"force": "1"} if force else None) or {}
 
 
 def _check_role(client: Client, *, force: bool) -> Json:
     """Return the node's `/info`, or raise if its role forbids it to leave."""
     if not force:
-        with suppress(ApiError):  # only waits for a demotion; a refusal is reported later
+        with suppress(ApiError):
+            # This call only waits for a pending demotion.  A refusal is reported later.
             check_leave(client, force=False)
     info = client.get("/info")
     swarm = info["Swarm"]
@@ -54,26 +58,26 @@ def plan_leave(client: Client, *, force: bool, is_json: bool) -> int:
             f"`swarmd whatif --down {info['Name']}` on a manager.",
             err=True,
         )
-        return show(_local(client, info["Name"]), is_json=is_json)
+        return show(_forecast_locally(client, info["Name"]), is_json=is_json)
     nodes = [node for node in client.list("/nodes") if node["ID"] != swarm["NodeID"]]
     others = [node["ManagerStatus"] for node in nodes if node.get("ManagerStatus")]
     if not others:
         click.echo("This is the last manager: leaving erases the swarm's state.", err=True)
-        return show(_local(client, info["Name"]), is_json=is_json)
+        return show(_forecast_locally(client, info["Name"]), is_json=is_json)
     if 2 * sum(manager["Reachability"] == "reachable" for manager in others) <= len(others) + 1:
         click.echo("The other managers may lose their quorum: demote this node first.", err=True)
     planning = PlannedClient(client.host)
     planning.post("/swarm/leave", query={"node": swarm["NodeID"]})
     outcome = planning.outcome()
     for difference in outcome["Differences"]:
-        # Its data moves too, or a warning above says that it stays.
+        # The service's data moves with it, or a warning above has said that it stays.
         if forecast.get("Moves") and difference.get("IsSticky"):
             difference["LeftVolumes"] = []
     return show(outcome, is_json=is_json)
 
 
-def _local(client: Client, hostname: str) -> Json:
-    """A forecast from this node's containers: their tasks stop."""
+def _forecast_locally(client: Client, hostname: str) -> Json:
+    """Build a forecast from this node's containers alone: their tasks stop."""
     stopping: dict[str, list[Json]] = {}
     for container in client.list("/containers/json", filters({"label": [TASK_ID_LABEL]})):
         labels = container["Labels"]

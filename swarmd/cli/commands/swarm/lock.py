@@ -19,7 +19,7 @@ def unlock(session: Session, args: list[str]) -> None:
         raise PreconditionError("error: this node is not part of a swarm")
     if state != "locked":
         raise PreconditionError("error: swarm is not locked")
-    session.client.post("/swarm/unlock", {"UnlockKey": _asked_key()})
+    session.client.post("/swarm/unlock", {"UnlockKey": _read_key()})
 
 
 @command("unlock-key")
@@ -46,18 +46,18 @@ def unlock_key(session: Session, args: list[str], *, rotate: bool, quiet: bool) 
     if quiet:
         click.echo(key)
     else:
-        _explain(key)
+        _print_key(key)
 
 
 def show_unlock_key(client: Client) -> None:
     """Print the unlock key and how to use it, if managers are locked."""
     key = client.get("/swarm/unlockkey").get("UnlockKey")
     if key:
-        _explain(key)
+        _print_key(key)
 
 
-def _asked_key() -> str:
-    """As it is typed, unseen; or the first line of what comes instead of a terminal."""
+def _read_key() -> str:
+    """Prompt for the key without echo, or without a terminal read the first line of the input."""
     if sys.stdin.isatty():
         return str(
             click.prompt("Enter unlock key", hide_input=True, default="", show_default=False)
@@ -65,7 +65,7 @@ def _asked_key() -> str:
     return sys.stdin.readline().strip()
 
 
-def _explain(key: str) -> None:
+def _print_key(key: str) -> None:
     click.echo(
         "To unlock a swarm manager after it restarts, run the `swarmd swarm unlock`\n"
         f"command and provide the following key:\n\n    {key}\n\n"

@@ -20,9 +20,9 @@ from swarmd.model.features import DNS_CHALLENGE_LEVEL
 from swarmd.model.routing.routes import ACME_DNS, TRUSTED_PROXIES, networks
 from swarmd.model.settings import BACKUP_SECRET, BACKUP_TO
 
-#: A manager looks at the API's settings once a second.
-_BINDING_S = 1.3
-#: That of fc00::/7.  No balancer or CDN has a wider network.
+#: How long to wait until the API listens.  A manager checks those settings once a second.
+_API_BIND_WAIT_S = 1.3
+#: The prefix length of fc00::/7.  No load balancer or CDN has a wider network.
 _WIDEST_PRIVATE_PREFIX = 7
 _REACH_ADVICE = (
     "Give the address of a manager that is up, and allow this host to reach it on 2377/tcp, "
@@ -96,7 +96,7 @@ def init(session: Session, args: list[str], /, **flags: Any) -> None:
     _warn_of_trust(session.client, flags["trusted_proxies"])
     address = show_join_command(session.client, str(node_id), ("worker",))
     if address.startswith(("127.", "[::1]")):
-        # Unlike leaving, this keeps the state, which a recovered swarm has.
+        # Unlike leaving the swarm, the advised command keeps the state of a recovered swarm.
         is_bound = flags["force_new_cluster"] or request["ListenAddr"] != LISTEN_ADDRESS
         listen = " --listen-addr ADDRESS" if is_bound else ""
         click.echo(
@@ -230,7 +230,7 @@ def update(ctx: click.Context, session: Session, args: list[str], /, **flags: An
     click.echo("Swarm updated.")
     _warn_of_trust(client, flags["trusted_proxies"])
     if flags["api_listen"] and not client.host.startswith("https://"):
-        pause(_BINDING_S)
+        pause(_API_BIND_WAIT_S)
         for warning in client.get("/info").get("Warnings") or ():
             if API_PROBLEM in warning:
                 click.echo(one_line(warning), err=True)
@@ -267,8 +267,8 @@ def _with_advice(error: ApiError) -> SwarmError:
 
 
 def show_join_command(client: Client, node_id: str, roles: Sequence[str]) -> str:
-    """Print how to join.  Returns the address in it; empty if the node is no manager."""
-    tokens = client.get("/swarm")["JoinTokens"]  # refused outside of a swarm, in words
+    """Print the command to join, and return its address, or "" if the node is no manager."""
+    tokens = client.get("/swarm")["JoinTokens"]  # Outside a swarm, this fails with a clear message.
     node = client.get(path("nodes", node_id))
     address = (node.get("ManagerStatus") or {}).get("Addr")
     if address:

@@ -1,14 +1,16 @@
 """Moves a Docker swarm to swarmd on the same hosts, and back: `node add --take-over`, `swarm hand-back`.
 
-Docker's swarm is never left.  Its nodes are paused, and its folder is renamed while the engines are
-stopped.  So it starts no task at its return, until each slot can be given the node with its data.
-Before each step, the managers' disks record the next stage, from which any later command goes on.
+The invariant is that no slot starts without its data, and that the way back stays open.  The
+engines never leave Docker's swarm: its nodes are paused, and its state folder is renamed while the
+engines are stopped.  When that swarm returns, it therefore starts no task until each slot can be
+given the node with its data.  Before each step, the next stage is recorded on the managers' disks,
+so a later command can resume from there.
 
 These modules are pure:
 
-    _record     what the managers keep: the stages, the nodes, and how to place the slots
+    _record     defines what the managers store: the stage, the nodes, and the slots' places
     _slots      finds where each slot runs, and on which volumes
-    _refusals   why a Docker swarm cannot move now
+    _refusals   finds the reasons why a Docker swarm cannot move now
     _move_plan  plans the move, and rehearses it against an empty swarm
     _back_plan  plans the way back
     _scripts    the shell scripts for the hosts

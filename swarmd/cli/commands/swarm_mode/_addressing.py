@@ -1,6 +1,7 @@
 """Keeps what this machine knows of the swarm in step with a take-over.
 
-It is written before anything changes, so that a hand-back finds the hosts after any interruption.
+The swarm's address is stored before anything changes, so that a hand-back finds the hosts after any
+interruption.
 """
 
 from pathlib import Path

@@ -31,7 +31,7 @@ from swarmd.model.storage.volumes import (
 )
 from swarmd.ports import Timestamp
 
-#: Docker renews a certificate long before its end, but needs a moment for that after its return.
+#: Docker renews a certificate long before it expires, but needs a moment for that after its return.
 _CERTIFICATE_MARGIN_S = 600
 
 
@@ -39,14 +39,14 @@ _CERTIFICATE_MARGIN_S = 600
 class BackPlan:
     """What the hand-back does."""
 
-    #: with the shutdowns, the placements and the counts of this direction
+    #: The record, with the shutdowns, placements and task counts for the way back.
     record: Record
     lines: Sequence[str]
     refusals: Sequence[str]
 
 
 def take_fingerprints(swarm: Json, lists: Lists) -> dict[str, str]:
-    """A digest of each object by its title, such as `service web`, to tell later what has changed."""
+    """Return a digest of each object by its title, such as `service web`, to detect changes later."""
     parts: dict[str, object] = {"the swarm's settings": swarm["Spec"]}
     for service in lists["services"]:
         parts[f"service {service['Spec']['Name']}"] = service["Spec"]
@@ -70,7 +70,7 @@ def take_fingerprints(swarm: Json, lists: Lists) -> dict[str, str]:
 def plan_back(
     record: Record, swarm: Json, lists: Lists, inventories: Mapping[str, Inventory], now: Timestamp
 ) -> BackPlan:
-    """`inventories` are those of the former nodes that are still in the swarm, by node id."""
+    """Plan the hand-back.  `inventories` has the former nodes that are still members, by node id."""
     return _Planner(record, lists, inventories).plan(swarm, now)
 
 
@@ -191,7 +191,7 @@ class _Planner:
         ]
 
     def _list_nodes(self, placements: Sequence[Placement]) -> Iterator[FormerNode]:
-        """Yield the nodes that return.  A drain would send a slot away from its data."""
+        """Yield the nodes that return.  A drained one becomes active if a slot's data is on it."""
         needed = {node_id for placement in placements for node_id in placement.node_ids}
         for node in self._record.nodes:
             if node.id in needed and node.availability == "drain":
@@ -203,7 +203,7 @@ class _Planner:
                 yield node
 
     def _follow_homes(self, placed: PlacedService) -> PlacedService:
-        """A sticky slot's data is at its home, even if no task has run there yet."""
+        """Put each sticky slot at its home, where its data is even if no task has run there yet."""
         if not is_sticky(placed.labels):
             return placed
         known = {slot.former_number: slot for slot in placed.slots}
@@ -211,7 +211,11 @@ class _Planner:
         for number in range(1, (placed.replicas or 0) + 1):
             slot = replace(known.get(number) or Slot(number, number), number=number)
             label = home_label(*home_slot(placed.labels, placed.name, number))
-            homes = [n["ID"] for n in self._lists["nodes"] if label in n["Spec"].get("Labels", {})]
+            homes = [
+                node["ID"]
+                for node in self._lists["nodes"]
+                if label in node["Spec"].get("Labels", {})
+            ]
             slots.append(replace(slot, node_id=homes[0]) if len(homes) == 1 else slot)
         return replace(placed, slots=slots)
 
@@ -236,8 +240,12 @@ class _Planner:
         return placement
 
     def _place_removed(self, former: FormerService, why: str = "was removed") -> Placement | None:
-        """Nobody knows whether its former spec still fits the data, so it does not start."""
-        placement = next((p for p in self._record.placements if p.service_id == former.id), None)
+        """Let a removed or changed service return without tasks.
+
+        Nobody knows whether its former spec still fits the data.
+        """
+        candidates = (found for found in self._record.placements if found.service_id == former.id)
+        placement = next(candidates, None)
         if placement is None:
             return None
         names = {expand_slot(mount.get("Source", ""), 1) for mount in placement.mounts}
@@ -259,7 +267,10 @@ class _Planner:
     def _obey_constraints(
         self, former: FormerService, placed: PlacedService, placement: Placement
     ) -> Placement:
-        """The former constraints return.  A slot without local data may go to any node."""
+        """Apply the former constraints to a placement, and refuse slots with data on excluded nodes.
+
+        Any other slot on an excluded node may go to any node.
+        """
         excluded = former.excluded_node_ids
         for slot in placed.slots:
             has_data = slot.has_local_data or is_sticky(placed.labels)
@@ -286,12 +297,16 @@ class _Planner:
         )
 
     def _check_volumes(self, placed: PlacedService) -> None:
-        """Docker would create a missing volume, and start on it."""
-        sources = [v.name for v in volumes(placed.spec) if v.keeps_data and v.is_local]
+        """Refuse each slot whose node lacks its volumes.  Docker would create them, and start empty."""
+        sources = [
+            volume.name for volume in volumes(placed.spec) if volume.keeps_data and volume.is_local
+        ]
         unseen = range(len(placed.slots) + 1, (placed.replicas or 0) + 1)
         for slot in (*placed.slots, *(Slot(number, number) for number in unseen)):
             names = [
-                name for name in (expand_slot(s, slot.number) for s in sources) if "{{" not in name
+                name
+                for name in (expand_slot(source, slot.number) for source in sources)
+                if "{{" not in name
             ]
             inventory = self._inventories.get(slot.node_id)
             if inventory is None:

@@ -19,12 +19,12 @@ from swarmd.client.polling import retry
 
 
 def pause(site: Site) -> None:
-    """Keep Docker from starting any task.  Those that run go on."""
+    """Pause the nodes, so that Docker starts no task.  Running tasks go on."""
     Placer(site).activate(())
 
 
 def set_aside(site: Site) -> None:
-    """Stop the tasks, then all engines together, and start those without their swarm."""
+    """Stop the tasks, then all engines together, and start the engines without their swarm."""
     remote.say("Stopping Docker's tasks.")
     _release_local_networks(site)
     _stop(site)
@@ -32,7 +32,7 @@ def set_aside(site: Site) -> None:
 
 
 def _release_local_networks(site: Site) -> None:
-    """Drain the nodes with a macvlan or the like, and stop the others' tasks meanwhile.
+    """Drain the nodes that use a macvlan or similar network, and stop the others' tasks meanwhile.
 
     An engine removes such a network only when its swarm stops the tasks.  Otherwise the driver keeps
     the parent interface for good, where no command can free it.
@@ -48,7 +48,9 @@ def _release_local_networks(site: Site) -> None:
 
     def describe_trouble() -> str:
         tasks = manager.list("/tasks", filters({"node": [node.id for node in drained]}))
-        running = [t for t in tasks if t["Status"]["State"] == "running" and t.get("ServiceID")]
+        running = [
+            task for task in tasks if task["Status"]["State"] == "running" and task.get("ServiceID")
+        ]
         return f"task {running[0]['ID']} has not stopped" if running else ""
 
     wait(describe_trouble, TASKS_TIMEOUT_S)
@@ -69,7 +71,8 @@ def bring_back(site: Site) -> None:
         placer.activate()
         site.advance(Stage.RETURNED)
     if site.record.stage is Stage.STOPPING:
-        # From the middle, the shortest way leads through its end.  What has failed may fail again.
+        # The simplest way out of this stage is to finish it.  A step that has failed before may
+        # fail again, so errors are ignored.
         _stop(site)
         site.run(lambda node, shutdown: _scripts.try_to_set_aside(site.record, node, shutdown))
     if site.record.stage not in (Stage.PLACING, Stage.RETURNED):
@@ -95,7 +98,10 @@ def bring_back(site: Site) -> None:
 
 
 def _start_engines(site: Site) -> None:
-    """The workers come last: one that finds no manager misses Docker's gossip for a minute or more."""
+    """Start the engines with their swarm, and wait until all nodes are ready.
+
+    The workers come last: one that finds no manager misses Docker's gossip for a minute or more.
+    """
     managers = site.record.managers
     workers = [node for node in site.record.nodes if not node.is_manager]
     site.run(lambda node, _shutdown: _scripts.bring_back(site.record, node), managers)

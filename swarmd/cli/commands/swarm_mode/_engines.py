@@ -1,4 +1,4 @@
-"""Asks a host's engine, or its swarmd, as root.
+"""API clients that reach a host's engine, or its swarmd, as root.
 
 A forwarded socket would need a login of its own, and a user in the group docker.  So each request
 goes through `docker system dial-stdio`, on the connection that the command's scripts share.
@@ -21,17 +21,17 @@ from swarmd.client.http import Client, path
 from swarmd.defaults import API_HOST, ENGINE_HOST
 from swarmd.errors import UnavailableError
 
-#: A login script may print something before it.
+#: Marks the start of the API's stream, because a login script may print something first.
 _READY = b"swarmd-ready\n"
-#: Longer than `swarm init`, `join` and `unlock` wait.
-_PATIENCE_S = 120.0
+#: This is longer than `swarm init`, `join` and `unlock` wait.
+_TIMEOUT_S = 120.0
 
 
 class _RootClient(Client):
     """A client of one socket of a host."""
 
     def __init__(self, login: str, socket_url: str) -> None:
-        super().__init__(remote.url(login), _PATIENCE_S)
+        super().__init__(remote.url(login), _TIMEOUT_S)
         self._login = login
         self._script = (
             f"[ -S {socket_url.removeprefix('unix://')} ] && echo {_READY.decode().strip()} && "
@@ -49,7 +49,7 @@ class _RootClient(Client):
                 stderr=subprocess.DEVNULL,
             )
         self._processes = [process, *(other for other in self._processes if other.poll() is None)]
-        ours.settimeout(_PATIENCE_S)
+        ours.settimeout(_TIMEOUT_S)
         greeting = b""
         try:
             while not greeting.endswith(_READY):
@@ -63,17 +63,17 @@ class _RootClient(Client):
 
 
 def connect_engine(login: str) -> Client:
-    """A client of Docker's socket on the host."""
+    """Return a client of Docker's socket on the host."""
     return _RootClient(login, ENGINE_HOST)
 
 
 def connect_swarmd(login: str) -> Client:
-    """A client of swarmd's socket on the host."""
+    """Return a client of swarmd's socket on the host."""
     return _RootClient(login, API_HOST)
 
 
 def read_answers(output: str) -> Mapping[str, str]:
-    """The values that a script has printed as `swarmd.KEY=VALUE`."""
+    """Return the values that a script has printed as `swarmd.KEY=VALUE`."""
     lines = (line.partition("swarmd.")[2].partition("=") for line in output.splitlines())
     return {key: text.strip() for key, _, text in lines}
 
@@ -111,7 +111,7 @@ def read_host(login: str) -> DockerHost:
         listen_address=state.get("ListenAddr", ""),
         data_path_address=state.get("DataPathAddr", ""),
         expires_at=expires_at,
-        # VPNs write their default route as two halves.
+        # Skip the two /1 routes by which VPNs replace the default route.
         subnets=tuple(sorted({str(subnet) for subnet in ranges if subnet.prefixlen > 1})),
         has_wireguard="wireguard" in answers,
         has_set_aside_swarm="aside" in answers,

@@ -1,7 +1,7 @@
 """Plans the move of a Docker swarm, and rehearses it against an empty swarm.  Pure.
 
-The rehearsal runs the managers' own writes and the leader's own passes.  So whatever they would
-refuse, or could not place, is known before anything stops.
+The rehearsal runs the managers' real writes and the leader's real passes.  Whatever they would
+refuse, or could not place, is therefore known before anything stops.
 """
 
 import ipaddress
@@ -48,7 +48,7 @@ from swarmd.wire.codec import convert
 from swarmd.wire.payload import Asked
 from swarmd.wire.swarm import decode_init
 
-#: In the rehearsal, the data of each secret: one byte in base64.
+#: The data of each secret in the rehearsal: one byte in base64.
 _STAND_IN_DATA = "AA=="
 #: A round of the leader places 256 tasks of a service, and the supported size is 10,000.
 _MAX_ROUNDS = 100
@@ -58,12 +58,12 @@ _MAX_ROUNDS = 100
 class MovePlan:
     """What the move does."""
 
-    #: the body of `POST /swarm/init`, without addresses and keys
+    #: The body of `POST /swarm/init`, without addresses and keys.
     settings: Json
-    #: the secrets' specs lack their data
+    #: The objects to create in the new swarm.  The secrets' specs lack their data.
     arrival: Arrival
     record: Record
-    #: for the user
+    #: The description of the plan for the user.
     lines: Sequence[str]
     refusals: Sequence[str]
 
@@ -79,7 +79,7 @@ class MovePlan:
 
 
 def plan_move(swarm: Json, lists: Lists, hosts: Sequence[DockerHost], now: Timestamp) -> MovePlan:
-    """`swarm` is what `GET /swarm` has answered."""
+    """Plan and rehearse the move.  `swarm` is the response of `GET /swarm`."""
     inventories = {host.node_id: host.inventory for host in hosts}
     services = _slots.place_services(lists, inventories)
     settings = _build_settings(swarm)
@@ -116,7 +116,7 @@ def describe_outage(record: Record) -> str:
 
 
 def format_date(seconds: int) -> str:
-    """A day, from seconds since 1970."""
+    """Format seconds since 1970 as a date."""
     return datetime.fromtimestamp(seconds, UTC).strftime("%Y-%m-%d")
 
 
@@ -132,7 +132,11 @@ def _build_settings(swarm: Json) -> Json:
 
 
 def _build_arrival(settings: Json, lists: Lists, services: Sequence[PlacedService]) -> Arrival:
-    predefined = {n["Id"]: n["Name"] for n in lists["networks"] if _slots.is_predefined(n)}
+    predefined = {
+        network["Id"]: network["Name"]
+        for network in lists["networks"]
+        if _slots.is_predefined(network)
+    }
     requested = {
         attachment["Network"]["ID"]
         for task in lists["tasks"]
@@ -186,9 +190,8 @@ def _build_service(
     service = placed.service
     previous = service.get("PreviousSpec")
     slots = [slot for slot in placed.slots if _has_task(placed, slot)]
-    if (
-        "GlobalJob" in placed.spec["Mode"]
-    ):  # paused nodes are active for a moment, to get their tasks
+    if "GlobalJob" in placed.spec["Mode"]:
+        # Paused nodes are active for a moment to get their tasks, and must not run the job then.
         served = {slot.node_id for slot in slots}
         slots += [Slot(0, 0, key, end="complete") for key in paused if key not in served]
     return ArrivingService(
@@ -204,7 +207,7 @@ def _build_service(
 
 
 def _name_predefined(spec: Json, predefined: Mapping[str, str]) -> Json:
-    """The spec with `host` and `bridge` by their names, which are their ids in swarmd."""
+    """Return the spec with `host` and `bridge` given by name, which is their id in swarmd."""
     template = spec["TaskTemplate"]
     networks = [
         {**network, "Target": predefined.get(network["Target"], network["Target"])}
@@ -253,7 +256,7 @@ def _check_encryption(arrival: Arrival, hosts: Sequence[DockerHost]) -> Iterator
 
 
 class _Rehearsal:
-    """An empty swarm, with nodes as the hosts will describe themselves."""
+    """Simulates the move in an empty swarm, whose nodes are described as the real hosts will be."""
 
     def __init__(
         self, swarm_id: str, lists: Lists, hosts: Sequence[DockerHost], now: Timestamp
@@ -266,24 +269,33 @@ class _Rehearsal:
     def run(self, settings: Json, arrival: Arrival) -> list[str]:
         """Return what the swarm refuses, or else the tasks that it cannot place."""
         try:
-            self._found(settings)
+            self._create_cluster(settings)
         except (SwarmError, msgspec.DecodeError) as error:
             return [f"swarmd refuses the swarm's settings: {error}."]
-        nodes = {f"node {name_of(n)}": Arrival(nodes=_list_objects([n])) for n in self._nodes}
+        nodes = {
+            f"node {name_of(node)}": Arrival(nodes=_list_objects([node])) for node in self._nodes
+        }
         if refusals := self._add_each(nodes):
             return refusals
         self._describe_nodes()
-        secrets = (replace(s, spec={**s.spec, "Data": _STAND_IN_DATA}) for s in arrival.secrets)
-        refusals = self._add_each(
-            {f"network {n.spec['Name']}": Arrival(networks=(n,)) for n in arrival.networks}
-            | {f"secret {s.spec['Name']}": Arrival(secrets=(s,)) for s in secrets}
-            | {f"config {c.spec['Name']}": Arrival(configs=(c,)) for c in arrival.configs}
-        )
-        services = {f"service {s.spec['Name']}": Arrival(services=(s,)) for s in arrival.services}
+        # Each object arrives alone, so that a refusal names it.
+        dependencies = {}
+        for network in arrival.networks:
+            dependencies[f"network {network.spec['Name']}"] = Arrival(networks=(network,))
+        for secret in arrival.secrets:
+            filled = replace(secret, spec={**secret.spec, "Data": _STAND_IN_DATA})
+            dependencies[f"secret {secret.spec['Name']}"] = Arrival(secrets=(filled,))
+        for config in arrival.configs:
+            dependencies[f"config {config.spec['Name']}"] = Arrival(configs=(config,))
+        refusals = self._add_each(dependencies)
+        services = {
+            f"service {service.spec['Name']}": Arrival(services=(service,))
+            for service in arrival.services
+        }
         return refusals or self._add_each(services) or self._place()
 
     def list_renumbered(self, arrival: Arrival) -> list[str]:
-        """The names of the networks that get another subnet."""
+        """Return the names of the networks that get another subnet."""
         names = []
         for arriving in arrival.networks:
             network = self._write.view.network(arriving.id)
@@ -294,12 +306,12 @@ class _Rehearsal:
         return names
 
     def list_excluded_nodes(self, spec: Json) -> tuple[str, ...]:
-        """The ids of the nodes that a service's constraints exclude."""
+        """Return the ids of the nodes that a service's constraints exclude."""
         constraints = (spec["TaskTemplate"].get("Placement") or {}).get("Constraints") or ()
         nodes = self._write.view.nodes().values()
         return tuple(node.id for node in nodes if not matches(constraints, node))
 
-    def _found(self, settings: Json) -> None:
+    def _create_cluster(self, settings: Json) -> None:
         request, _ = decode_init(json.dumps(settings).encode())
         check_spec(request.spec)
         cluster = Cluster(
@@ -324,7 +336,7 @@ class _Rehearsal:
                 subnets=host.subnets,
                 data_path_address=host.data_path_address,
                 feature_level=FEATURE_LEVEL,
-                tunnel_key="stand-in",  # `_check_encryption` has the better words
+                tunnel_key="stand-in",  # `_check_encryption` reports a missing key more clearly.
                 holds_socket=True,
             )
             status = NodeStatus(state=NodeState.READY, addr=host.address, since=self._write.now)
@@ -404,7 +416,8 @@ def _build_record(
         for placed in services
     )
     placements = (_slots.plan_placement(placed, placed.service["ID"]) for placed in services)
-    ports = (p for s in lists["services"] for p in (s.get("Endpoint") or {}).get("Ports") or ())
+    endpoints = (service.get("Endpoint") or {} for service in lists["services"])
+    ports = (port for endpoint in endpoints for port in endpoint.get("Ports") or ())
     udp_ports = {port.get("PublishedPort", 0) for port in ports if port.get("Protocol") == "udp"}
     return Record(
         swarm_id=swarm["ID"],
@@ -472,7 +485,9 @@ def _describe_losses(
     services: Sequence[PlacedService],
     renumbered: Sequence[str],
 ) -> Iterator[str]:
-    images = (_slots.get_container_spec(s["Spec"]).get("Image", "") for s in lists["services"])
+    images = (
+        _slots.get_container_spec(service["Spec"]).get("Image", "") for service in lists["services"]
+    )
     if registries := ", ".join(sorted({registry_of(image) for image in images if image})):
         yield (
             f"Registry logins. The images that run are not pulled again. For later ones, run "

@@ -1,8 +1,8 @@
 """Starts each slot of Docker's swarm on the node with its data.
 
-Docker's API cannot name a task's node.  So a single replica gets a constraint until it runs, and
-several are added slot by slot, each while only its node is active.  A task that fails meanwhile
-starts again on any node, so those are checked at the end.
+Docker's API cannot assign a task to a node.  A service with one replica therefore gets a constraint
+until it runs.  A service with several grows slot by slot, while only that slot's node is active.  A
+task that fails meanwhile may restart on any node, so these services are checked at the end.
 """
 
 from collections import Counter
@@ -22,21 +22,23 @@ from swarmd.client.http import ApiError, Json, path
 from swarmd.client.polling import retry
 from swarmd.errors import ErrorCode, UnavailableError
 
-#: For Docker to place the tasks without data.  Those that take longer may all go to one node.
+#: How long Docker gets to spread the tasks without data.  Any later ones may all go to one node.
 _SPREAD_TIMEOUT_S = 10.0
 _PLACEMENT_TIMEOUT_S = 30.0
 _WANTED = ("ready", "running")
-#: Docker ignores the case, by which this differs from a constraint of the user's.
+#: The prefix of our own constraint.  Docker ignores its case, which tells it from a user's.
 _PIN = "Node.ID=="
 
 
 def plan_rounds(
     placements: Collection[Placement], counts: Mapping[str, int]
 ) -> Iterator[tuple[str, dict[str, int]]]:
-    """Yield a node, and the counts to which services grow on it; without a node, on any.
+    """Yield the rounds of scaling: a node, and the replica counts to which services grow on it.
 
-    `counts` are the present ones.  An interrupted run may have left the last slot of each pending,
-    so that gets its round again.
+    An empty node id means any node.
+
+    `counts` are the current replica counts.  An interrupted run may have left the last slot of each
+    service pending, so that slot gets its round again.
     """
     queues = {}
     for placement in placements:
@@ -80,13 +82,17 @@ class Placer:
     def __init__(self, site: Site) -> None:
         self._site = site
         self._manager = connect_engine(site.record.managers[0].login)
-        self._singles = [p for p in site.record.placements if p.replicas == 1]
-        self._groups = [p for p in site.record.placements if (p.replicas or 0) > 1]
-        #: by service id, why it lacks slots
+        self._singles = [
+            placement for placement in site.record.placements if placement.replicas == 1
+        ]
+        self._groups = [
+            placement for placement in site.record.placements if (placement.replicas or 0) > 1
+        ]
+        #: For each service's id, the reason why it lacks slots.
         self._problems: dict[str, str] = {}
 
     def activate(self, node_ids: Collection[str] | None = None) -> None:
-        """Let only these nodes take tasks; without any given, those that did before the move."""
+        """Let only these nodes take tasks, or with None those that did before the move."""
         nodes = retry(lambda: self._manager.list("/nodes"))
         present = {node["ID"]: node["Spec"]["Availability"] for node in nodes}
         changes = {}
@@ -101,7 +107,7 @@ class Placer:
         run_on_each(lambda key: set_availability(self._manager, key, changes[key]), changes)
 
     def hold(self) -> None:
-        """Give each service with a placement its mounts, and take its slots away."""
+        """Give each service with a placement its mounts, and remove its slots."""
 
         def hold_service(placement: Placement) -> None:
             def change(spec: Json) -> None:
@@ -118,15 +124,20 @@ class Placer:
 
         placements = self._site.record.placements
         run_on_each(hold_service, placements)
-        self._await_removal([p.service_id for p in placements if p.replicas is not None])
+        self._await_removal(
+            [placement.service_id for placement in placements if placement.replicas is not None]
+        )
 
     def start(self) -> None:
-        """Add the slots."""
+        """Add the slots, each on the node with its data."""
         for task in retry(self._list_wanted):
-            is_grouped = any(p.service_id == task.get("ServiceID") for p in self._groups)
-            if is_grouped and not task.get("NodeID"):  # an interrupted run has left it
+            is_grouped = any(
+                placement.service_id == task.get("ServiceID") for placement in self._groups
+            )
+            if is_grouped and not task.get("NodeID"):
+                # An interrupted run has left this slot pending.
                 self._scale(task["ServiceID"], task["Slot"] - 1)
-        wait(lambda: self._describe_pending([p.service_id for p in self._groups]))
+        wait(lambda: self._describe_pending([placement.service_id for placement in self._groups]))
         run_on_each(self._start_single, self._singles)
         self._activate_all()
         try:
@@ -138,7 +149,7 @@ class Placer:
     def finish(self) -> list[str]:
         """Wait for the tasks, then restore the nodes and constraints.  Returns why services lack slots."""
         if strayed := self._stop_strayed():
-            self._run_rounds(strayed)  # what their tasks had missed runs by now
+            self._run_rounds(strayed)  # Whatever their tasks were waiting for runs by now.
             for placement in self._stop_strayed():
                 self._problems[placement.service_id] = (
                     f"{self._read_name(placement.service_id)} has 0 replicas, because its tasks fail, "
@@ -147,14 +158,18 @@ class Placer:
         self.activate()
         tasks = retry(self._list_wanted)
         running = {task.get("ServiceID") for task in tasks if task["Status"]["State"] == "running"}
-        run_on_each(lambda p: self._unpin(p, is_running=p.service_id in running), self._singles)
-        # A rollback would undo the mounts or the last change, unless the previous spec is the same.
+        run_on_each(
+            lambda single: self._unpin(single, is_running=single.service_id in running),
+            self._singles,
+        )
+        # Make an empty update, so that the previous spec equals the current one.  Otherwise a
+        # rollback would undo the mounts or the last change.
         service_ids = (placement.service_id for placement in self._site.record.placements)
         run_on_each(lambda key: self._update(key, lambda _spec: None), service_ids)
         return list(self._problems.values())
 
     def _activate_all(self) -> None:
-        """Also the paused nodes with slots, whose first tasks may fail."""
+        """Activate the formerly active nodes, and paused ones whose slots may need a restart."""
         record = self._site.record
         needed = {node_id for placement in record.placements for node_id in placement.node_ids}
         self.activate({node.id for node in record.nodes if node.availability == "active"} | needed)
@@ -178,7 +193,10 @@ class Placer:
         self._update(placement.service_id, change)
 
     def _unpin(self, placement: Placement, *, is_running: bool) -> None:
-        """Docker leaves a task alone if only its constraints change, and its node meets the new ones."""
+        """Remove the constraint that pins a single replica, unless it has data and does not run.
+
+        Docker leaves a task alone if only its constraints change, and its node meets the new ones.
+        """
         if is_running or not placement.has_local_data:
             self._update(placement.service_id, lambda spec: _set_constraint(spec, _PIN))
         elif any(placement.node_ids):
@@ -190,7 +208,10 @@ class Placer:
     def _run_rounds(self, placements: Sequence[Placement]) -> None:
         services = retry(lambda: self._manager.list("/services"))
         modes = {service["ID"]: service["Spec"]["Mode"] for service in services}
-        counts = {p.service_id: modes[p.service_id]["Replicated"]["Replicas"] for p in placements}
+        counts = {
+            placement.service_id: modes[placement.service_id]["Replicated"]["Replicas"]
+            for placement in placements
+        }
         for node_id, planned in plan_rounds(placements, counts):
             replicas = {key: count for key, count in planned.items() if key not in self._problems}
             if node_id:
@@ -203,7 +224,7 @@ class Placer:
         self._activate_all()
 
     def _await_assignment(self, service_id: str, count: int) -> None:
-        """A slot that stays pending is taken away, since the next active node would get it."""
+        """Wait until `count` slots have a node.  Remove any that stay pending, or they would stray."""
         tasks: list[Json] = []
 
         def count_assigned() -> int:
@@ -223,7 +244,7 @@ class Placer:
             self._problems[service_id] = f"Docker does not place {name} at its data: {error}."
 
     def _stop_strayed(self) -> list[Placement]:
-        """Wait until the tasks have settled, but stop each service at once that leaves its data."""
+        """Wait until the tasks have settled, and at once stop each service that leaves its data."""
         strayed: list[Placement] = []
 
         def watch(tasks: list[Json]) -> None:

@@ -22,24 +22,25 @@ _FORMAT = 1
 
 
 class Stage(StrEnum):
-    """What may have begun.  All steps of a stage can be repeated."""
+    """The stage that may have begun.  All steps of a stage can be repeated."""
 
-    #: Docker's nodes are being paused; its tasks still run
+    #: Docker's nodes are being paused.  Its tasks still run.
     PAUSING = "pausing"
-    #: Docker's tasks and engines are being stopped, and its swarm is being set aside
+    #: Docker's tasks and engines are being stopped, and its swarm is being set aside.
     STOPPING = "stopping"
-    #: the new swarm is being formed; it runs no task
+    #: The new swarm is being formed.  It runs no task.
     FORMING = "forming"
-    #: only the new swarm knows whether it has started its tasks
+    #: The new swarm may have started its tasks.  Only it knows whether it has.
     STARTING = "starting"
+    #: The move is complete.
     MOVED = "moved"
-    #: the new swarm's services are being stopped, so that their data rests
+    #: The new swarm's services are being stopped, so that their data no longer changes.
     HALTING = "halting"
-    #: the new swarm is being erased, and Docker's returns with its nodes paused
+    #: The new swarm is being erased, and Docker's returns with its nodes paused.
     LEAVING = "leaving"
-    #: Docker's slots are being started, each on its node
+    #: Docker's slots are being started, each on its node.
     PLACING = "placing"
-    #: only the record is left to delete
+    #: Docker's swarm is back.  Only the record is left to delete.
     RETURNED = "returned"
 
 
@@ -56,13 +57,13 @@ class FormerNode(msgspec.Struct, frozen=True, kw_only=True):
 
     id: str
     hostname: str
-    #: USER@HOST
+    #: The ssh login: USER@HOST.
     login: str
     is_manager: bool
     availability: str
-    #: the engine's data directory
+    #: The engine's data directory.
     engine_root: str
-    #: the one that it advertises
+    #: The address that the node advertises.
     address: str = ""
 
 
@@ -70,15 +71,15 @@ class Shutdown(msgspec.Struct, frozen=True, kw_only=True):
     """What a host does with its containers around the restart of its engine."""
 
     named_volumes: tuple[NamedVolume, ...] = ()
-    #: the containers of Docker's tasks, each with the seconds that it may take to stop
+    #: For each container of Docker's tasks, the seconds that it may take to stop.
     grace_periods: dict[str, int] = {}
-    #: the other containers that run, and have to start again
+    #: The other running containers, which have to be started again.
     standalone: tuple[str, ...] = ()
-    #: those among them that mount Docker's socket
+    #: The standalone containers that mount Docker's socket.
     socket_holders: tuple[str, ...] = ()
-    #: see `Inventory`
+    #: The systemd units that stop with the engine, and have to be started again.
     dependent_units: tuple[str, ...] = ()
-    #: whether a task runs in a macvlan or another network of the swarm that each engine makes itself
+    #: Whether a task runs in a macvlan, or another swarm network that each engine creates itself.
     has_local_networks: bool = False
 
 
@@ -88,10 +89,10 @@ class FormerService(msgspec.Struct, frozen=True, kw_only=True):
     id: str
     name: str
     image: str
-    #: of the images that its tasks ran
+    #: The ids of the images that its tasks ran.
     image_ids: tuple[str, ...]
     has_data: bool
-    #: the nodes that its constraints exclude
+    #: The nodes that its constraints exclude.
     excluded_node_ids: tuple[str, ...] = ()
     is_global: bool = False
 
@@ -100,12 +101,12 @@ class Placement(msgspec.Struct, frozen=True, kw_only=True):
     """How a service returns to Docker's swarm, whose scheduler knows nothing of data."""
 
     service_id: str
-    #: None for a global service
+    #: The number of replicas, or None for a global service.
     replicas: int | None
-    #: the nodes of the first slots; Docker chooses those of the others
+    #: The nodes of the first slots.  Docker chooses those of the others.
     node_ids: tuple[str, ...] = ()
     mounts: tuple[dict[str, Any], ...] = ()
-    #: a global service gets `NOWHERE`, since it cannot be scaled to 0
+    #: Whether a global service gets the constraint `NOWHERE`, since it cannot be scaled to 0.
     is_held: bool = False
     has_local_data: bool = False
 
@@ -114,26 +115,26 @@ class Record(msgspec.Struct, frozen=True, kw_only=True):
     """The state of one take-over."""
 
     format: int = _FORMAT
-    #: counts the writes; of the managers' copies the highest counts
+    #: Counts the writes.  Among the managers' copies, the one with the highest number is current.
     sequence: int = 0
     stage: Stage = Stage.PAUSING
     swarm_id: str
-    #: of Docker's unlock key; empty without autolock
+    #: The digest of Docker's unlock key.  It is empty without autolock.
     key_digest: str = ""
-    #: when the first certificate of Docker's nodes expires, in seconds since 1970
+    #: When the first certificate of Docker's nodes expires, in seconds since 1970.
     expires_at: int
-    #: the UDP port of its overlays
+    #: The UDP port of the swarm's overlay networks.
     data_path_port: int
     nodes: tuple[FormerNode, ...]
     services: tuple[FormerService, ...]
-    #: by node id, for the direction that is under way
+    #: The shutdown of each node by its id, for the direction that is under way.
     shutdowns: dict[str, Shutdown]
     placements: tuple[Placement, ...]
-    #: by service id, how many tasks ran when they were stopped
+    #: For each service's id, how many tasks ran when they were stopped.
     running: dict[str, int]
-    #: those that its services publish
+    #: The UDP ports that the services publish.
     udp_ports: tuple[int, ...] = ()
-    #: see `_back_plan.take_fingerprints`; of the objects as they have arrived
+    #: Digests of the objects as they arrived in swarmd.  See `_back_plan.take_fingerprints`.
     fingerprints: dict[str, str] = {}
 
     @property
@@ -147,12 +148,15 @@ class _Header(msgspec.Struct):
 
 
 def digest_key(unlock_key: str) -> str:
-    """The digest by which a key is checked while Docker's swarm cannot.  Keys have 256 random bits."""
+    """Return the digest by which an unlock key is checked while Docker's swarm is not running.
+
+    A plain hash is enough, because keys have 256 random bits.
+    """
     return hashlib.sha256(f"unlock key {unlock_key}".encode()).hexdigest() if unlock_key else ""
 
 
 def parse_record(text: str, login: str) -> Record:
-    """Read the file of the host with this login.  Raises StateError."""
+    """Parse the record file of the host with this login.  Raises StateError."""
     try:
         if msgspec.json.decode(text, type=_Header).format > _FORMAT:
             raise StateError(f"a newer swarmd has written {FILE} on {login}: upgrade this command")
@@ -164,9 +168,10 @@ def parse_record(text: str, login: str) -> Record:
 
 
 def choose_record(answers: Mapping[str, Mapping[str, str]]) -> Record | None:
-    """The newest record, by what each login has answered.  Raises StateError.
+    """Return the newest record among the hosts' answers, which are by login.  Raises StateError.
 
-    A record steers all hosts.  So every other host must know its keeper, which no worker can pass for.
+    A record controls all hosts.  It is therefore accepted only from a host that every other one
+    lists as a keeper, so that a worker cannot forge it.
     """
     records = []
     for login, answer in answers.items():

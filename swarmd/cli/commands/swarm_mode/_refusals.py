@@ -1,6 +1,6 @@
 """Says why a Docker swarm cannot move now, each time with the remedy.  Pure.
 
-What swarmd itself would refuse, `_move_plan` finds by a rehearsal.
+`_move_plan` finds what swarmd itself would refuse, by a rehearsal.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -26,19 +26,20 @@ class DockerHost:
     """A host of Docker's swarm, as its engine and its files describe it."""
 
     login: str
-    #: `docker info`
+    #: The output of `docker info`.
     info: Json
     inventory: Inventory
-    #: the addresses that it was given when it joined, from the engine's `docker-state.json`
+    #: The listen address that it was given when it joined, from the engine's `docker-state.json`.
     listen_address: str = ""
+    #: Its data path address, from the same file.
     data_path_address: str = ""
-    #: of its certificate, in seconds since 1970
+    #: When its certificate expires, in seconds since 1970.
     expires_at: int = 0
-    #: the subnets of its interfaces, routes and name servers
+    #: The subnets of its interfaces, routes and name servers.
     subnets: tuple[str, ...] = ()
     has_wireguard: bool = False
     has_set_aside_swarm: bool = False
-    #: the folder of its swarm is a mount point
+    #: Whether the folder of its swarm is a mount point.
     has_mounted_swarm: bool = False
 
     @property
@@ -53,7 +54,7 @@ class DockerHost:
 
     @property
     def is_manager(self) -> bool:
-        """Whether it answers for the swarm."""
+        """Whether it is a working manager."""
         return bool(self.info["Swarm"].get("ControlAvailable"))
 
 
@@ -89,7 +90,7 @@ def check_hosts(hosts: Sequence[DockerHost]) -> Iterator[str]:
 
 
 def choose_manager(hosts: Sequence[DockerHost]) -> DockerHost | None:
-    """The first host that all others know as a manager.  A worker cannot pass for one."""
+    """Return the first host that all hosts know as a manager, so that no worker can pose as one."""
     known = [
         {manager["NodeID"] for manager in host.info["Swarm"].get("RemoteManagers") or ()}
         for host in hosts
@@ -99,7 +100,7 @@ def choose_manager(hosts: Sequence[DockerHost]) -> DockerHost | None:
 
 
 def check_swarm(swarm: Json, lists: Lists, hosts: Sequence[DockerHost]) -> Iterator[str]:
-    """Yield what is missing from the command, or not at rest in the swarm."""
+    """Yield the nodes that are down, unnamed or removed, and a CA rotation that is under way."""
     named = {host.node_id for host in hosts}
     for node in lists["nodes"]:
         name = name_of(node)
@@ -143,7 +144,7 @@ def check_services(services: Sequence[PlacedService], lists: Lists) -> Iterator[
 
 
 def check_gaps(placed: PlacedService, program: str) -> Iterator[str]:
-    """Docker fills the lowest slots, so others cannot return to their volumes."""
+    """Yield a refusal if slot numbers matter and have gaps.  Docker always fills the lowest slots."""
     if placed.has_numbered_gaps:
         highest = max(slot.former_number for slot in placed.slots)
         yield (

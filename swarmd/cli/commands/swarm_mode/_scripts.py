@@ -1,4 +1,4 @@
-"""The shell scripts of a take-over and a hand-back, which run as root.  Each can run again."""
+"""Builds the shell scripts of a take-over and a hand-back.  They run as root, and are repeatable."""
 
 import shlex
 from collections.abc import Sequence
@@ -19,18 +19,18 @@ from swarmd.model.names import NAMESPACE_LABEL
 NOT_STARTED = "swarmd-not-started="
 PORT_IN_USE = "swarmd-port-in-use"
 
-#: A script that an interrupted command has left goes on, so the next one waits for it.
+#: Starts a script.  The lock makes it wait for one that an interrupted command has left running.
 _HEAD = f"""set -e
 umask 077; exec 9>/run/swarmd-take-over.lock; flock 9; umask 022
 docker() {{ command docker -H {ENGINE_HOST} "$@"; }}
 """
 _UNITS = "swarmd.socket swarmd.service"
-#: swarmd's unit would start a stopped engine again.
+#: Stops and disables swarmd, whose unit would start a stopped engine again.
 DISABLE_SWARMD = f"""systemctl --quiet disable --now {_UNITS}
 systemctl reset-failed {_UNITS} 2>/dev/null || true
 """
 START_SWARMD = f"{_HEAD}systemctl --quiet enable {_UNITS}; swarmd front on >/dev/null"
-#: systemd refuses a fourth start of the engine within a minute.
+#: Starts the engine.  `reset-failed` is needed, as systemd refuses a fourth start within a minute.
 _START_ENGINE = """systemctl is-active --quiet docker.service || {
   systemctl reset-failed docker.service docker.socket 2>/dev/null || true
   systemctl start docker.service
@@ -63,7 +63,8 @@ printf 'swarmd.units=%s\n' "$(for unit in $(printf '%s\n' $units | sort -u | gre
 if command -v wg && [ -d /proc/sys/net/ipv6 ] &&
   { command -v wireguard-go || unshare --net ip link add probe type wireguard; }; then echo; say wireguard yes; fi 2>/dev/null
 """
-#: Sends its first argument to the others for three seconds, and prints what it has received.
+#: A Perl script that sends this host's address to the other hosts for three seconds, and prints the
+#: addresses that it receives.
 _UDP_PROBE = f"""($me, @to) = @ARGV; $in = IO::Socket::IP->new(Proto => "udp", LocalPort => {TUNNEL_PORT},
   LocalHost => $me =~ /:/ ? "::" : "0.0.0.0") or print "{PORT_IN_USE}\\n" and exit;
 for (1 .. 30) {{
@@ -72,7 +73,8 @@ for (1 .. 30) {{
   select undef, undef, undef, 0.1;
 }}"""
 
-#: The files move, and a container that runs goes on writing to them.  So no removal of it takes them.
+#: Moves an anonymous volume's files into a named one.  A running container keeps writing to them,
+#: and removing that container no longer deletes them.
 _NAME_VOLUME = """name_volume() {
   old=$root/volumes/$1/_data new=$root/volumes/$2/_data; shift
   [ -d "$old" ] || return 0
@@ -80,8 +82,9 @@ _NAME_VOLUME = """name_volume() {
   mv -T "$old" "$new"
 }
 """
-#: A stopped engine leaves its overlays, whose VXLAN ids the new swarm needs, and its rules for
-#: published ports and for IPsec, which would take or drop swarmd's packets.  13681891 is Docker's reqid.
+#: Removes what a stopped engine leaves in the kernel: its overlays, whose VXLAN ids the new swarm
+#: needs, and its rules for published ports and IPsec, which would take or drop swarmd's packets.
+#: 13681891 is Docker's IPsec reqid.
 _CLEAR_KERNEL = r"""
 for namespace in /var/run/docker/netns/[0-9]*-* /var/run/docker/netns/lb_* /var/run/docker/netns/ingress_sbox; do
   [ -e "$namespace" ] || continue
@@ -108,13 +111,15 @@ ip -o xfrm policy list 2>/dev/null | grep 'reqid 13681891 ' |
   sed -E 's/^(src [^ ]+ dst [^ ]+ proto udp dport [0-9]+).*(dir [a-z]+).*mark ([^/ ]+)\/([^ \\]+).*/\1 \2 mark \3 mask \4/' |
   xargs -r -L1 ip xfrm policy delete || true
 """
-#: A container of an image that was committed from a task has the label too, but not in its name.
-#: A dead one that the engine cannot remove disturbs nothing.
+#: Removes the tasks' containers.  The name is checked too, because a container whose image was
+#: committed from a task also has the label.  Failures are ignored: a dead container that the engine
+#: cannot remove does no harm.
 _REMOVE_TASKS = f"""docker ps --all --filter label={TASK_ID_LABEL} --format '{{{{.Names}}}} {{{{.Label "{TASK_ID_LABEL}"}}}}' |
   while read -r name id; do case $name in *."$id") echo "$name" ;; esac; done |
   xargs -r docker -H {ENGINE_HOST} rm --force >/dev/null || true
 """
-#: Both tell which copy is current, by the records of a swarm that is gone.  The next has the same id.
+#: Deletes the volumes' stamps and the record of homes.  Both say which copy was current in a swarm
+#: that is gone, and the next swarm, which has the same id, would trust them.
 _FORGET_HOMES = """find "$root/volumes" -mindepth 2 -maxdepth 2 -name swarmd-stamp -delete
 rm -f "/var/lib/swarmd/homes/$swarm_id"
 """
@@ -137,7 +142,7 @@ def survey(engine_root: str) -> str:
 
 
 def probe_tunnel_port(address: str, others: Sequence[str]) -> str:
-    """Print the addresses of the hosts that reach this one's port for WireGuard, while they run it too."""
+    """Print the addresses of the hosts that reach this one's WireGuard port.  All run it at once."""
     return shlex.join(
         ("perl", "-MIO::Socket::IP", "-MIO::Select", "-e", _UDP_PROBE, address, *others)
     )
@@ -164,7 +169,10 @@ def name_volumes(node: FormerNode, shutdown: Shutdown) -> str:
 
 
 def stop_tasks(node: FormerNode, shutdown: Shutdown) -> str:
-    """Name the anonymous volumes, and stop each task within its own grace period, which a stop of the engine ignores."""
+    """Name the anonymous volumes, and stop each task within its own grace period.
+
+    Stopping the engine would ignore those periods.
+    """
     groups: dict[int, list[str]] = {}
     for container_id, seconds in shutdown.grace_periods.items():
         groups.setdefault(seconds, []).append(container_id)
@@ -240,7 +248,7 @@ fi
 
 
 def bring_back(record: Record, node: FormerNode) -> str:
-    """Start the engine with its swarm.  Without one, it has kept only an empty folder."""
+    """Start the engine with its swarm again.  Its current swarm folder is empty, and is replaced."""
     return f"""{_begin(node.engine_root)}swarm_id={shlex.quote(record.swarm_id)}
 if [ -e "$root/swarm.set-aside" ]; then
   {STOP_ENGINE}{_FORGET_HOMES}
@@ -256,7 +264,11 @@ def start_standalone(shutdown: Shutdown) -> str:
 
 
 def forget_udp_flows(record: Record) -> str:
-    """A steady sender's flow from the outage would never reach a task.  Without flows, conntrack fails."""
+    """Delete the conntrack entries of published UDP ports.
+
+    A flow that began during the outage would never reach a task while its sender keeps sending.
+    Errors are ignored, because conntrack fails if there is no flow.
+    """
     return f"""for port in {" ".join(map(str, record.udp_ports))}; do
   for family in ipv4 ipv6; do conntrack -D -f $family -p udp --dport $port >/dev/null 2>&1 || true; done
 done"""

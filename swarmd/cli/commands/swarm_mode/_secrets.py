@@ -71,7 +71,7 @@ def _read_files(node: FormerNode, task: Json, secret_ids: Sequence[str]) -> dict
     script = _scripts.read_secrets(node.engine_root, container_id, secret_ids)
     try:
         answers = read_answers(remote.run(node.login, "exec sh", script.encode()))
-    except ProgramError:  # its text has the last lines of the output
+    except ProgramError:  # Its text quotes the last lines of the output, which may be secret.
         raise ProgramError(
             f"the secrets of task {task['ID']} cannot be read on {node.login}: it may have ended"
         ) from None
@@ -79,7 +79,7 @@ def _read_files(node: FormerNode, task: Json, secret_ids: Sequence[str]) -> dict
 
 
 def choose_reader_node(record: Record) -> FormerNode:
-    """A manager, since a worker must not get the secrets of other nodes' tasks."""
+    """Choose a manager, preferably an active one.  A worker must not get other tasks' secrets."""
     return max(record.managers, key=lambda node: node.availability == "active")
 
 
@@ -125,16 +125,16 @@ def remove_reader(record: Record) -> None:
     _delete(engine, path("images", READER))
 
 
-def _delete(engine: Client, at: str) -> None:
+def _delete(engine: Client, api_path: str) -> None:
     try:
-        engine.delete(at)
+        engine.delete(api_path)
     except ApiError as error:
         if not error.is_not_found:
             raise
 
 
 def _pack_image() -> Iterator[bytes]:
-    """Only the links by which a program in the host's /usr finds its libraries."""
+    """Pack the reader's image: only the links by which programs in /usr find their libraries."""
     packed = io.BytesIO()
     with tarfile.open(fileobj=packed, mode="w") as archive:
         for name in _LINKS:

@@ -31,15 +31,15 @@ from swarmd.errors import PreconditionError, SwarmError, UnavailableError
 _T = TypeVar("_T")
 _R = TypeVar("_R")
 
-#: For tasks to stop, or to start and become healthy.
+#: How long tasks may take to stop, or to start and become healthy.
 TASKS_TIMEOUT_S = 600.0
-_PATIENCE_S = 120.0
-#: Tasks that have run for this long together no longer wait for each other.
+_DEFAULT_TIMEOUT_S = 120.0
+#: The tasks count as settled once the same ones have been running for this long.
 _SETTLING_S = 5.0
-#: A service that has always crashed never settles.
+#: The wait for that is limited, because a service that has always crashed never settles.
 _SETTLING_TIMEOUT_S = 60.0
 _NOTICE_AFTER_S = 30.0
-#: Docker's managers must stop within a heartbeat of each other, so this is above their number.
+#: This must exceed the number of managers, which have to stop within a heartbeat of each other.
 _MAX_PARALLEL_HOSTS = 64
 _POLL_INTERVAL_S = 0.2
 _TASKS_INTERVAL_S = 1.0
@@ -57,7 +57,7 @@ def run_on_each(action: Callable[[_T], _R], items: Iterable[_T]) -> list[_R]:
 
 def wait(
     describe_trouble: Callable[[], str],
-    patience_s: float = _PATIENCE_S,
+    patience_s: float = _DEFAULT_TIMEOUT_S,
     interval_s: float = _POLL_INTERVAL_S,
 ) -> None:
     """Wait until the description is empty.  Raises UnavailableError with the last one."""
@@ -68,7 +68,7 @@ def wait(
 
 
 def read_newest_record(logins: Iterable[str]) -> Record | None:
-    """The newest record that these hosts have.  Raises SwarmError."""
+    """Return the newest record that these hosts have.  Raises SwarmError."""
     answers = {login: read_answers(remote.run(login, _scripts.READ_RECORD)) for login in logins}
     return choose_record(answers)
 
@@ -114,27 +114,28 @@ def confirm(question: str, *, is_given: bool) -> None:
 
 
 class Site:
-    """The hosts of one take-over.  `unlock_key` is Docker's; empty without autolock."""
+    """The hosts of one take-over.  `unlock_key` is Docker's, and is empty without autolock."""
 
     def __init__(self, record: Record, unlock_key: str) -> None:
         self.record = record
         self.unlock_key = unlock_key
 
     def begin(self) -> None:
-        """Tell each host which ones keep the record, and write that.  Raises SwarmError."""
+        """Tell each host which hosts keep the record, and write the record.  Raises SwarmError."""
         self.run(lambda _node, _shutdown: _scripts.name_keepers(self.record))
         self.advance(Stage.PAUSING)
 
     def advance(self, stage: Stage, **changes: Any) -> None:
         """Record on all managers that this stage begins.  Raises SwarmError.
 
-        After a failure some managers may have it, so it counts here from now on too.
+        After a failure some managers may have the new record, so `self.record` keeps it in any
+        case.
         """
         sequence = self.record.sequence + 1
         self.record = msgspec.structs.replace(
             self.record, stage=stage, sequence=sequence, **changes
         )
-        # The script takes only a text that has its end.
+        # The script checks for the final newline, to detect a truncated record.
         data = msgspec.json.encode(self.record) + b"\n"
         run_on_each(
             lambda node: remote.run(node.login, _scripts.WRITE_RECORD, data), self.record.managers
@@ -154,7 +155,8 @@ class Site:
 
         def run_script(node: FormerNode) -> None:
             script = make_script(node, self.record.shutdowns.get(node.id, Shutdown()))
-            # It may be longer than one argument can be.  In braces, it runs whole or not at all.
+            # The script goes by standard input, as it may be too long for an argument.  The braces
+            # make it run whole or not at all.
             output = remote.run(node.login, "exec sh", f"{{\n{script}\n}} </dev/null\n".encode())
             for line in output.splitlines():
                 if line.startswith(_scripts.NOT_STARTED):
@@ -166,9 +168,9 @@ class Site:
     def settle(
         self, manager: Client, program: str, watch: Callable[[list[Json]], None] = lambda _: None
     ) -> None:
-        """Wait a while for as many tasks as before, and until they keep running.
+        """Wait a limited time until as many tasks run as before, and until they keep running.
 
-        Many exit until their database is up.  `watch` gets the tasks at each look.
+        Many tasks exit until their database is up.  `watch` is called with the tasks at each poll.
         """
         began = time.perf_counter()
         changed_at = began
@@ -194,12 +196,12 @@ class Site:
                 has_told = True
             return shortage
 
-        with contextlib.suppress(UnavailableError):  # the caller looks at the outcome
+        with contextlib.suppress(UnavailableError):  # The caller checks the outcome.
             wait(describe_trouble, TASKS_TIMEOUT_S, _TASKS_INTERVAL_S)
             wait(describe_changes, _SETTLING_TIMEOUT_S, _TASKS_INTERVAL_S)
 
     def describe_shortage(self, manager: Client, program: str) -> str:
-        """Name a service that runs fewer tasks than before; empty if none does."""
+        """Describe a service that runs fewer tasks than before, or return "" if there is none."""
         for service in manager.list("/services", {"status": "true"}):
             counts = service["ServiceStatus"]
             wanted = min(self.record.running.get(service["ID"], 0), counts["DesiredTasks"])

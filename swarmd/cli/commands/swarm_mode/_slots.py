@@ -37,15 +37,15 @@ _ENDED = ("complete", "failed", "rejected")
 
 @dataclass(frozen=True)
 class Inventory:
-    """What one engine has."""
+    """The containers, volumes and related facts of one engine's host."""
 
-    #: as listed; a running one outside the swarm also has its `HostConfig` in full
+    #: The listed containers.  A running one outside the swarm also has its full `HostConfig`.
     containers: Sequence[Json] = ()
-    #: by name
+    #: The volumes by name.
     volumes: Mapping[str, Json] = field(default_factory=dict)
-    #: where the host has mounted file systems of a network, such as NFS
+    #: The mount points of network file systems, such as NFS.
     shared_folders: Sequence[str] = ()
-    #: the active units that systemd stops with the engine, and does not start with it
+    #: The active units that systemd stops with the engine, and does not start with it.
     dependent_units: Sequence[str] = ()
 
     def is_local(self, name: str) -> bool:
@@ -54,7 +54,7 @@ class Inventory:
         return volume.get("Driver") == "local" and not volume.get("Options")
 
     def list_local_data(self, container: Json) -> list[str]:
-        """The volumes and paths that a container writes to, and that other hosts do not see."""
+        """Return the volumes and paths that a container writes to, and that other hosts do not see."""
         sources = (
             mount.get("Name") or posixpath.normpath(mount["Source"])
             for mount in container.get("Mounts") or ()
@@ -72,7 +72,7 @@ class Inventory:
         return path.startswith("/") and not (is_shared or is_system_path(path))
 
     def list_other_writers(self, sources: Sequence[str]) -> list[str]:
-        """The standalone containers that write to this data.  A sticky task would wait for them."""
+        """Return the standalone writers of this data.  A sticky task would wait for them."""
         return [
             get_name(container)
             for container in list_standalone(self)
@@ -85,24 +85,24 @@ class Inventory:
 class Slot:
     """A slot, as its last task has left it."""
 
-    #: from 1 on, without gaps; 0 for a global service
+    #: The slot's number after the move: from 1 on without gaps, or 0 for a global service.
     number: int
-    #: the number that its tasks have had
+    #: The number that its tasks had before the move.
     former_number: int
-    #: empty if no task of it has run, or if the last one's container is gone
+    #: Its node.  This is empty if no task has run, or if the last one's container is gone.
     node_id: str = ""
     has_run: bool = False
     is_running: bool = False
-    #: how it has ended, if its restart policy lets it rest; else empty
+    #: The state in which it has ended, if its restart policy leaves it so.  Otherwise it is empty.
     end: str = ""
     image_id: str = ""
-    #: by path, the local volumes without a name that it writes to
+    #: The local anonymous volumes that it writes to, by their path in the container.
     anonymous_volumes: Mapping[str, str] = field(default_factory=dict)
-    #: the paths of those that have a driver or options, and so cannot be renamed
+    #: The paths of the anonymous volumes that have a driver or options, and so cannot be renamed.
     lost_paths: Sequence[str] = ()
-    #: whether it writes to a volume or a directory that only its node has
+    #: Whether it writes to a volume or a directory that only its node has.
     has_local_data: bool = False
-    #: see `Inventory.list_other_writers`
+    #: The standalone containers that write to the same data.
     other_writers: Sequence[str] = ()
 
 
@@ -112,28 +112,28 @@ class PlacedService:
 
     service: Json
     slots: Sequence[Slot]
-    #: the mounts that replace its anonymous volumes
+    #: The mounts that replace its anonymous volumes.
     named_mounts: Sequence[Json]
 
     @property
     def spec(self) -> Json:
-        """Its spec."""
+        """The service's spec."""
         spec: Json = self.service["Spec"]
         return spec
 
     @property
     def name(self) -> str:
-        """Its name."""
+        """The service's name."""
         return str(self.spec["Name"])
 
     @property
     def labels(self) -> Mapping[str, str]:
-        """Its labels."""
+        """The service's labels."""
         return self.spec.get("Labels") or {}
 
     @property
     def replicas(self) -> int | None:
-        """None unless it is a replicated service."""
+        """The number of replicas, or None unless it is a replicated service."""
         mode = self.spec["Mode"].get("Replicated")
         return None if mode is None else int(mode.get("Replicas", 1))
 
@@ -158,17 +158,17 @@ class PlacedService:
 
     @property
     def has_numbered_gaps(self) -> bool:
-        """Whether its slots cannot be numbered anew, although Docker can only return them so."""
+        """Whether its slot numbers have gaps that Docker would close, although its spec uses them."""
         has_gaps = any(slot.number != slot.former_number for slot in self.slots)
         return has_gaps and ".Task.Slot" in json.dumps(self.spec["TaskTemplate"])
 
     def count_running(self) -> int:
-        """How many of its tasks run."""
+        """Return how many of its tasks run."""
         return sum(slot.is_running for slot in self.slots)
 
 
 def get_container_spec(spec: Json) -> Json:
-    """The container of a service's spec; empty for a plugin."""
+    """Return the container spec of a service's spec, which is empty for a plugin."""
     return spec["TaskTemplate"].get("ContainerSpec") or {}
 
 
@@ -191,7 +191,7 @@ def _holds_data(mount: Json) -> bool:
 
 
 def place_services(lists: Lists, inventories: Mapping[str, Inventory]) -> list[PlacedService]:
-    """The services by name, each with its slots.  `inventories` are by node id."""
+    """Return the services sorted by name, each with its slots.  `inventories` are by node id."""
     containers = {
         (node_id, _get_task_id(container)): container
         for node_id, inventory in inventories.items()
@@ -213,7 +213,7 @@ def place_services(lists: Lists, inventories: Mapping[str, Inventory]) -> list[P
 def _find_slots(
     service: Json, tasks: Sequence[Json], inventories: Mapping[str, Inventory]
 ) -> Iterator[Slot]:
-    """`tasks` are oldest first."""
+    """Yield the service's slots.  `tasks` must be sorted oldest first."""
     mode = service["Spec"]["Mode"]
     is_global = bool({"Global", "GlobalJob"} & mode.keys())
     iteration = service.get("JobStatus", {}).get("JobIteration", {}).get("Index", 0)
@@ -248,7 +248,9 @@ def _describe_slot(
     history: Sequence[Json],
     inventories: Mapping[str, Inventory],
 ) -> Slot:
-    running = [t for t in history if _is_wanted(t) and t["Status"]["State"] == "running"]
+    running = [
+        task for task in history if _is_wanted(task) and task["Status"]["State"] == "running"
+    ]
     started = running or list(filter(_may_have_run, history))
     end = _find_end(spec, history)
     if not (running or (started and started[-1]["Container"])):
@@ -268,7 +270,9 @@ def _describe_slot(
         is_running=bool(running),
         end=end,
         image_id=container.get("ImageID", ""),
-        anonymous_volumes={p: name for p, name in anonymous.items() if inventory.is_local(name)},
+        anonymous_volumes={
+            path: name for path, name in anonymous.items() if inventory.is_local(name)
+        },
         lost_paths=[path for path, name in anonymous.items() if not inventory.is_local(name)],
         has_local_data=bool(data),
         other_writers=inventory.list_other_writers(data),
@@ -319,7 +323,7 @@ def _name_volumes(spec: Json, slots: Sequence[Slot], taken: set[str]) -> Iterato
 
 
 def plan_placement(placed: PlacedService, service_id: str) -> Placement | None:
-    """How the service returns to Docker's swarm; None if Docker restarts it well by itself."""
+    """Return how the service goes back to Docker's swarm, or None if Docker needs no help with it."""
     has_ended = bool(placed.slots) and all(slot.end for slot in placed.slots)
     if is_job(placed.spec) or has_ended:
         return None
@@ -337,7 +341,7 @@ def plan_placement(placed: PlacedService, service_id: str) -> Placement | None:
 
 
 def list_standalone(inventory: Inventory) -> list[Json]:
-    """The running containers that are no tasks."""
+    """Return the running containers that are not tasks."""
     return [
         container
         for container in inventory.containers
@@ -346,20 +350,20 @@ def list_standalone(inventory: Inventory) -> list[Json]:
 
 
 def _get_task_id(container: Json) -> str:
-    """Empty for a standalone container, even if its image was committed from a task."""
+    """Return a container's task id, or "" for a standalone one, even if committed from a task."""
     task_id = str((container.get("Labels") or {}).get(TASK_ID_LABEL, ""))
     return task_id if get_name(container).endswith(f".{task_id}") else ""
 
 
 def get_name(container: Json) -> str:
-    """A listed container's own name.  Its other names are those of links."""
+    """Return a listed container's own name.  Its other names are those of links."""
     return str(min(container["Names"], key=len)).removeprefix("/")
 
 
 def plan_shutdown(
     node_id: str, inventory: Inventory, services: Sequence[PlacedService], lists: Lists
 ) -> Shutdown:
-    """What a node does with its volumes and containers when its engine restarts."""
+    """Plan what a node does with its volumes and containers when its engine restarts."""
     named = [
         NamedVolume(
             anonymous_name=slot.anonymous_volumes[mount["Target"]],
@@ -402,7 +406,7 @@ def _list_networks(container: Json) -> list[str]:
 
 
 def list_overlay_users(inventory: Inventory, lists: Lists) -> list[str]:
-    """The names of the standalone containers in a network of the swarm, also the stopped ones."""
+    """Return the names of the standalone containers in a swarm network, including stopped ones."""
     names = {network["Name"] for network in lists["networks"] if not is_predefined(network)}
     names -= {network["Name"] for network in lists["networks"] if network["Scope"] != "swarm"}
     return [

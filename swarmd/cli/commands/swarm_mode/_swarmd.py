@@ -29,13 +29,13 @@ from swarmd.errors import PreconditionError, SwarmError
 from swarmd.wire.arrival import Arrival
 
 _ARRIVAL = "/swarmd/arrival"
-#: A request becomes one entry of the log, which holds 1.5 MiB.  Records are larger than their JSON.
+#: A request becomes one Raft log entry of at most 1.5 MiB, and records are larger than their JSON.
 _BATCH_BYTES = 256 << 10
 _JOIN_TIMEOUT_S = 60.0
 
 
 def connect_manager(site: Site) -> Client:
-    """A client of a node that is a manager now, since roles may have changed.  Raises SwarmError."""
+    """Return a client of a node that is a manager now, as roles may change.  Raises SwarmError."""
     troubles = []
     for node in sorted(site.record.nodes, key=lambda node: not node.is_manager):
         client = connect_swarmd(node.login)
@@ -108,7 +108,10 @@ def form(
 
 
 def _build_addresses(host: DockerHost) -> dict[str, str]:
-    """The host keeps its addresses.  A worker of Docker's swarm may never have named one to listen on."""
+    """Return the host's addresses for `swarm init` or `join`, which are those that it had.
+
+    A worker of Docker's swarm may never have been given an address to listen on.
+    """
     has_ipv6 = ":" in host.address
     bound, _, port = (host.listen_address or f":{NODE_PORT}").rpartition(":")
     if bound in ("", "0.0.0.0"):  # noqa: S104 - as Docker has it
@@ -135,12 +138,14 @@ def _add(manager: Client, arrival: Arrival, *, is_repeatable: bool = True) -> Js
 
 
 def _fill_secrets(arrival: Arrival, data: Mapping[str, str]) -> Arrival:
-    filled = (replace(s, spec={**s.spec, "Data": data[s.id]}) for s in arrival.secrets)
+    filled = (
+        replace(secret, spec={**secret.spec, "Data": data[secret.id]}) for secret in arrival.secrets
+    )
     return replace(arrival, secrets=tuple(filled))
 
 
 def _split(arrival: Arrival) -> Iterator[Arrival]:
-    """Yield the objects in requests of a bounded size, each after those that it names."""
+    """Yield the objects in requests of a bounded size, each after the objects that it refers to."""
     for kind in ("networks", "secrets", "configs", "services"):
         batch: list[object] = []
         size = 0
@@ -180,9 +185,13 @@ def list_left_data(manager: Client) -> list[str]:
 def _steer_services(site: Site, verb: str) -> None:
     """Stop or start all services but the jobs, whose runs end with the swarm.  Raises SwarmError."""
     manager = connect_manager(site)
-    services = [s for s in retry(lambda: manager.list("/services")) if not is_job(s["Spec"])]
+    services = [
+        service
+        for service in retry(lambda: manager.list("/services"))
+        if not is_job(service["Spec"])
+    ]
     paths = [path("swarmd", "services", service["ID"], verb) for service in services]
-    run_on_each(lambda at: retry(lambda: manager.post(at)), paths)
+    run_on_each(lambda api_path: retry(lambda: manager.post(api_path)), paths)
 
 
 def halt(site: Site) -> None:
@@ -200,7 +209,7 @@ def halt(site: Site) -> None:
 
 
 def pause_nodes(site: Site) -> None:
-    """Otherwise a node that leaves would move its mirrored slots away from their planned places."""
+    """Pause all nodes, so that a leaving node does not move its mirrored slots to another one."""
     manager = connect_manager(site)
     nodes = retry(lambda: manager.list("/nodes"))
     active = (node["ID"] for node in nodes if node["Spec"]["Availability"] == "active")

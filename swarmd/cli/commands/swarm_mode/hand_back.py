@@ -31,7 +31,7 @@ from swarmd.model.storage.operation import Action
 
 #: These operations change no volume, so the hand-back may end them.
 _UPKEEP = (Action.BACKUP, Action.PRUNE)
-#: The placing of the slots has waited for the tasks already.
+#: This wait is short, because placing the slots has already waited for the tasks.
 _LAST_WAIT_S = 30.0
 _NO_RECORD = (
     "no Docker swarm was set aside here by `swarmd node add --take-over`. If that has run on another "
@@ -89,7 +89,7 @@ def return_to_docker(site: Site) -> None:
 
 
 def _halt(site: Site) -> None:
-    """Stop the services, and plan again: only now the data stays where it is."""
+    """Stop the services and plan again, because only then does the data stay where it is."""
     _swarmd.halt(site)
     plan = _plan(site)
     if plan.refusals:
@@ -113,7 +113,9 @@ def _plan(site: Site) -> BackPlan:
     present = {node["ID"] for node in lists["nodes"]}
     nodes = [node for node in record.nodes if node.id in present]
     hosts = run_on_each(read_host, [node.login for node in nodes])
-    problems = [text for pair in zip(nodes, hosts, strict=True) for text in check_host(*pair)]
+    problems = [
+        text for node, host in zip(nodes, hosts, strict=True) for text in check_host(node, host)
+    ]
     problems += [
         f"The {operation['Title']} is under way: see `swarmd volume ps`."
         for operation in retry(lambda: manager.get(OPERATIONS))["Operations"]
@@ -128,11 +130,14 @@ def _plan(site: Site) -> BackPlan:
 
 
 def _find_record(session: Session) -> Record:
-    """The newest record of the former managers, with the logins that this machine knows."""
+    """Return the former managers' newest record, with the logins that this machine knows."""
     logins = remembered.read("logins")
 
     def with_own_logins(record: Record) -> Record:
-        nodes = (msgspec.structs.replace(n, login=logins.get(n.id, n.login)) for n in record.nodes)
+        nodes = (
+            msgspec.structs.replace(node, login=logins.get(node.id, node.login))
+            for node in record.nodes
+        )
         return msgspec.structs.replace(record, nodes=tuple(nodes))
 
     first = next(_iter_records(session), None)
@@ -143,7 +148,8 @@ def _find_record(session: Session) -> Record:
         try:
             records += filter(None, [read_newest_record([manager.login])])
         except UnavailableError as error:
-            if first.stage is not Stage.MOVED:  # else the plan tells whether it is needed
+            if first.stage is not Stage.MOVED:
+                # After a finished move, the plan decides whether this host is needed.
                 raise PreconditionError(f"{error} All hosts are needed.") from error
     return with_own_logins(max(records, key=lambda record: record.sequence))
 

@@ -53,7 +53,7 @@ class _Survey(NamedTuple):
     hosts: Sequence[DockerHost]
     lists: Lists
     plan: MovePlan
-    #: of the unlock key; empty without autolock
+    #: The digest of the unlock key.  It is empty without autolock.
     key_digest: str
 
 
@@ -118,20 +118,24 @@ def _check_resumption(record: Record, logins: Sequence[str], name: str) -> None:
 
 
 def _choose_packages(hosts: Sequence[Facts], files: Sequence[str]) -> dict[str, Package | None]:
-    """The package for each host that lacks this command's version, by which the plan is rehearsed."""
-    takers = [host for host in hosts if files or not _is_own_version(host.version)]
-    found = remote.packages(files, takers)
+    """Return the package to install on each host, or None where it has this command's version.
+
+    The versions must match, because the plan is rehearsed with this command's code.
+    """
+    hosts_to_install = [host for host in hosts if files or not _is_own_version(host.version)]
+    found = remote.packages(files, hosts_to_install)
     problems = [
         f"The package has version {package.version}: give one of this command's {swarmd.__version__}."
         for package in found
         if not _is_own_version(package.version)
     ]
     for host in hosts:
-        offered = found if host in takers else []
-        # As the host will be without Docker's swarm, and without another version of swarmd.
-        # The refusal of a snap must know of that swarm.
+        offered = found if host in hosts_to_install else []
+        # Check the host as it will be without Docker's swarm, and without another version of
+        # swarmd.  A host with the snap keeps its swarm state, on which the advice of its refusal
+        # depends.
         after = host if host.snap_root else replace(host, engine=host.engine and "inactive")
-        if host in takers:
+        if host in hosts_to_install:
             after = replace(after, version="")
         how_to_get = remote.explain_missing_package(host)
         problems.append(remote.forwarding_trouble(host.name))
@@ -141,7 +145,9 @@ def _choose_packages(hosts: Sequence[Facts], files: Sequence[str]) -> dict[str, 
             else f"No Docker Engine answers on {host.name}: name only the hosts of Docker's swarm."
         )
     remote.refuse(problems)
-    return {host.name: package_for(host, found) if host in takers else None for host in hosts}
+    return {
+        host.name: package_for(host, found) if host in hosts_to_install else None for host in hosts
+    }
 
 
 def _is_own_version(package_version: str) -> bool:
@@ -197,7 +203,7 @@ def _check_ports(survey: _Survey) -> Iterator[str]:
 
 
 def _install(host: Facts, package: Package | None) -> None:
-    """The daemon cannot run beside Docker's swarm, so it stays off until that is set aside."""
+    """Install swarmd but leave it disabled, because it cannot run until Docker's swarm is set aside."""
     remote.install_optional(host.name)
     if package is not None and package.version != host.version:
         remote.build(host.name, package)
@@ -249,7 +255,7 @@ def _move(site: Site, shown: _Survey) -> None:
 
 def _as_before_pause(lists: Lists, record: Record) -> Lists:
     before = {node.id: {"Availability": node.availability} for node in record.nodes}
-    nodes = [{**n, "Spec": n["Spec"] | before.get(n["ID"], {})} for n in lists["nodes"]]
+    nodes = [{**node, "Spec": node["Spec"] | before.get(node["ID"], {})} for node in lists["nodes"]]
     return {**lists, "nodes": nodes}
 
 

@@ -15,7 +15,7 @@ from swarmd.client.named_swarms import DEFAULT, list_names, open_host, read_reco
 from swarmd.errors import PreconditionError, SwarmError
 from swarmd.lib.printable import one_line
 
-#: Longer than a manager without a quorum takes to say so.
+#: This is longer than a manager without a quorum takes to report that.
 _TIMEOUT_S = 15.0
 _MAX_INCIDENTS = 4
 
@@ -31,9 +31,11 @@ def show_all_swarms(*, is_whole: bool, is_json: bool) -> int:
     width = max(map(len, names))
     for name in names:  # one at a time, since ssh may ask the user
         address_advice(name)
-        reports.append(report := _fetch_report(name))
-        for number, line in enumerate(() if is_json else _describe(report, is_whole=is_whole)):
-            click.echo(f"{'' if number else name:<{width}}  {one_line(line)}")
+        report = _fetch_report(name)
+        reports.append(report)
+        if not is_json:
+            for number, line in enumerate(_describe(report, is_whole=is_whole)):
+                click.echo(f"{'' if number else name:<{width}}  {one_line(line)}")
     if is_json:
         click.echo(json_text(reports, indent=4))
     return int(any(map(_is_failing, reports)))

@@ -56,7 +56,7 @@ def _check_flags(flags: Mapping[str, Any]) -> None:
 
 
 def _check_decided(client: Client, stack: str) -> None:
-    """A canary or a paused update ends `up` well, but has not proved the release."""
+    """Raise if a canary or a paused update is waiting.  `up` succeeds then, but proves nothing."""
     services = retry(lambda: client.get(path("swarmd", "stacks", stack, "progress")))["Services"]
     if waiting := [service["Name"] for service in services if service["State"] == "waiting"]:
         raise PreconditionError(

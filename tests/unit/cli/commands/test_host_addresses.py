@@ -25,7 +25,9 @@ def make_host(addresses: str) -> Facts:
 
 def choose_alone(addresses: str, subnet: str = "") -> str:
     hosts = [make_host(addresses)]
-    return add._addresses(hosts, hosts, [], add._subnet(subnet) if subnet else None)["h"]
+    return add._choose_addresses(hosts, hosts, [], add._parse_subnet(subnet) if subnet else None)[
+        "h"
+    ]
 
 
 def test_the_survey_names_the_interface_of_each_address() -> None:

@@ -91,8 +91,8 @@ def test_an_old_engine_is_named_before_it_is_installed(
     cli, monkeypatch, system: str, has_docker: bool, is_warned: bool
 ) -> None:
     host = replace(BARE, system=system, has_docker=has_docker, addresses=("10.0.0.1/24",))
-    monkeypatch.setattr(add, "_current_manager", lambda *_: None)
-    monkeypatch.setattr(add, "_checked", lambda *_: ([host], {}))
+    monkeypatch.setattr(add, "_find_current_manager", lambda *_: None)
+    monkeypatch.setattr(add, "_check_hosts", lambda *_: ([host], {}))
     monkeypatch.setattr(ssh, "find_address", lambda _: "")
     ran = cli("node", "add", "--install-engine", "--dry-run", "h")
     assert (ran.code, "Docker 20.10" in ran.out) == (0, is_warned)

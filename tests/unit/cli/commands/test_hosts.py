@@ -15,7 +15,7 @@ import pytest
 
 from swarmd.cli.commands.hosts import checkout, installed, joining, remote, turns
 from swarmd.cli.commands.hosts.facts import Facts, Package, facts_of, head_of
-from swarmd.cli.commands.hosts.finishing import _is_ill
+from swarmd.cli.commands.hosts.finishing import _has_problem
 from swarmd.cli.main import run
 from swarmd.client import remembered
 from swarmd.client.http import Json
@@ -443,7 +443,7 @@ def test_an_installation_waits_a_while_for_another_apt(locked: int, tmp_path, mo
     ],
 )
 def test_adding_fails_for_a_probe_or_a_problem_of_an_added_node(finding, fails):
-    assert _is_ill({"Findings": [finding]}, {"new"}) is fails
+    assert _has_problem({"Findings": [finding]}, {"new"}) is fails
 
 
 def test_a_reboot_does_not_drain_a_database_onto_an_empty_volume(cli, monkeypatch, tmp_path):

@@ -34,7 +34,7 @@ def test_text_stays_text_and_lost_entries_are_counted(cli: Cli) -> None:
 def test_following_waits_for_a_restart_and_ends_with_the_node(
     cli: Cli, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(node_logs, "_AGAIN_S", 0)
+    monkeypatch.setattr(node_logs, "_POLL_INTERVAL_S", 0)
     away = Answer({"message": "is down"}, 503)
     gone = Answer({"message": "not found"}, 404)
     cli.answers({LOGS: [page(7), page(), away, away, page(8, 9), gone]})

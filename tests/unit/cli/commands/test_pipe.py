@@ -48,7 +48,7 @@ def test_only_a_dump_that_is_silent_for_an_hour_fails(
         return select.select(*args[:3], 0)
 
     monkeypatch.setattr(pipe, "select", SimpleNamespace(select=wait_a_minute))
-    monkeypatch.setattr(pipe, "_POLL_S", 60)
+    monkeypatch.setattr(pipe, "_POLL_INTERVAL_S", 60)
     if fails:
         with pytest.raises(ProgramError, match="printed nothing for 60 minutes"):
             pipe._copy(ours, os.getpid(), os.getppid(), is_dump=is_dump)
