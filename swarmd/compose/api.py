@@ -38,6 +38,12 @@ class BindOptions(TypedDict, total=False):
     NonRecursive: bool
 
 
+class TmpfsOptions(TypedDict, total=False):
+    """The options of a tmpfs mount."""
+
+    Mode: int
+
+
 class Mount(TypedDict, total=False):
     """A mount; `Source` may be a template."""
 
@@ -47,6 +53,7 @@ class Mount(TypedDict, total=False):
     ReadOnly: bool
     VolumeOptions: VolumeOptions
     BindOptions: BindOptions
+    TmpfsOptions: TmpfsOptions
 
 
 class File(TypedDict, total=False):

@@ -317,6 +317,8 @@ class Volume(TypedDict, total=False):
     name: str
     driver: str
     driver_opts: Labels
+    #: in Compose's dialect, and in no file: the whole path of a `device` that is relative
+    device_path: str
     external: bool
     labels: Labels
 

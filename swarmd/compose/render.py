@@ -39,6 +39,8 @@ def render(loaded: Loaded, project: str = "") -> str:
         for mount in service.get("volumes", ()):
             for key in DERIVED_MOUNT_KEYS:
                 cast("dict[str, object]", mount).pop(key, None)
+    for volume in written["volumes"].values():
+        volume.pop("device_path", None)
     model: dict[str, object] = {**written}
     ordered = {key: model[key] for key in _TOP if model[key] or key == "services"}
     if project:

@@ -10,6 +10,7 @@ from swarmd import compose
 from swarmd.client.files import text
 from swarmd.client.http import Json
 from swarmd.compose.project.mounts import find_uses
+from swarmd.compose.project.trees import mount_devices
 from swarmd.compose.reading.envfile import EMPTIED_NOTE, parse_as_compose
 from swarmd.compose.reading.interpolate import UNSET_NOTE
 from swarmd.deploy.planner._builds import replace_builds
@@ -94,7 +95,7 @@ class _Checkout(Project):
         """As `Project.load`, without builds.  Refuses unset variables and unsafe mounts."""
         loaded, files = Project.load(self, profiles, named)
         _check_variables(loaded)
-        for path, uses in find_uses(loaded).items():
+        for path, uses in find_uses(mount_devices(loaded)).items():
             try:
                 self._check_mount(Path(confine(self.root, path)).resolve())
             except InvalidArgumentError as error:

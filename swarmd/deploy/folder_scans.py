@@ -1,5 +1,6 @@
 """Lists a mounted folder of the client with its files' digests, and packs a version for its store."""
 
+import contextlib
 import hashlib
 import os
 import platform
@@ -20,7 +21,13 @@ from swarmd.model.storage.folders import (
     is_database_directory,
     is_database_file,
 )
-from swarmd.model.storage.merge import MAX_ENTRIES, VERSION_PREFIX, FolderVersion, is_directory
+from swarmd.model.storage.merge import (
+    MAX_ENTRIES,
+    VERSION_PREFIX,
+    FolderVersion,
+    is_directory,
+    list_parents,
+)
 from swarmd.ports.trees import ROOT, Entry, EntryKind
 
 _CHUNK_BYTES = 256 << 10
@@ -28,15 +35,19 @@ _CHUNK_BYTES = 256 << 10
 _BLOCK_BYTES = 4096
 
 
-def scan_folder(project: Path, folder: Folder, owner: tuple[int, int] | None = None) -> Scan:
+def scan_folder(
+    project: Path, folder: Folder, owner: tuple[int, int] | None = None, parts: Collection[str] = ()
+) -> Scan:
     """List a folder's entries with their digests.  Follows no link in it, and reads no database.
 
     `owner` is the uid and gid for files that have none of their own, as those of a commit.
+    `parts` are relative paths that are listed even inside a covered folder.
     """
     root = Path(os.path.realpath(folder.path))
     root_name = folder.file_name or ROOT
     origin = name_checkout(platform.node(), str(root))
-    scan = Scan(origin=origin, covered=folder.covered, has_owners=owner != (0, 0))
+    covered, skipped = _open_covered(root, folder.covered, parts)
+    scan = Scan(origin=origin, covered=covered | skipped, has_owners=owner != (0, 0))
     if not os.path.lexists(root):
         return scan
     is_inside = Path(folder.path).is_relative_to(project)
@@ -54,9 +65,8 @@ def scan_folder(project: Path, folder: Folder, owner: tuple[int, int] | None = N
         except UnicodeError:
             scan.problems[name.encode(errors="replace").decode()] = "its name is not UTF-8"
         else:
-            pending += [
-                (f"{name}/{child}".removeprefix("./"), path / child, names) for child in names
-            ]
+            children = ((f"{name}/{child}".removeprefix("./"), child) for child in names)
+            pending += [(key, path / child, names) for key, child in children if key not in skipped]
         if len(scan.entries) + len(pending) > MAX_ENTRIES:
             return Scan(problems={ROOT: f"it has more than {MAX_ENTRIES:,} files"})
     _drop_placeholders(scan, folder)
@@ -64,6 +74,23 @@ def scan_folder(project: Path, folder: Folder, owner: tuple[int, int] | None = N
         uid, gid = owner
         scan.entries.update({n: replace(e, uid=uid, gid=gid) for n, e in scan.entries.items()})
     return scan
+
+
+def _open_covered(
+    root: Path, covered: Collection[str], parts: Collection[str]
+) -> tuple[set[str], set[str]]:
+    """The paths that stay covered, and those beside the way through the others to a part."""
+    ways = {way for part in parts for way in (ROOT, *list_parents(part))} - set(parts)
+    wanted = ways.union(parts)
+    skipped = set[str]()
+    pending = sorted(ways.intersection(covered))
+    while pending:
+        way = pending.pop()
+        with contextlib.suppress(OSError):  # the scan reports it
+            names = {f"{way}/{child.name}".removeprefix("./") for child in (root / way).iterdir()}
+            skipped |= names - wanted
+            pending += names & ways
+    return set(covered) - ways, skipped
 
 
 def _drop_placeholders(scan: Scan, folder: Folder) -> None:

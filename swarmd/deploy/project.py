@@ -113,11 +113,33 @@ class Project:
         """Whether a mounted path is a single file."""
         return os.path.isfile(path)  # noqa: PTH113 - a Path raises if it may not look
 
-    def scan(self, folder: Folder, owner: tuple[int, int] | None, /) -> "Scan | None":
+    def leads_out(self, folder: str, path: str, /) -> bool:
+        """Whether a link on the way from a folder to a path in it would not work in a copy of that."""
+        inner = Path(path)
+        for step in (inner, *inner.parents[: len(inner.parts) - len(Path(folder).parts) - 1]):
+            if os.path.islink(step) and step.readlink().is_absolute():  # noqa: PTH114 - as above
+                return True
+        return not Path(os.path.realpath(path)).is_relative_to(os.path.realpath(folder))
+
+    def read_folder_mode(self, path: str, /) -> int | None:
+        """The mode for the upload of a folder; None if it has none of its own, as in a commit.
+
+        An upload belongs to root and is read-only.  So only root's folder can lock others out, and
+        the bits in which the usual umasks differ are dropped.
+        """
+        if self.root is None:
+            with contextlib.suppress(OSError):
+                info = Path(path).stat()
+                return info.st_mode & 0o755 | (0o555 if info.st_uid or info.st_gid else 0)
+        return None
+
+    def scan(
+        self, folder: Folder, owner: tuple[int, int] | None, parts: Collection[str] = (), /
+    ) -> "Scan | None":
         """See `scan_folder`; None keeps the version that is deployed."""
         from swarmd.deploy.folder_scans import scan_folder  # noqa: PLC0415 - slow to import
 
-        return scan_folder(self.folder, folder, owner)
+        return scan_folder(self.folder, folder, owner, parts)
 
     def _read_and_record(self, name: str) -> str:
         if name in self.texts:

@@ -20,6 +20,7 @@ from swarmd import compose
 from swarmd.client.http import Client
 from swarmd.client.payload_refs import named
 from swarmd.compose.payloads import SECTIONS, StackPayloads
+from swarmd.compose.project.deployed_mounts import DeployedMounts
 from swarmd.compose.project.mounts import Folder, LocalFile
 from swarmd.compose.reading.envfile import EMPTIED_NOTE, parse_as_compose
 from swarmd.compose.reading.interpolate import UNSET_NOTE
@@ -80,7 +81,15 @@ class _StoredProject(Project):
     def is_file(self, path: str) -> bool:
         return any(not file.name for file in self.inputs.mounts.get(path, ()))
 
-    def scan(self, _folder: Folder, _owner: tuple[int, int] | None, /) -> None:
+    def leads_out(self, _folder: str, _path: str, /) -> bool:
+        return False
+
+    def read_folder_mode(self, _path: str, /) -> None:
+        return None
+
+    def scan(
+        self, _folder: Folder, _owner: tuple[int, int] | None, _parts: Collection[str] = (), /
+    ) -> None:
         return None
 
 
@@ -201,9 +210,13 @@ def plan_stored(
     _check_variables(project, old, new)
     request = replace(request, no_build=True, profiles=project.inputs.profiles)
     plan = plan_project(client, project, request, warn)
+    deployed_mounts = DeployedMounts(stack, plan.data.swarm)
     for item in plan.folders.items:
         if not any(plan.data.swarm.users(item.folder.volume)):
             _refuse_mount(item.folder.shown)
+        for part in item.parts:
+            if not deployed_mounts.has_part(item.folder.volume, part.subpath):
+                _refuse_mount(item.join([part.subpath]))
     changed = dict(_list_sources(stack, new).items() - _list_sources(stack, old).items())
     plan = plan.with_specs(functools.partial(_keep_data, client, changed))
     return replace(plan, data=replace(plan.data, files=replace(plan.data.files, lines=())))

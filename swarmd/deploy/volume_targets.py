@@ -1,6 +1,5 @@
 """Finds the volume that a project's short name means, also before the project is deployed."""
 
-import os
 import posixpath
 from collections.abc import Sequence
 from dataclasses import replace
@@ -9,16 +8,21 @@ from pathlib import Path
 from swarmd.client.http import Client
 from swarmd.compose import api, model
 from swarmd.compose.dialects.relations import name_in
+from swarmd.compose.project.carry import carry_paths
 from swarmd.compose.project.data import Swarm, groups
-from swarmd.compose.project.folders import FolderChooser
-from swarmd.compose.project.mounts import LocalFile, carried
+from swarmd.compose.project.layout import decide_layout
+from swarmd.compose.project.mounts import LocalFile, name_data_directory
+from swarmd.compose.project.path_facts import Disk
 from swarmd.compose.project.tasks import choose_nodes, pin_services
+from swarmd.compose.project.trees import find_roots
+from swarmd.compose.unstartable import check_startable
 from swarmd.deploy.facts import look_at
-from swarmd.deploy.planner.data import DataPlan, unbuilt
+from swarmd.deploy.planner.data import DataPlan, resolve_devices, unbuilt
 from swarmd.deploy.project import Project, local_files
 from swarmd.deploy.volume_copies import Target
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.settings import is_sticky
+from swarmd.model.storage.folders import FILE_SUFFIX, is_folder_volume
 from swarmd.model.storage.volumes import expand_slot, home_slot, volumes
 from swarmd.model.storage.writers import is_system_path
 
@@ -50,6 +54,8 @@ def resolve_target(client: Client, project: Project, asked: Target, source: str 
     full_name = name_in(project.name, name)
     if deployed := swarm.services.get(full_name):
         path = mounts[0]["target"] if len(mounts) == 1 else wanted
+        if source:
+            _check_whole(deployed, path)
         if len(mounts) != 1 or _find_volume(deployed, path):
             return replace(
                 asked, slot=f"{full_name}.{number}" if number else full_name, volume=path
@@ -58,7 +64,7 @@ def resolve_target(client: Client, project: Project, asked: Target, source: str 
         choices = (f"{name}:{mount['target']}" for mount in _select_mounts(services[name], "", ""))
         remedy = " or ".join(choices) or "one into the Compose file"
         raise InvalidArgumentError(f"name one volume of {name}: write {remedy}")
-    target = _plan_target(project, swarm, name, int(number or 1), mounts[0])
+    target = _plan_target(project, swarm, name, int(number or 1), mounts[0], is_import=bool(source))
     if target.node and asked.node not in ("", target.node, home := swarm.names({target.node})):
         raise InvalidArgumentError(f"{name} has data on {home} already: leave out --node")
     return replace(target, node=target.node or asked.node)
@@ -104,8 +110,26 @@ def _find_volume(spec: api.ServiceSpec, path: str) -> str:
     return ""
 
 
+def _check_whole(spec: api.ServiceSpec, path: str) -> None:
+    """An import fills a whole volume.  `path` is a target, or empty for the service's only volume."""
+    for mount in spec["TaskTemplate"]["ContainerSpec"].get("Mounts", ()):
+        volume = mount.get("Source", "")
+        subpath = mount.get("VolumeOptions", {}).get("Subpath")
+        is_part = subpath and is_folder_volume(volume) and not volume.endswith(FILE_SUFFIX)
+        is_meant = not path or posixpath.normpath(path) in (
+            posixpath.normpath(mount["Target"]),
+            volume,
+        )
+        if is_part and is_meant:
+            raise InvalidArgumentError(
+                f"{mount['Target']} of {spec['Name']} is only the part {subpath} of volume {volume}, "
+                "and an import fills all of that: import the whole folder, for a service that "
+                "mounts it"
+            )
+
+
 def _plan_target(
-    project: Project, swarm: Swarm, name: str, slot: int, mount: model.Mount
+    project: Project, swarm: Swarm, name: str, slot: int, mount: model.Mount, *, is_import: bool
 ) -> Target:
     """Plan as `up` will once this mount, and the folders that cannot be uploaded, are imported."""
 
@@ -117,17 +141,29 @@ def _plan_target(
         except InvalidArgumentError:
             return None
 
-    loaded = unbuilt(project, project.load((), [name])[0], swarm)
+    loaded = resolve_devices(project.name, project.load((), [name])[0], swarm)
+    loaded = unbuilt(project, loaded, swarm)
     loaded = pin_services(loaded, swarm, choose_nodes(loaded, project.name, swarm, None))
-    chooser = FolderChooser(project.name, swarm, read_mount, swarm.has_volume, os.path.isfile)
-    files = carried(
-        loaded, project.name, read_mount, swarm.has_volume, list(chooser.choose(loaded))
-    )
+    check_startable(loaded)
+    path = posixpath.normpath(mount.get("source", ""))
+    root = find_roots(loaded).get(path)
+    # A folder that is imported gets a volume of its own, unless a mounted one shows it.
+    is_own = is_import and root == path
+    own = f"{project.name}_{name_data_directory(loaded.folder, path)}" if is_own else ""
+
+    def has_volume(volume: str) -> bool:
+        return volume == own or swarm.has_volume(volume)
+
+    disk = Disk(look=read_mount, is_file=project.is_file, leads_out=project.leads_out)
+    layout = decide_layout(loaded, project.name, swarm, disk, has_volume)
+    files = carry_paths(loaded, project.name, layout)
     plan = DataPlan(project.name, swarm, files)
     specs = plan.specs(plan.files.loaded)
     full_name = name_in(project.name, name)
     services = specs.services
     labels = services[full_name]["Labels"]
+    if is_import:
+        _check_whole(services[full_name], mount["target"])
     volume = _find_volume(services[full_name], mount["target"])
     group = next((g for g in groups(specs, swarm, services) if full_name in g.services), None)
     if not volume or not (group or is_sticky(labels)):

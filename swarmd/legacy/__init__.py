@@ -20,6 +20,7 @@ The adapters and removed functions, by subject:
     leader     the leader's passes and explanations
     network    published ports and limits of connections
     parsers    Compose files, imports, templates and the engine's JSON
+    paths      the choice and the rewriting of a project's mounts
     sim        the simulator's kernel and ports
     worker_crypto/  a part of the Crypto port without `cryptography`
 """

@@ -176,6 +176,8 @@ OLD_NAMES = {
     "compose.paths": "compose.reading.paths",
     "compose.ports": "compose.format.ports",
     "compose.profiles": "compose.reading.profiles",
+    "compose.project.folders:FolderChooser": "legacy.paths:FolderChooser",
+    "compose.project.mounts:carried": "legacy.paths:carried",
     "compose.project_data": "compose.project.data",
     "compose.project_mounts": "compose.project.mounts",
     "compose.reader": "compose.reading.reader",

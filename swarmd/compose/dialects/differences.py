@@ -26,7 +26,7 @@ _VARIABLES = (
     "fills an empty variable from the client, and lets no empty value override"
 )
 #: Each has a note of its own, or reads the same in the end.
-_TOLD = frozenset({"depends_on", "tmpfs", "security_opt"})
+_TOLD = frozenset({"depends_on", "tmpfs", "security_opt", "device_path"})
 #: Whose order counts.
 _ORDERED = frozenset({"command", "entrypoint", "test"})
 #: Compose's dialect writes these into a port in the long form, and a stack's leaves them implied.

@@ -35,6 +35,10 @@ def normalised(
             _check_content(noun, entry, place)
             if "file" in entry:
                 entry = entry | {"file": _path(entry, place, folder, environment)}
+        elif noun == "volume" and at.is_compose:
+            device = str(shapes.mapped(entry.get("driver_opts", {}), place).get("device", ""))
+            if device.startswith("."):
+                entry = entry | {"device_path": absolute(device, folder=folder, environment={})}
         found[name] = entry
     return found
 

@@ -2,9 +2,12 @@
 
 Modules:
 
-    mounts   what becomes of `./paths` and anonymous volumes
-    folders  which of those paths become volumes
+    mounts   finds and names the `./paths` that services mount
     binds    which of them stay bind mounts of a node
+    trees    gathers all paths of a project, and groups those that lie in one another
+    layout   whether each tree is sent, shared or kept as data
+    carry    rewrites the mounts accordingly, and names anonymous volumes
+    folders  mounts the version of a folder that is a volume
     versions  the next version of such a folder's files
     data     which services stay with which data, and what the leader says of their node
     tasks    the replicas, node and labels of services
@@ -12,6 +15,11 @@ Modules:
     backups  which services a scheduled backup stops
     protection  keeps what `swarmd protect` has set, and extends it to new data
     risks    the data and the protection that a deployment leaves behind
+
+    path_facts       what `layout` knows of a single path
+    deployed_mounts  how the deployed services have it
+    _ties            whether services can stay with a volume
+    _conflicts       the words for two paths that cannot be reconciled
 
     image_volumes  names the volumes that images declare
     adoption       what becomes of the anonymous volumes of deployed tasks; what starts empty

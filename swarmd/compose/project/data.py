@@ -15,6 +15,7 @@ from swarmd.compose.convert import StackSpecs
 from swarmd.compose.data_notes import pins
 from swarmd.compose.errors import ComposeError
 from swarmd.compose.project import _old_managers
+from swarmd.compose.project.mounts import list_ancestors
 from swarmd.compose.project.protection import link_protected
 from swarmd.errors import ErrorCode, PreconditionError
 from swarmd.lib.printable import quote_word
@@ -49,7 +50,7 @@ from swarmd.model.storage.volumes import (
     Volume,
     volumes,
 )
-from swarmd.model.storage.writers import is_system_path, is_within
+from swarmd.model.storage.writers import is_system_path
 
 _OPT_OUT = f'To let each node have its own, add {STICKY}: "no" to deploy.labels'
 
@@ -83,6 +84,15 @@ class Swarm:
     ask_leader: Callable[[HomeQuery], HomeAnswer | None] = lambda _query: None
     #: see `assume`
     assumptions: tuple[Assumption, ...] = ()
+    #: `services` by the names of their volumes
+    _users: dict[str, list[api.ServiceSpec]] = field(init=False, repr=False, compare=False)
+
+    def __post_init__(self) -> None:
+        users: dict[str, list[api.ServiceSpec]] = {}
+        for spec in self.services.values():
+            for name in {volume.name for volume in _list_volumes(spec)}:
+                users.setdefault(name, []).append(spec)
+        object.__setattr__(self, "_users", users)
 
     @property
     def places(self) -> Places:
@@ -162,8 +172,7 @@ class Swarm:
 
     def users(self, volume: str) -> Iterator[api.ServiceSpec]:
         """The stack's services that mount the volume."""
-        specs = self.services.values()
-        return (spec for spec in specs if any(used.name == volume for used in _list_volumes(spec)))
+        return iter(self._users.get(volume, ()))
 
     def copies(self, name: str) -> list[api.Volume]:
         """The volumes of that name."""
@@ -245,16 +254,20 @@ def groups(specs: StackSpecs, swarm: Swarm, chosen: Collection[str]) -> list[Gro
     """
     services = specs.services
     mounted = [store for name, spec in services.items() for store in _stores(name, spec, swarm)]
-    filled = [store for store in mounted if store.has_data]
-    stores = [store for store in mounted if any(_overlap(store, other) for other in filled)]
-    links = [(a.service, b.service) for a in filled for b in stores if _overlap(a, b)]
+    stores, links = _link_stores(mounted)
     links += [(name, other) for name, spec in services.items() for other in list_partners(spec)]
+    owners = {store.service for store in stores}
     if swarm.protection:
-        sets = [names for names in find_connected(links) if any(s.service in names for s in stores)]
+        sets = [names for names in find_connected(links) if not owners.isdisjoint(names)]
         links += link_protected(services, sets, swarm.protection, swarm.may_join)
+    stores_by_group: dict[frozenset[str], list[_Store]] = {
+        names: [] for names in find_connected(links)
+    }
+    group_by_service = {name: members for members in stores_by_group for name in members}
+    for store in stores:
+        stores_by_group[group_by_service[store.service]].append(store)
     placings = []
-    for members in find_connected(links):
-        own = [store for store in stores if store.service in members]
+    for members, own in stores_by_group.items():
         is_global = all("Global" in services[name]["Mode"] for name in members)
         if own and not is_global and not members.isdisjoint(chosen):
             placings.append(_Placing(specs, swarm, sorted(members), own, chosen))
@@ -341,10 +354,25 @@ def _stores(name: str, spec: api.ServiceSpec, swarm: Swarm) -> Iterator[_Store]:
             yield _Store(name, volume.name, has_data, path, is_external, not volume.is_local)
 
 
-def _overlap(store: _Store, other: _Store) -> bool:
-    if store.path and other.path:
-        return is_within(store.path, other.path) or is_within(other.path, store.path)
-    return store.name == other.name
+def _link_stores(mounted: Sequence[_Store]) -> tuple[list[_Store], list[tuple[str, str]]]:
+    """The stores that overlap one with data, and pairs that link the services of both."""
+    at: dict[str, list[_Store]] = {}
+    within: dict[str, list[_Store]] = {}
+    for store in mounted:
+        if store.has_data:
+            at.setdefault(store.path.rstrip("/") or store.name, []).append(store)
+            for folder in list_ancestors(store.path):
+                within.setdefault(folder, []).append(store)
+    stores = []
+    links = []
+    for store in mounted:
+        key = store.path.rstrip("/") or store.name
+        # Those at one place are linked to its first, which so stands for them.
+        found = [at[place][0] for place in (key, *list_ancestors(store.path)) if place in at]
+        found += within.get(key, ())
+        stores += [store] if found else []
+        links += [(other.service, store.service) for other in found]
+    return stores, links
 
 
 def list_partners(spec: api.ServiceSpec, kinds: Collection[str] = PARTNER_LABELS) -> list[str]:
@@ -356,11 +384,13 @@ def list_partners(spec: api.ServiceSpec, kinds: Collection[str] = PARTNER_LABELS
 
 def find_connected(links: Sequence[tuple[str, str]]) -> list[frozenset[str]]:
     """The sets of names that these pairs link, directly or not."""
-    sets: dict[str, frozenset[str]] = {}
+    sets: dict[str, set[str]] = {}
     for pair in links:
-        both = frozenset(pair).union(*(sets.get(name, ()) for name in pair))
-        sets |= dict.fromkeys(both, both)
-    return sorted(set(sets.values()), key=min)
+        smaller, larger = sorted((sets.setdefault(name, {name}) for name in pair), key=len)
+        if smaller is not larger:
+            larger |= smaller
+            sets |= dict.fromkeys(smaller, larger)
+    return sorted(map(frozenset, {id(names): names for names in sets.values()}.values()), key=min)
 
 
 class _Placing:

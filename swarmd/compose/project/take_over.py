@@ -17,12 +17,18 @@ from swarmd.compose.dialects.relations import name_in
 from swarmd.compose.load import Loaded
 from swarmd.compose.project.data import Swarm
 from swarmd.compose.project.folders import SUBPATH_ENGINE
-from swarmd.compose.project.mounts import find_uses, name_anonymous_volume, name_data_directory
+from swarmd.compose.project.mounts import (
+    BIND_KEY,
+    find_uses,
+    name_anonymous_volume,
+    name_data_directory,
+)
+from swarmd.compose.project.trees import find_roots
 from swarmd.errors import PreconditionError
 from swarmd.lib.printable import one_line
 from swarmd.model.features import HANDOVER_LEVEL
 from swarmd.model.settings import home_label, is_sticky
-from swarmd.model.storage.folders import FILE_SUFFIX
+from swarmd.model.storage.folders import FILE_SUFFIX, is_folder_volume
 from swarmd.model.storage.places import Assumption
 from swarmd.model.storage.take_over import Copy, Installation
 from swarmd.model.storage.volumes import expand_slot, home_slot
@@ -90,13 +96,17 @@ class Origin:
         """The error for what stands in the way."""
         return PreconditionError(one_line(f"{self.stack} on {self.host} is not taken over: {text}"))
 
-    def name_volume(self, loaded: Loaded, use: Use) -> str:
-        """The volume that `up` will mount in its place, as far as the files tell; empty for none."""
+    def name_volume(self, loaded: Loaded, use: Use, roots: Mapping[str, str] | None = None) -> str:
+        """The volume that `up` will mount in its place, as far as the files tell; empty for none.
+
+        `roots` saves the call of `find_roots`.
+        """
         written = _find_written(loaded, use)
         source = written.get("source", "")
-        if _is_of_project(loaded, written):
-            name = name_data_directory(loaded.folder, source)
-            name += FILE_SUFFIX if use.mount.content == "file" else ""
+        path = posixpath.normpath(source)
+        if root := (find_roots(loaded) if roots is None else roots).get(path):
+            name = name_data_directory(loaded.folder, root)
+            name += FILE_SUFFIX if use.mount.content == "file" and root == path else ""
             return "" if written.get("read_only") else f"{self.stack}_{name}"
         if source and written.get("type") == "volume":
             return volume_name(self.stack, source, loaded.model["volumes"].get(source, {}))
@@ -107,7 +117,10 @@ class Origin:
     def name_volumes(self, loaded: Loaded) -> set[str]:
         """`name_volume` of all writable mounts."""
         uses = self.list_uses(loaded.model["services"])
-        return {self.name_volume(loaded, use) for use in uses if use.mount.is_writable} - {""}
+        roots = find_roots(loaded)
+        return {self.name_volume(loaded, use, roots) for use in uses if use.mount.is_writable} - {
+            ""
+        }
 
     def apply_read_only(self, loaded: Loaded) -> "Origin":
         """With `:ro`, the files say that a path holds nothing that the container wrote."""
@@ -133,7 +146,8 @@ class Origin:
     def find_left_behind(self, loaded: Loaded, swarm: Swarm, names: Collection[str]) -> list[str]:
         """The data that these services would start without, unless they are taken over."""
         uses = (use for use in self.list_uses(names) if use.has_data)
-        pairs = ((use, self.name_volume(loaded, use)) for use in uses)
+        roots = find_roots(loaded)
+        pairs = ((use, self.name_volume(loaded, use, roots)) for use in uses)
         return sorted(
             {use.title for use, name in pairs if name and self._is_missing(use, name, swarm)}
         )
@@ -153,11 +167,12 @@ class Origin:
     def find_diverged(self, loaded: Loaded, swarm: Swarm, names: Collection[str]) -> list[str]:
         """The data of these services of which the swarm has a copy of its own."""
         uses = (use for use in self.list_uses(names) if use.has_data)
+        roots = find_roots(loaded)
         return sorted(
             {
                 use.title
                 for use in uses
-                if self.find_rivals(use, self.name_volume(loaded, use), swarm)
+                if self.find_rivals(use, self.name_volume(loaded, use, roots), swarm)
             }
         )
 
@@ -279,6 +294,7 @@ class Origin:
             if source == use.mount.source and use.slot <= max(replicas, 1):
                 placed.add(source)
             elif first is use:
+                self._check_outermost(use, copy, subpath)
                 del copies[copy.volume]
         for use, spec, new in pairs:
             self._check_readable(use.mount, new)
@@ -290,6 +306,15 @@ class Origin:
         for use, copy in copies.values():
             self._check_copy(use, copy, swarm)
         return list(copies.values())
+
+    def _check_outermost(self, use: Use, copy: Copy, subpath: str) -> None:
+        """A volume is copied from a writable mount of the whole folder."""
+        if subpath and is_folder_volume(copy.volume) and not copy.volume.endswith(FILE_SUFFIX):
+            target = use.mount.target
+            raise self.refuse(
+                f"{use.title} at {target} of {use.container.service} lies in a mounted folder that "
+                f"no container writes to, so that is not copied: list that folder in {BIND_KEY}"
+            )
 
     def _check_readable(self, mount: ComposeMount, new: api.Mount) -> None:
         """A container keeps a folder that has been moved, while its engine tells the former path."""

@@ -1,5 +1,6 @@
 """Decides the next version of a mounted folder, from the project's files and the volume's."""
 
+import dataclasses
 import hashlib
 import posixpath
 from collections.abc import Callable, Collection, Mapping
@@ -7,6 +8,7 @@ from dataclasses import dataclass, field
 
 import msgspec
 
+from swarmd.compose.project.mounts import Part
 from swarmd.model.storage.folders import FINDER_FILE
 from swarmd.model.storage.merge import (
     Entries,
@@ -45,6 +47,9 @@ class Scan:
     covered: Collection[str] = ()
     #: otherwise root only stands in for them, and the volume's owners stay
     has_owners: bool = True
+    #: the directories that tasks mount as subpaths, and so must find, with those above them.  Each is
+    #: as it is made if the volume has nothing there
+    mount_points: Entries = field(default_factory=dict)
 
     @property
     def has_files(self) -> bool:
@@ -71,6 +76,21 @@ class Update:
     declined: Collection[str] = ()
 
 
+def add_mount_points(scan: Scan, parts: Collection[Part], owner: tuple[int, int] | None) -> Scan:
+    """Note the directories that these parts need.  Compose makes a missing one for root."""
+    uid, gid = owner or (0, 0)
+    made = Entry(EntryKind.DIRECTORY, mode=0o755, uid=uid, gid=gid, origin=scan.origin)
+    unlisted = {*scan.databases, *scan.problems}
+    points = {}
+    for part in parts:
+        way = [part.subpath, *list_parents(part.subpath)]
+        entries = {path: scan.entries.get(path, made) for path in way}
+        is_plain = all(map(is_directory, entries.values())) and unlisted.isdisjoint([ROOT, *way])
+        if is_plain and not part.is_generated:
+            points |= entries
+    return dataclasses.replace(scan, mount_points=points)
+
+
 def select_within(paths: Collection[str], tops: Collection[str]) -> set[str]:
     """The paths at or below one of `tops`."""
     found = set(tops)
@@ -88,8 +108,9 @@ def plan_adoption(scan: Scan, state: FolderState, copied_checkout: str = "") -> 
     if copied_checkout and ROOT in entries:
         entries[ROOT] = replace(entries[ROOT], origin=_COPY_OF + copied_checkout)
     kept = tuple(sorted({*entries, *state.entries}))
-    version = FolderVersion(entries=entries, parent=state.version, kept=kept)
-    return Update(version=version if scan.has_files else None)
+    missing = {path: entry for path, entry in scan.mount_points.items() if path not in entries}
+    version = FolderVersion(entries=entries | missing, parent=state.version, kept=kept)
+    return Update(version=version if scan.has_files or missing else None)
 
 
 def plan_update(
@@ -106,10 +127,15 @@ def plan_update(
     wanted = {
         path: _carry_over(base.get(path), entry, scan) for path, entry in scan.entries.items()
     }
+    points = scan.mount_points
+    absent = points.keys() - inspect(points).keys() if points else set()
+    wanted |= {path: base[path] for path in points.keys() & base.keys() - wanted.keys()}
+    wanted |= {path: points[path] for path in absent if not is_directory(wanted.get(path))}
     unseen = select_within(base, [*scan.databases, *scan.problems, *scan.covered])
     unseen |= _find_finder_files(base, scan)
-    kept = select_within({*base, *wanted}, keep)
+    kept = select_within({*base, *wanted}, keep) - absent
     forced = select_within({*base, *wanted}, overwrite) - kept - unseen - {ROOT}
+    forced |= absent
     kept |= state.find_declined(wanted) - forced
     chosen = set(kept)
     # A user may clear out the local copy of data that now lives in the swarm.
@@ -147,7 +173,7 @@ def plan_update(
         is_read_only=is_read_only,
         declined=tuple(sorted(chosen & kept & differing)),
     )
-    is_needed = state.version or not all(map(is_directory, wanted.values()))
+    is_needed = state.version or absent or not all(map(is_directory, wanted.values()))
     return Update(
         version=version if is_needed and (wanted != base or forced) else None,
         merged=merge(settled, wanted, found, forced),

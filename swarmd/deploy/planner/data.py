@@ -6,30 +6,40 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from swarmd import compose
+from swarmd.compose.containers import volume_name
 from swarmd.compose.convert import IMAGE_LABEL
 from swarmd.compose.dialects.relations import list_required, name_in
 from swarmd.compose.notes import Remark
+from swarmd.compose.project.carry import carry_paths
 from swarmd.compose.project.data import Group, Swarm, groups, tied
+from swarmd.compose.project.deployed_mounts import DeployedMounts
 from swarmd.compose.project.finder_files import keep_finder_files
-from swarmd.compose.project.folders import FolderChooser
 from swarmd.compose.project.image_volumes import Paths, add_mounts, label_adopted
+from swarmd.compose.project.layout import decide_layout
 from swarmd.compose.project.mounts import (
     Carried,
     LocalFile,
-    carried,
-    find_covered,
+    Use,
+    find_covered_by_path,
     find_uses,
     name_anonymous_volume,
+    name_data_directory,
 )
+from swarmd.compose.project.path_facts import Disk
 from swarmd.compose.project.private_files import convert_private_configs
 from swarmd.compose.project.protection import keep_protection
+from swarmd.compose.project.trees import mount_devices
 from swarmd.compose.selection import only
+from swarmd.compose.unstartable import check_startable
 from swarmd.deploy.project import Project, confine, read_payload
 from swarmd.deploy.ship.platforms import architecture_of, node_platforms
 from swarmd.deploy.ship.recipes import recipes
 from swarmd.deploy.ship.steps import with_images
 from swarmd.errors import PreconditionError
 from swarmd.model.names import BUILT, NOT_BUILT, built_name
+
+#: Of a folder that Compose makes.
+_FOLDER_MODE = 0o755
 
 
 @dataclass(frozen=True, slots=True)
@@ -147,25 +157,26 @@ def plan_data(
 
     With `names` only those services are deployed, but each stays with the data of all.
     """
+    loaded = resolve_devices(project.name, loaded, swarm)
     grants = [node.get("Description", {}).get("Grants", []) for node in swarm.nodes.values()]
     selected = compose.within_grants(only(loaded, names) if names else loaded, lambda: grants)
     _check_dependencies(project.name, selected, loaded, swarm)
-    uses = find_uses(loaded)
-    for mounted in uses:
+    covered = find_covered_by_path(find_uses(loaded))
+    for mounted in covered:
         confine(project.root, mounted)
-
-    @functools.cache
-    def read_mount(mounted: str) -> list[LocalFile] | None:
-        return project.read_mount(mounted, find_covered(uses[mounted]))
-
-    has_volume = functools.partial(_has_data_directory, project.name, swarm)
-    chooser = FolderChooser(
-        project.name, swarm, read_mount, has_volume, project.is_file, project.is_private
+    check_startable(loaded)
+    disk = Disk(
+        look=lambda mounted: project.read_mount(mounted, covered[mounted]),
+        is_file=project.is_file,
+        is_private=project.is_private,
+        leads_out=project.leads_out,
     )
-    folders = list(chooser.choose(loaded))
+    has_volume = functools.partial(_has_data_directory, project.name, swarm)
+    layout = decide_layout(loaded, project.name, swarm, disk, has_volume)
+    choose_mode = functools.partial(_choose_mode, project, DeployedMounts(project.name, swarm))
 
     def make_plan(source: compose.Loaded) -> DataPlan:
-        files = carried(source, project.name, read_mount, has_volume, folders, project.is_private)
+        files = carry_paths(source, project.name, layout, project.is_private, choose_mode)
         kept = keep_finder_files(files.loaded, project.name, swarm.services)
         kept = convert_private_configs(kept, project.is_private)
         return DataPlan(
@@ -176,11 +187,30 @@ def plan_data(
     chosen = {name_in(project.name, name) for name in selected.model["services"]}
     whole = plan if selected.left_out == loaded.left_out else make_plan(loaded)
     specs = whole.specs(whole.files.loaded)
-    volumes = {folder.path for folder in whole.files.folders}
-    plan = replace(
-        plan, mounted={path: () if path in volumes else read_mount(path) or () for path in uses}
-    )
+    plan = replace(plan, mounted={path: layout.uploads.get(path, ()) for path in covered})
     return replace(plan, groups=groups(specs, swarm, chosen), whole=specs)
+
+
+def resolve_devices(stack: str, loaded: compose.Loaded, swarm: Swarm) -> compose.Loaded:
+    """See `mount_devices`.  A volume that exists stays, unless a data directory has taken its place."""
+
+    def stays(key: str) -> bool:
+        volume = loaded.model["volumes"][key]
+        name = volume_name(stack, key, volume)
+        directory = f"{stack}_{name_data_directory(loaded.folder, volume['device_path'])}"
+        is_replaced = not any(swarm.users(name)) and swarm.has_volume(directory)
+        return swarm.has_volume(name) and not is_replaced
+
+    return mount_devices(loaded, stays)
+
+
+def _choose_mode(project: Project, deployed: DeployedMounts, path: str, use: Use) -> int | None:
+    """The mode of an uploaded folder.  One that is deployed without gets none, to avoid a restart."""
+    mount = deployed.find_mount(use)
+    if not mount or mount["Type"] != "tmpfs":
+        return project.read_folder_mode(path) or _FOLDER_MODE
+    mode = mount.get("TmpfsOptions", {}).get("Mode")
+    return (project.read_folder_mode(path) or mode) if mode else None
 
 
 def _has_data_directory(stack: str, swarm: Swarm, volume: str) -> bool:

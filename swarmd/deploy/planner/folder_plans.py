@@ -2,11 +2,11 @@
 
 import re
 import shlex
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field
 
 from swarmd.compose.notes import Remark
-from swarmd.compose.project.mounts import BIND_KEY, Folder
+from swarmd.compose.project.mounts import BIND_KEY, Folder, Part
 from swarmd.compose.project.versions import Scan, Update
 from swarmd.errors import PreconditionError
 from swarmd.lib.golang import size_text
@@ -45,6 +45,7 @@ class FolderPlan:
     obstacle: str = ""
     #: for a new folder: the volume that a deployed service writes to in its place
     former_volume: str = ""
+    parts: Sequence[Part] = ()
 
     @property
     def needs_sending(self) -> bool:
@@ -100,6 +101,15 @@ def check_complete(item: FolderPlan) -> None:
         raise PreconditionError(f"{item.join([name])} cannot be sent ({reason}): {advice}")
 
 
+def describe_lacking(item: FolderPlan, parts: Collection[str]) -> str:
+    """The refusal of parts with a database, or with files that cannot be sent."""
+    return one_line(
+        f"volume {item.folder.volume} lacks {item.join(parts)}, which is a database or cannot be "
+        "read, and so is not sent: mount a named volume in its place, and fill that with `swarmd "
+        "volume import`"
+    )
+
+
 def describe_volume(item: FolderPlan) -> str:
     """The plan's line on the folder."""
     folder = item.folder
@@ -120,15 +130,29 @@ def describe_volume(item: FolderPlan) -> str:
     return Remark(line + more, f"{folder.shown} {label}{more}")
 
 
+def describe_parts(item: FolderPlan) -> Iterator[str]:
+    """Yield the plan's lines on the paths that share the folder's volume."""
+    if item.parts:
+        line = f"{item.folder.shown} shares its volume with {item.join([p.subpath for p in item.parts])}"
+        yield line if item.is_new else Remark(line)
+    if item.is_new and (names := [part.subpath for part in item.parts if part.is_generated]):
+        yield (
+            f"a service that starts earlier has to create {item.join(names)}, which this machine "
+            "lacks. If it is meant as an empty folder, create that here"
+        )
+
+
 def describe_exchange(folders: Collection[Folder]) -> Iterator[str]:
     """Yield warnings for those of these new volumes that may be meant as folders of the host."""
     shown = [folder.shown for folder in folders if not folder.file_name]
-    if names := ", ".join(name for name in shown if name[0] == "." and _FOR_EXCHANGE.search(name)):
+    if names := ", ".join(
+        name for name in shown if name[:2] == "./" and _FOR_EXCHANGE.search(name)
+    ):
         yield one_line(
             f"The host will not share its files in {names} with the tasks. If it must, add "
             f"`{BIND_KEY}: [{names}]` at the top of the Compose file"
         )
-    if names := ", ".join(name for name in shown if name[0] == "~"):
+    if names := ", ".join(name for name in shown if name.startswith(("~", "../"))):
         yield one_line(
             f"Empty volumes stand for {names}. To mount a node's folder, write its absolute path"
         )

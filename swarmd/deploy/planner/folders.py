@@ -14,7 +14,14 @@ from swarmd.compose.dialects.relations import name_in
 from swarmd.compose.project.data import Group
 from swarmd.compose.project.folders import find_owner, mount_versions
 from swarmd.compose.project.mounts import Folder
-from swarmd.compose.project.versions import Scan, Update, plan_adoption, plan_update
+from swarmd.compose.project.versions import (
+    Scan,
+    Update,
+    add_mount_points,
+    plan_adoption,
+    plan_update,
+    select_within,
+)
 from swarmd.deploy.folder_scans import scan_folder
 from swarmd.deploy.planner.data import DataPlan
 from swarmd.deploy.planner.facts import Facts
@@ -25,7 +32,9 @@ from swarmd.deploy.planner.folder_plans import (
     describe_changes,
     describe_conflicts,
     describe_exchange,
+    describe_lacking,
     describe_omissions,
+    describe_parts,
     describe_volume,
 )
 from swarmd.errors import InvalidArgumentError, PreconditionError
@@ -104,13 +113,17 @@ class FolderPlanner:
         owner = find_owner(plan.files.loaded, plan.stack, folder) if plan.root else None
         read = plan.project.scan if plan.project else partial(scan_folder, self._project)
         swarm = self._swarm
-        scan = read(folder, owner)
+        parts = plan.files.parts.get(folder.volume, ())
+        scan = read(folder, owner, [part.subpath for part in parts])
+        if scan and parts and folder.volume not in self._adopted:  # Compose has made its own
+            scan = add_mount_points(scan, parts, owner)
         group = find_group(plan.groups, folder)
         deployed = self._list_deployed_versions(folder.volume)
         item = FolderPlan(
             folder=folder,
             scan=scan or Scan(),
             owner=owner,
+            parts=parts,
             is_new=not (folder.volume in self._adopted or swarm.has_volume(folder.volume)),
             node_id=group.node_id if group else "",
             version=max(deployed.values(), default=""),
@@ -122,7 +135,7 @@ class FolderPlanner:
             check_complete(item)
             item.is_seeded = not item.obstacle and _needs_seed(scan)
         has_store = item.version or (not deployed and swarm.copies(folder.volume + STORE_SUFFIX))
-        if not (scan.has_files or has_store) or (item.obstacle and not item.is_new):
+        if not (scan.has_files or parts or has_store) or (item.obstacle and not item.is_new):
             if group and item.obstacle and not deployed and (has_store or swarm.takes_folders()):
                 item.version = UNKNOWN_VERSION  # the node would mistake no version for a rollback
             return item
@@ -130,6 +143,7 @@ class FolderPlanner:
             item.state = self.facts.fetch_folder_state(folder.volume, item.node_id)
         if folder.volume in self._adopted:  # a volume from an earlier take-over is set aside
             item.state = FolderState(stored=item.state.stored)
+        self._check_parts(item)
         item.update = self._plan_update(item)
         if version := item.update.version:
             version = msgspec.structs.replace(version, follows_unversioned="" in deployed.values())
@@ -138,6 +152,16 @@ class FolderPlanner:
         elif item.state.version or item.version not in item.state.stored:
             item.version = item.state.version
         return item
+
+    def _check_parts(self, item: FolderPlan) -> None:
+        """Refuse a part that no version can bring, unless the volume has it."""
+        unsent = [*item.scan.databases, *item.scan.problems]
+        names = select_within([part.subpath for part in item.parts], unsent)
+        if names and item.node_id and not (item.is_new or item.folder.volume in self._adopted):
+            query = FolderQuery(paths=tuple(sorted(names)), is_read_only=True)
+            found = self.facts.inspect_folder(item.folder.volume, item.node_id, query)
+            if lacking := names - found.keys():
+                raise PreconditionError(describe_lacking(item, lacking))
 
     def _plan_update(self, item: FolderPlan) -> Update:
         folder = item.folder
@@ -209,6 +233,7 @@ class FolderPlanner:
         """Yield the plan as lines for the user."""
         for item in self.items:
             yield describe_volume(item)
+            yield from describe_parts(item)
             yield from (f"  {line}" for line in describe_changes(item))
 
     def list_warnings(self) -> Iterator[str]:

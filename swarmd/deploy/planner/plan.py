@@ -29,6 +29,7 @@ from swarmd.compose.project.risks import (
 )
 from swarmd.compose.project.shared_networks import SharedNetworks, plan_shared_networks
 from swarmd.compose.project.tasks import check_data_nodes, choose_proxy_node
+from swarmd.compose.project.trees import find_roots
 from swarmd.compose.project.versions import name_checkout
 from swarmd.compose.selection import chosen, only
 from swarmd.deploy.messages import SILENT, Messages, record_warnings
@@ -363,9 +364,12 @@ def _fit_reservations(data: DataPlan) -> DataPlan:
 def _name_checkouts(take_over: TakeOver) -> dict[str, str]:
     origin = take_over.origin
     loaded = take_over.loaded
+    roots = find_roots(loaded)
+    # The outermost folder of a volume comes last, and so names it.
+    uses = sorted(origin.list_uses(loaded.model["services"]), key=lambda u: -len(u.mount.source))
     return {
-        origin.name_volume(loaded, use): name_checkout(origin.host, use.mount.source)
-        for use in origin.list_uses(loaded.model["services"])
+        origin.name_volume(loaded, use, roots): name_checkout(origin.host, use.mount.source)
+        for use in uses
     }
 
 

@@ -201,13 +201,17 @@ def test_a_deployed_group_keeps_its_owner_and_asks_no_node(tmp_path: Path) -> No
         ("volumes: [old:/d, older:/e]", swarm(), "the external volume old, nor older: run"),
         ("volumes: [/srv/media:/d]", swarm(), "/srv/media is another directory on each node"),
         ("volumes: [one:/d], deploy: {mode: replicated-job}", swarm(), "cannot be kept with s_one"),
-        ("volumes: [../missing:/d]", swarm(), "../missing is outside the project"),
+        ("volumes: ['../missing:/d:ro']", swarm(), "../missing is outside the project"),
         (r"volumes: ['.\conf:/c']", swarm(), "a path of Windows"),
         (r"volumes: ['C:\conf:/c:ro']", swarm(), "a path of Windows"),
         ("volumes: [one:/d, two:/d/]", swarm(), "two mounts are at /d"),
         ("volumes: [one:data]", swarm(), '"data" is no absolute path in the container'),
         ("volumes: ['d:/data']", swarm(), "give the volume a longer name"),
-        ("volumes: [./data:/d, ./data/in:/e]", swarm(), "./data/in overlaps the data directory"),
+        (
+            "volumes: [./data:/d, ./data/in:/e]",
+            swarm(),
+            "./data/in .* lies in ./data .* older swarmd",
+        ),
         ("volumes: [./empty.json:/d]", swarm(), "seems to be for the service to write to"),
         ("volumes: [./db:/d]", swarm(), "./db/a.db seems to be for the service to write to"),
         ("volumes: ['./huge:/d:ro']", swarm(), "./huge is too large to upload"),
@@ -243,7 +247,8 @@ def test_files_are_uploaded_read_only_and_private_ones_as_secrets(tmp_path: Path
 
     assert targets(found["Configs"]) == {"/etc/a.conf": 0o444, "/www/in/b": 0o444}
     assert targets(found["Secrets"]) == {"/www/x.key": 0o400}
-    assert found["Mounts"][0] == {"Type": "tmpfs", "Target": "/www", "ReadOnly": True}
+    empty = {"Type": "tmpfs", "Target": "/www", "ReadOnly": True, "TmpfsOptions": {"Mode": 0o755}}
+    assert found["Mounts"][0] == empty
     assert "  ./site/x.key" in list(plan.lines())
     assert not plan.groups
 

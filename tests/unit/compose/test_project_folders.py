@@ -45,7 +45,9 @@ def plan(folder: Path, mounts: str, keys: str, engine: str = "28.5", **others: s
         ("./src:/c:ro", SPREAD, "./src"),
         ("./src:/c:ro /c/modules", SPREAD, ""),
         ("./conf:/c ./conf/logs:/c/logs", "", "./conf ./conf/logs"),
-        ("./conf:/c ./conf/a:/d", "", ""),
+        ("./conf:/c ./conf/a:/d", "", "./conf"),
+        ("./conf:/c ./conf/a:/d", GLOBAL, ""),
+        ("../rows:/c", "", "../rows"),
         (".:/c ./app.ini:/d", "", "."),
     ],
 )
@@ -63,7 +65,7 @@ def test_a_path_is_a_volume_if_it_is_written_or_large(
         ("./conf:/c:rw", GLOBAL, "remove its deploy.mode"),
         ("./src:/c:ro", GLOBAL, "too large"),
         ("./app.ini:/c:rw", "", "engine of n1 is older than 26"),
-        ("./src:/c ./src/modules:/d", "", "overlaps"),
+        ("./src:/c ./src/modules:/d", "", "lies in ./src .* older than 26"),
     ],
 )
 def test_an_unsupported_mount_is_refused(

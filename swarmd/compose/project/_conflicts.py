@@ -1,0 +1,110 @@
+"""Says why two paths of one tree do not show the same files, with their lines and a remedy."""
+
+import posixpath
+from dataclasses import replace
+
+from swarmd.compose.errors import ComposeError
+from swarmd.compose.load import Loaded
+from swarmd.compose.notes import Note, Severity
+from swarmd.compose.project._ties import Obstacle
+from swarmd.compose.project.mounts import Use, get_target, show_path
+from swarmd.compose.project.trees import Tree
+
+
+def refuse_part(
+    loaded: Loaded, tree: Tree, obstacle: Obstacle, *, may_nest: bool = False
+) -> ComposeError:
+    """For a path that cannot be a subpath.  With `may_nest`, a volume of its own would do too."""
+    text = f"{_describe_nesting(loaded, tree)}, and cannot share its volume, because {obstacle}"
+    return tree.uses[0].at.refusal(f"{text}. Or {_advise(loaded, tree)}" if may_nest else text)
+
+
+def refuse_own_volume(loaded: Loaded, tree: Tree) -> ComposeError:
+    """For a path with data of its own, in a folder that would not show that."""
+    return _find_use(tree).at.refusal(
+        f"{_describe_nesting(loaded, tree)}, but has its data in a volume of its own. So that "
+        f"both show the same files, {_advise(loaded, tree)}"
+    )
+
+
+def refuse_copy(loaded: Loaded, tree: Tree, root: Tree) -> ComposeError:
+    """For a path that takes writes, in a folder that can only be uploaded."""
+    return _find_use(tree).at.refusal(
+        f"{_describe_nesting(loaded, tree)}, and takes writes that the upload of "
+        f"{show_path(loaded, root.path)}, outside the project, would lack: {_advise(loaded, tree)}"
+    )
+
+
+def refuse_inside_file(loaded: Loaded, tree: Tree) -> ComposeError:
+    """For a path that no disk can have."""
+    return _find_use(tree).at.refusal(
+        f"{_describe_nesting(loaded, tree)}, which is a file: correct one of the paths"
+    )
+
+
+def refuse_unknown_kind(loaded: Loaded, tree: Tree) -> ComposeError:
+    """For a missing path that an earlier service may create."""
+    return tree.uses[0].at.refusal(
+        f"{_describe_nesting(loaded, tree)}, and is missing here, so nothing tells whether it is a "
+        "file or a folder: create an empty one of that kind"
+    )
+
+
+def note_own_volume(loaded: Loaded, tree: Tree, root: Tree) -> Note:
+    """For two folders of one service that stay apart."""
+    inner = tree.name if tree.name.startswith("~") else show_path(loaded, tree.path)
+    outer = root.name if root.name.startswith("~") else show_path(loaded, root.path)
+    why = f"{inner} is a volume of its own, whose files {outer} does not show"
+    return tree.uses[0].at.remark(Severity.DIFFERENT, why)
+
+
+def note_copy(loaded: Loaded, tree: Tree, reason: Obstacle | str) -> Note:
+    """For a file that is sent, although a service may write to it through a volume."""
+    *_, root = tree.list_outer()
+    text = (
+        f"{show_path(loaded, tree.path)} is a copy from this machine, without what services write "
+        f"to {show_path(loaded, root.path)}, because {reason}"
+    )
+    has_remedy = isinstance(reason, Obstacle)
+    text += ". Once deployed, it stays a copy until `down`" if has_remedy else ""
+    return replace(tree.uses[0].at.remark(Severity.DIFFERENT, text), has_remedy=has_remedy)
+
+
+def _describe_nesting(loaded: Loaded, tree: Tree) -> str:
+    assert tree.outer is not None
+    return f"{_describe_path(loaded, tree)} lies in {_describe_path(loaded, tree.outer)}"
+
+
+def _describe_path(loaded: Loaded, tree: Tree) -> str:
+    shown = show_path(loaded, tree.path)
+    return f"{shown} ({_name_line(tree.uses[0])})" if tree.uses else f"{shown} (mounted earlier)"
+
+
+def _name_line(use: Use) -> str:
+    """The line of the mount itself, if its list shows it plainly, or else that of the list."""
+    at = use.at
+    entries: object = at.document.values
+    for key in at.path:
+        entries = entries.get(key) if isinstance(entries, dict) else None
+    for index, entry in enumerate(entries if isinstance(entries, list) else ()):
+        words = [entry.get("target")] if isinstance(entry, dict) else str(entry).split(":")[1:]
+        if use.mount.get("target") in words:
+            at = use.at / index
+    return f"{at.document.name}:{at.document.line(at.path)}"
+
+
+def _find_use(tree: Tree) -> Use:
+    return next(use for inner in tree.walk() for use in inner.uses)
+
+
+def _advise(loaded: Loaded, tree: Tree) -> str:
+    """A path that is mounted at its own place in each folder around it needs no common volume."""
+    source = tree.name if tree.name.startswith("~") else show_path(loaded, tree.path)
+    steps = []
+    for outer in tree.list_outer():
+        for use in outer.uses:
+            target = posixpath.join(get_target(use.mount), posixpath.relpath(tree.path, outer.path))
+            if target not in map(get_target, use.service["volumes"]):
+                mode = ":ro" if use.mount.get("read_only") else ""
+                steps.append(f"`{source}:{target}{mode}` to the volumes of {use.name}")
+    return f"add {', and '.join(steps)}" if steps else f"mount {source} as before"

@@ -1,0 +1,99 @@
+"""Tells whether services can stay with a volume on one node, and mount a subpath of it."""
+
+import functools
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple
+
+from swarmd.compose import model
+from swarmd.compose.dialects.relations import name_in
+from swarmd.compose.project.data import Swarm
+from swarmd.compose.project.folders import SUBPATH_ENGINE
+from swarmd.compose.project.mounts import Use
+from swarmd.model.settings import CANARY, MOVE_AFTER, STICKY, is_autoscaled, move_after
+from swarmd.model.storage.volumes import SHARED_HOME, home_slot
+
+
+class Obstacle(NamedTuple):
+    """Why a path cannot be in a volume."""
+
+    cause: str
+    remedy: str
+
+    def __str__(self) -> str:
+        return f"{self.cause}: {self.remedy}"
+
+
+class Ties:
+    """Answers for the services of one project."""
+
+    def __init__(self, stack: str, swarm: Swarm) -> None:
+        self._stack = stack
+        self._swarm = swarm
+        #: by service: see `_name_mobility`
+        self._mobility: dict[str, str] = {}
+
+    def explain_mobility(self, uses: Iterable[Use]) -> Obstacle | None:
+        """Why one of these services has no single home."""
+        for use in uses:
+            if use.name not in self._mobility:
+                self._mobility[use.name] = _name_mobility(use.service)
+            if key := self._mobility[use.name]:
+                return Obstacle(f"{use.name} cannot stay with a volume", f"remove its {key}")
+        return None
+
+    def explain_no_volume(self, uses: Iterable[Use]) -> Obstacle | None:
+        """Why these services cannot have a volume with the project's files."""
+        if obstacle := self.explain_mobility(uses):
+            return obstacle
+        if not self._swarm.takes_folders():
+            return Obstacle("a node has an older swarmd", "upgrade all nodes")
+        return None
+
+    def explain_no_subpath(self, remedy: str) -> Obstacle | None:
+        """Why a node could not mount a subpath."""
+        cause = f"the engine of {self._old_node} is older than {SUBPATH_ENGINE}"
+        return Obstacle(cause, remedy) if self._old_node else None
+
+    @functools.cached_property
+    def _old_node(self) -> str:
+        for key, node in self._swarm.nodes.items():
+            version = node.get("Description", {}).get("Engine", {}).get("EngineVersion", "")
+            if (major := version.partition(".")[0]).isdecimal() and int(major) < SUBPATH_ENGINE:
+                return self._swarm.names({key})
+        return ""
+
+    def are_apart(self, uses: Sequence[Use]) -> bool:
+        """Whether the services' homes or constraints may not allow one node for all."""
+        homes = set[str]()
+        constraints = set()
+        for use in uses:
+            name = name_in(self._stack, use.name)
+            labels = self._swarm.services[name]["Labels"] if name in self._swarm.services else {}
+            homes |= self._swarm.homes(home_slot(labels, name, 1)[0])
+            placement = use.service.get("deploy", {}).get("placement", {})
+            constraints.add(frozenset(placement.get("constraints", ())))
+        return len(homes) > 1 or len(constraints - {frozenset()}) > 1
+
+
+def is_spread(service: model.Service) -> bool:
+    """Whether it is meant to run on several nodes."""
+    deploy = service.get("deploy", {})
+    labels = deploy.get("labels", {})
+    return deploy.get("replicas", 1) > 1 or is_autoscaled(labels) or bool(labels.get(CANARY))
+
+
+def _name_mobility(service: model.Service) -> str:
+    """The key that keeps the service from having one home; empty if there is none."""
+    deploy = service.get("deploy", {})
+    labels = deploy.get("labels", {})
+    configs = (deploy.get("update_config"), deploy.get("rollback_config"))
+    starts_first = any(config and config.get("order") == "start-first" for config in configs)
+    reasons = {
+        "deploy.mode": deploy.get("mode", "replicated") != "replicated",
+        f"label {STICKY}": labels.get(STICKY) == "no",
+        f"label {MOVE_AFTER}": move_after(labels),
+        f"label {SHARED_HOME}": labels.get(SHARED_HOME),
+        "`per: slot`": any("per" in mount for mount in service.get("volumes", ())),
+        "order start-first": starts_first and deploy.get("replicas", 1) == 1,
+    }
+    return next((what for what, applies in reasons.items() if applies), "")

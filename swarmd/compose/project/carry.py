@@ -1,0 +1,217 @@
+"""Rewrites a project's mounts as `layout` has decided, so that none needs the client's machine.
+
+An upload is a config for each file, or a secret if that is not world-readable.  It is read-only, so
+a write fails and is not lost.  An anonymous volume gets a name, because it has to outlast its task.
+"""
+
+import copy
+import posixpath
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
+from typing import cast
+
+from swarmd.compose import model
+from swarmd.compose.generated import get_key_name
+from swarmd.compose.load import Loaded
+from swarmd.compose.notes import Remark, Severity
+from swarmd.compose.payloads import SECTIONS, Section
+from swarmd.compose.project.layout import InVolume, Layout
+from swarmd.compose.project.mounts import (
+    EMPTY_MOUNT,
+    FOR_DATA,
+    Carried,
+    Folder,
+    LocalFile,
+    Use,
+    classify_upload,
+    find_uses,
+    get_target,
+    list_ancestors,
+    list_uses,
+    name_anonymous_volume,
+    name_upload,
+    show_path,
+)
+from swarmd.compose.project.trees import mount_payload
+from swarmd.lib.golang import size_text
+from swarmd.model.deployment.project import COMPOSE
+from swarmd.model.storage.folders import STORE_SUFFIX
+from swarmd.model.storage.writers import is_within
+
+#: A config cannot be empty, but its template can expand to nothing.
+_NOTHING = b'{{""}}'
+_FOR_WRITES = "If the service writes there, add :rw"
+
+
+def carry_paths(
+    loaded: Loaded,
+    stack: str,
+    layout: Layout,
+    is_private: Callable[[str], bool] = lambda _path: False,
+    choose_mode: Callable[[str, Use], int | None] = lambda _path, _use: None,
+) -> Carried:
+    """Apply the layout of a project to all or some of its services.
+
+    `choose_mode` gives the mode of an uploaded folder for one mount; None leaves it to the engine.
+    """
+    loaded = replace(loaded, model=copy.deepcopy(loaded.model))
+    return _Carrier(loaded, stack, is_private, choose_mode).carry(layout)
+
+
+class _Carrier:
+    """Changes its model in place; lives for one call."""
+
+    def __init__(
+        self,
+        loaded: Loaded,
+        stack: str,
+        is_private: Callable[[str], bool],
+        choose_mode: Callable[[str, Use], int | None],
+    ) -> None:
+        self._loaded = loaded
+        self._stack = stack
+        self._is_private = is_private
+        self._choose_mode = choose_mode
+        self._folder = posixpath.normpath(loaded.folder)
+        self._data: dict[str, bytes] = {}
+        self._lines: list[str] = []
+        self._notes = list(loaded.notes)
+        #: by the name of its volume
+        self._folders: dict[str, Folder] = {}
+
+    def carry(self, layout: Layout) -> Carried:
+        services = self._loaded.model["services"]
+        paths = find_uses(self._loaded)
+        for use in list_uses(self._loaded):
+            if use.mount.get("type") == "volume" and not use.mount.get("source"):
+                self._name_volume(use)
+        for path, uses in paths.items():
+            if place := layout.mounts.get(path):
+                self._note_private(place.folder, uses[0])
+                for use in uses:
+                    self._mount_volume(use.mount, place)
+        for section in SECTIONS.values():
+            self._share_payloads(section, layout)
+        self._upload_all(
+            {path: uses for path, uses in paths.items() if path not in layout.mounts}, layout
+        )
+        notes = (*self._notes, *(note for note in layout.notes if note.service in services))
+        parts = {name: layout.parts[name] for name in self._folders if name in layout.parts}
+        loaded = replace(self._loaded, notes=notes)
+        return Carried(loaded, self._data, self._lines, list(self._folders.values()), parts)
+
+    def _name_volume(self, use: Use) -> None:
+        deploy = use.service.get("deploy", {})
+        target = use.mount.get("target", "")
+        if deploy.get("replicas", 1) > 1 or deploy.get("mode", "replicated") != "replicated":
+            why = f"each new task gets an empty volume at {target}: name it to keep its data"
+            if deploy.get("labels", {}).get(COMPOSE) != "yes":  # else see `image_volumes`
+                self._notes.append(use.at.remark(Severity.DIFFERENT, why))
+        elif not use.mount.get("read_only"):
+            volume = name_anonymous_volume(use.name, target)
+            self._loaded.model["volumes"][volume] = {}
+            use.mount["source"] = volume
+
+    def _note_private(self, folder: Folder, use: Use) -> None:
+        if self._is_private(folder.path):
+            why = (
+                f"{folder.shown} has the given variables, and stays in the unencrypted volume "
+                f"{folder.volume}, which may hold the service's writes. If it is only read, write "
+                f":ro to make it a secret, and then remove that volume and {folder.volume}"
+                f"{STORE_SUFFIX}"
+            )
+            self._notes.append(use.at.remark(Severity.DIFFERENT, why))
+
+    def _mount_volume(self, mount: model.Mount, place: InVolume) -> None:
+        volume = place.folder.volume.removeprefix(f"{self._stack}_")
+        self._folders[place.folder.volume] = place.folder
+        self._loaded.model["volumes"][volume] = {}
+        mount.pop("bind", None)
+        mount.update({"type": "volume", "source": volume})
+        if place.subpath:
+            mount["volume"] = {"subpath": place.subpath, "nocopy": True}
+
+    def _share_payloads(self, section: Section, layout: Layout) -> None:
+        """Mount the secrets or configs whose files are in a volume, and do not create them."""
+        shared = set()
+        for service in self._loaded.model["services"].values():
+            kept = []
+            for reference in service.get(section, ()):
+                mount = mount_payload(self._loaded, section, reference)
+                if place := layout.payloads.get(mount.get("source", "")):
+                    self._mount_volume(mount, place)
+                    service.setdefault("volumes", []).append(mount)
+                    shared.add(reference["source"])
+                else:
+                    kept.append(reference)
+            if section in service:
+                service[section] = kept
+        declared = self._loaded.model[section]
+        for name in shared - {get_key_name(entry) for entry in declared.values()}:
+            del declared[name]
+
+    def _upload_all(self, paths: Mapping[str, Sequence[Use]], layout: Layout) -> None:
+        services = self._loaded.model["services"]
+        targets = {name: _list_targets(service) for name, service in services.items()}
+        for path, uses in paths.items():
+            self._describe_upload(path, layout.uploads[path], uses)
+            for use in uses:
+                self._upload(path, layout.uploads[path], use, targets[use.name])
+        for service in services.values():
+            if "volumes" in service:
+                service["volumes"] = [mount for mount in service["volumes"] if mount]
+
+    def _describe_upload(self, path: str, files: Sequence[LocalFile], uses: Sequence[Use]) -> None:
+        shown = show_path(self._loaded, path)
+        if not files:
+            self._lines.append(f"{shown} {EMPTY_MOUNT}")
+            return
+        is_open = is_within(path, self._folder) and not self._is_private(path)
+        is_open = is_open and not any(use.mount.get("read_only") is False for use in uses)
+        is_written = not all(use.mount.get("read_only") for use in uses)
+        advice = f". {_FOR_WRITES if is_open else FOR_DATA}; if not, add :ro" if is_written else ""
+        size = size_text(sum(len(file.data) for file in files))
+        line = f"{shown} is uploaded ({size}), and is read-only{advice}"
+        self._lines.append(line if advice else Remark(line, "uploaded, and read-only", shown))
+        self._lines += [Remark(f"  {shown}/{file.name}") for file in files if file.name]
+
+    def _upload(self, path: str, files: Sequence[LocalFile], use: Use, taken: set[str]) -> None:
+        """`taken` are the targets of the service.  The mount of a single file is left empty."""
+        target = get_target(use.mount)
+        for file in files:
+            place = posixpath.normpath(posixpath.join(target, file.name))
+            around = (other for other in (place, *list_ancestors(place)) if other in taken)
+            if next(around, target) == target:
+                self._add(use.service, posixpath.join(path, file.name).rstrip("/"), file, place)
+        is_folder = not files or files[0].name
+        mode = self._choose_mode(path, use) if is_folder else None
+        cast("dict[str, object]", use.mount).clear()
+        if is_folder:
+            # It hides what the image has there, and takes no writes.
+            use.mount.update({"type": "tmpfs", "target": target, "read_only": True})
+        if mode is not None:
+            use.mount["tmpfs"] = {"mode": mode}
+
+    def _add(self, service: model.Service, path: str, file: LocalFile, target: str) -> None:
+        kind = classify_upload(file)
+        name = name_upload(self._stack, self._folder, path)
+        self._data[path] = file.data or _NOTHING
+        entry: model.FileObject = (
+            {"file": path} if file.data else {"file": path, "template_driver": "golang"}
+        )
+        self._loaded.model[SECTIONS[kind]][name] = entry
+        use: model.Reference = {"source": name, "target": target}
+        if kind == "secret":
+            use |= {"uid": str(file.uid), "gid": str(file.gid), "mode": file.mode & 0o550}
+        else:
+            use["mode"] = 0o555 if file.mode & 0o100 else 0o444
+        service.setdefault(SECTIONS[kind], []).append(use)
+
+
+def _list_targets(service: model.Service) -> set[str]:
+    """Where it has mounts, secrets and configs."""
+    payloads = (use for section in SECTIONS.values() for use in service.get(section, ()))
+    return {
+        *map(get_target, service.get("volumes", ())),
+        *(use.get("target", "") for use in payloads),
+    }

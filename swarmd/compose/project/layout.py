@@ -1,0 +1,322 @@
+"""Decides once for each tree of a project's paths whether it is sent, shared or kept as data.
+
+    kept as data   the outermost path becomes a volume
+    shared         the paths inside it are *parts* of that volume, and are mounted as subpaths
+    sent           each path is a read-only copy: an upload, or a volume if it is too large for one
+
+**Invariant: what a service can write at a path, every service that names this path sees.**  So a tree
+with a written volume has no second one, and no copy.  Only a single file may stay a copy, and then
+the plan says so.  Any other tree is refused, with the lines of both paths.
+
+**Data never changes its volume, and a deployed copy stays one.**  A path that has a volume keeps it,
+also if the folder around it is mounted later, or no longer.  A new client thus restarts nothing.
+
+A volume takes writes and may be large, but it keeps its services on one node.  So a tree that can be
+uploaded is sent where nothing shows that it is written, and where that tie would cost much.
+"""
+
+import functools
+import itertools
+import posixpath
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from swarmd.compose.load import Loaded
+from swarmd.compose.notes import Note
+from swarmd.compose.project import _conflicts
+from swarmd.compose.project._ties import Obstacle, is_spread
+from swarmd.compose.project.data import Swarm
+from swarmd.compose.project.mounts import Folder, LocalFile, Part, Use, list_ancestors, show_path
+from swarmd.compose.project.path_facts import Disk, PathFacts
+from swarmd.compose.project.trees import Tree, find_hidden, gather_paths, group_paths
+from swarmd.compose.selection import chosen
+
+
+class InVolume(NamedTuple):
+    """Where the services find a path that is kept or shared."""
+
+    folder: Folder
+    #: empty for the whole volume
+    subpath: str
+
+
+@dataclass(frozen=True, slots=True)
+class Layout:
+    """What becomes of all paths of a project."""
+
+    #: the volumes
+    folders: list[Folder] = field(default_factory=list)
+    #: by the name of a volume
+    parts: dict[str, list[Part]] = field(default_factory=dict)
+    #: by mounted path
+    mounts: dict[str, InVolume] = field(default_factory=dict)
+    #: by the file of secrets or configs.  The others stay secrets and configs
+    payloads: dict[str, InVolume] = field(default_factory=dict)
+    #: by mounted path; no files for an empty directory
+    uploads: dict[str, Sequence[LocalFile]] = field(default_factory=dict, repr=False)
+    notes: list[Note] = field(default_factory=list)
+
+
+def decide_layout(
+    loaded: Loaded, stack: str, swarm: Swarm, disk: Disk, has_volume: Callable[[str], bool]
+) -> Layout:
+    """Decide on the whole project.  Raises ComposeError.
+
+    `has_volume` takes a volume's full name, and may raise if a silent node could have it.
+    """
+    return _Decider(loaded, PathFacts(loaded, stack, swarm, disk, has_volume)).decide()
+
+
+class _Decider:
+    """Fills one layout; lives for one call."""
+
+    def __init__(self, loaded: Loaded, facts: PathFacts) -> None:
+        self._loaded = loaded
+        self._facts = facts
+        self._layout = Layout()
+        #: a path → the folder around it whose volume has its files already
+        self._holders: dict[Tree, Tree] = {}
+        self._list_awaited = functools.cache(
+            lambda name: chosen(loaded, [name], with_dependencies=True) - {name}
+        )
+
+    def decide(self) -> Layout:
+        paths = gather_paths(self._loaded)
+        folders = {tree.path: tree for tree in paths if not tree.is_payload}
+        for tree in paths:
+            if holder := self._find_holder(tree, folders):
+                self._holders[tree] = folders[holder.path] = holder
+        unmounted = [tree for tree in folders.values() if not tree.uses]
+        roots = group_paths([*paths, *unmounted], self._holders)
+        holders = set(self._holders.values())
+        while roots:
+            roots = [
+                apart
+                for root in roots
+                if not root.is_payload
+                for apart in self._decide_tree(root, holders)
+            ]
+        return self._layout
+
+    def _find_holder(self, tree: Tree, folders: Mapping[str, Tree]) -> Tree | None:
+        """The folder around it whose volume has its files, even if no service mounts that now."""
+        facts = self._facts
+        names = itertools.takewhile(lambda name: not name.endswith(".."), list_ancestors(tree.name))
+        around = [
+            folders.get(path) or Tree(path, name)
+            for path, name in zip(list_ancestors(tree.path), names, strict=False)
+        ]
+        for outer in around:
+            if facts.is_deployed_part(tree, outer):
+                return outer
+        if facts.is_deployed(tree) or (tree.is_written and facts.has_own_volume(tree)):
+            return None
+        may_be_data = tree.find_explicit() or (tree.is_written and not facts.is_file(tree))
+        if not may_be_data and facts.has_content(tree):
+            # It is meant as a copy, unless a service of another profile writes around it.
+            around = [outer for outer in around if self._loaded.left_out and not outer.uses]
+        holder = next(filter(facts.has_folder_volume, around), None)
+        return None if holder and facts.explain_no_part(tree) else holder
+
+    def _decide_tree(self, root: Tree, holders: set[Tree]) -> list[Tree]:
+        """Decide on it, and return the trees inside that stay apart."""
+        members = [tree for tree in root.walk() if not tree.is_payload]
+        is_costly = functools.cache(lambda: self._is_costly(members))
+        for tree in members:
+            is_written = tree.is_written and not (members[1:] and self._is_settled(tree))
+            if tree in holders or (is_written and self._takes_writes(tree, root, is_costly)):
+                if not self._facts.can_be_volume(root):
+                    raise _conflicts.refuse_copy(self._loaded, tree, root)
+                return self._share(root, holders)
+        for tree in members:
+            if self._facts.needs_volume(tree):
+                self._add_volume(tree, [], is_written=False)
+            else:
+                self._send(tree)
+        return []
+
+    def _is_settled(self, tree: Tree) -> bool:
+        """A nested path that is deployed as an upload stays one, until it is mounted with `:rw`."""
+        facts = self._facts
+        is_upload = facts.is_upload(tree) and not facts.has_own_volume(tree)
+        return is_upload and not tree.find_explicit() and facts.can_upload(tree)
+
+    def _is_costly(self, members: Sequence[Tree]) -> bool:
+        """Whether one volume for these paths is impossible, or would take services off their nodes."""
+        uses = [use for tree in members for use in tree.uses]
+        if members[1:] and any(map(self._facts.explain_no_part, members)):
+            return True
+        return any(is_spread(use.service) for use in uses) or self._facts.ties.are_apart(uses)
+
+    def _takes_writes(self, tree: Tree, root: Tree, is_costly: Callable[[], bool]) -> bool:
+        """Whether a path with a writable mount needs a volume, or is worth one."""
+        facts = self._facts
+        if facts.has_own_volume(tree) or not facts.has_content(tree):
+            return True
+        if not (facts.is_inside(tree) and facts.can_upload(tree)):
+            return facts.needs_volume(tree)
+        if explicit := tree.find_explicit():
+            return self._honours_rw(tree, explicit)
+        if facts.is_private(tree) or facts.explain_no_volume(tree) or facts.explain_no_volume(root):
+            return False
+        if facts.has_database(tree):
+            return True
+        is_likely = not facts.is_public_text(tree) or (tree is root and facts.has_other_data(tree))
+        return is_likely and not (facts.is_upload(tree) or is_costly())
+
+    def _honours_rw(self, tree: Tree, use: Use) -> bool:
+        """Whether `:rw` makes it a volume.  If it cannot, only a deployed upload is not refused."""
+        obstacle = self._facts.explain_no_volume(tree)
+        if obstacle and self._facts.is_upload(tree):
+            return False
+        shown = show_path(self._loaded, tree.path)
+        if self._facts.is_private(tree):
+            raise use.at.refusal(
+                f"{shown} has the given variables, so it is a secret and cannot take "
+                "writes: write :ro. If the service must change it, let it copy the file first"
+            )
+        if obstacle:
+            raise use.at.refusal(
+                f"{shown} cannot take writes, because {obstacle}. If it is only read, write :ro"
+            )
+        return True
+
+    def _share(self, root: Tree, holders: set[Tree]) -> list[Tree]:
+        """Make it a volume with the paths inside as parts, and return those that stay apart."""
+        facts = self._facts
+        parts = []
+        apart = []
+        pending = root.inner[::-1]
+        while pending:
+            tree = pending.pop()
+            assert tree.outer is not None
+            if tree.path != tree.outer.path and facts.is_file(tree.outer):
+                raise _conflicts.refuse_inside_file(self._loaded, tree)
+            has_data = tree in holders or any(inner.is_written for inner in tree.walk())
+            if facts.is_deployed_part(tree, root):
+                self._check_still_tied(tree)
+                parts.append(tree)
+            elif has_data and facts.has_own_volume(tree):
+                self._leave_apart(tree, root, None)
+                apart.append(tree)
+                continue
+            elif facts.is_file(tree):
+                parts += [tree] if self._shares_file(tree, root) else []
+            elif obstacle := self._explain_obstacle(tree, root):
+                self._leave_apart(tree, root, obstacle)
+                apart.append(tree)
+                continue
+            elif not tree.is_payload or self._may_have_payload(tree, root):
+                parts.append(tree)
+            pending += tree.inner[::-1]
+        self._add_volume(root, parts, is_written=True)
+        return apart
+
+    def _check_still_tied(self, tree: Tree) -> None:
+        if obstacle := self._facts.ties.explain_mobility(tree.uses):
+            raise _conflicts.refuse_part(self._loaded, tree, obstacle)
+
+    def _explain_obstacle(self, tree: Tree, root: Tree) -> Obstacle | None:
+        """Why it cannot be a part of that volume."""
+        facts = self._facts
+        if facts.leads_out(root, tree):
+            return Obstacle("a link leads out of that folder", "name the link's target instead")
+        return facts.explain_no_part(tree) or facts.explain_no_volume(root)
+
+    def _leave_apart(self, tree: Tree, root: Tree, obstacle: Obstacle | None) -> None:
+        """Refuse a second volume in a tree.  Without an obstacle, the path has that volume already.
+
+        Only folders outside the project may part, for one service.  They begin empty, and it needs
+        no two mounts to share files.
+        """
+        is_outside = not (self._facts.is_inside(root) or self._facts.is_inside(tree))
+        if is_outside and tree.is_written and len({u.name for u in (*root.uses, *tree.uses)}) == 1:
+            self._layout.notes.append(_conflicts.note_own_volume(self._loaded, tree, root))
+        elif obstacle:
+            may_nest = not (tree.is_payload or self._facts.leads_out(root, tree))
+            raise _conflicts.refuse_part(self._loaded, tree, obstacle, may_nest=may_nest)
+        else:
+            raise _conflicts.refuse_own_volume(self._loaded, tree)
+
+    def _shares_file(self, tree: Tree, root: Tree) -> bool:
+        """Whether a single file becomes a part.  If not, it is sent, and a note says why."""
+        facts = self._facts
+        obstacle = self._explain_obstacle(tree, root)
+        needs_sharing = not (tree.is_payload or facts.can_upload(tree))
+        needs_sharing |= bool(tree.find_explicit()) and not (obstacle and facts.is_upload(tree))
+        if obstacle and needs_sharing:
+            raise _conflicts.refuse_part(self._loaded, tree, obstacle)
+        if not (reason := "" if needs_sharing else self._explain_copy(tree, root, obstacle)):
+            return True
+        self._layout.notes.append(_conflicts.note_copy(self._loaded, tree, reason))
+        if not tree.is_payload:
+            self._send(tree)
+        return False
+
+    def _explain_copy(self, tree: Tree, root: Tree, obstacle: Obstacle | None) -> Obstacle | str:
+        """Why a file that could be sent is not shared; empty if it is."""
+        facts = self._facts
+        if facts.is_private(tree):
+            return "it has the given variables"
+        if root.name == "." and not tree.is_written:
+            # Such a mount is for the sources, and its store would show them all to the reader.
+            return "that is the whole project"
+        if obstacle is None and facts.ties.are_apart([*root.uses[:1], *tree.uses]):
+            obstacle = Obstacle("their services are on different nodes", "bring them to one")
+        if facts.is_upload(tree):
+            return obstacle.cause if obstacle else "it is deployed so. That ends with `down`"
+        return obstacle or ""
+
+    def _may_have_payload(self, tree: Tree, root: Tree) -> bool:
+        """Whether the volume gets a secret or config that is missing here.  If not, it is refused."""
+        is_expected = self._facts.has_folder_volume(root) or self._awaits_writer(tree)
+        return tree.path != root.path and is_expected
+
+    def _awaits_writer(self, tree: Tree) -> bool:
+        """Whether each of its services starts after one that writes to a folder around it."""
+        return all(
+            any(not outer.writers.isdisjoint(awaited) for outer in tree.list_outer())
+            for awaited in (self._list_awaited(use.name) for use in tree.uses)
+        )
+
+    def _add_volume(self, root: Tree, parts: Sequence[Tree], *, is_written: bool) -> None:
+        facts = self._facts
+        volume, file_name = facts.locate(root, root)
+        folder = Folder(
+            path=root.path,
+            shown=root.name if root.name.startswith("~") else show_path(self._loaded, root.path),
+            volume=volume,
+            file_name=file_name,
+            is_written=is_written,
+            covered=find_hidden([root, *parts], root),
+        )
+        layout = self._layout
+        layout.folders.append(folder)
+        for tree in (root, *parts):
+            facts.check_present(tree, volume)
+            places = layout.payloads if tree.is_payload else layout.mounts
+            places[tree.path] = InVolume(folder, facts.locate(tree, root)[1])
+        if parts and not file_name:
+            described = (self._describe_part(tree, root) for tree in parts)
+            layout.parts[volume] = list({part.subpath: part for part in described}.values())
+
+    def _describe_part(self, tree: Tree, root: Tree) -> Part:
+        """Compose makes a directory of what is still missing when its service starts.
+
+        Here that is made before any service starts, and would be in the way of a generated file.
+        """
+        subpath = self._facts.locate(tree, root)[1]
+        if not self._facts.is_missing(tree) or tree.is_payload:
+            return Part(subpath, is_generated=self._facts.is_missing(tree))
+        if tree.inner or not self._awaits_writer(tree):
+            return Part(subpath)
+        if posixpath.splitext(tree.path)[1] not in ("", ".d"):
+            return Part(subpath, is_generated=True)
+        if not (tree.is_written or self._facts.has_folder_volume(root)):
+            raise _conflicts.refuse_unknown_kind(self._loaded, tree)
+        return Part(subpath)
+
+    def _send(self, tree: Tree) -> None:
+        self._facts.check_present(tree, "")
+        self._layout.uploads[tree.path] = self._facts.read_upload(tree)

@@ -1,0 +1,257 @@
+"""Tells `layout` what the client and the swarm have of a single path.  It knows no other path."""
+
+import functools
+import posixpath
+import shlex
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+
+from swarmd.compose import model
+from swarmd.compose.load import Loaded
+from swarmd.compose.payloads import SECTIONS
+from swarmd.compose.project._ties import Obstacle, Ties
+from swarmd.compose.project.data import Swarm
+from swarmd.compose.project.deployed_mounts import DeployedMounts
+from swarmd.compose.project.mounts import (
+    FOR_DATA,
+    LocalFile,
+    Look,
+    can_upload,
+    explain_no_upload,
+    find_uses,
+    name_folder_volume,
+    show_path,
+)
+from swarmd.compose.project.trees import Tree
+from swarmd.errors import InvalidArgumentError
+from swarmd.model.storage.folders import (
+    FILE_SUFFIX,
+    PLACEHOLDERS,
+    STORE_SUFFIX,
+    is_database_directory,
+    is_database_file,
+)
+from swarmd.model.storage.writers import is_within
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Disk:
+    """What the client's machine has.  Each function takes absolute paths."""
+
+    look: Look
+    is_file: Callable[[str], bool]
+    #: a private file gets no new volume.  One that it has may hold the service's writes, and so stays
+    is_private: Callable[[str], bool] = lambda _path: False
+    #: whether a link takes the second path out of the first
+    leads_out: Callable[[str, str], bool] = lambda _folder, _path: False
+
+
+class PathFacts:
+    """Asks the disk and the swarm only when an answer needs them."""
+
+    def __init__(
+        self,
+        loaded: Loaded,
+        stack: str,
+        swarm: Swarm,
+        disk: Disk,
+        has_volume: Callable[[str], bool],
+    ) -> None:
+        self.ties = Ties(stack, swarm)
+        self._deployed = DeployedMounts(stack, swarm)
+        self._loaded = loaded
+        self._stack = stack
+        self._swarm = swarm
+        self._disk = disk
+        self._has_volume = functools.cache(has_volume)
+        self._mounted = find_uses(loaded)
+        self._look = functools.cache(self._try_look)
+        self._list_data_mounts = functools.cache(self._find_data_mounts)
+        #: whether the client has a file there, or else the swarm has one
+        self.is_file = functools.cache(self._check_file)
+        #: why it cannot be a volume with the project's files; None if it can
+        self.explain_no_volume = functools.cache(self._find_obstacle)
+
+    def is_inside(self, tree: Tree) -> bool:
+        """Whether it lies in the project's folder."""
+        return is_within(tree.path, posixpath.normpath(self._loaded.folder))
+
+    def is_private(self, tree: Tree) -> bool:
+        """See `Disk.is_private`."""
+        return self._disk.is_private(tree.path)
+
+    def leads_out(self, root: Tree, tree: Tree) -> bool:
+        """See `Disk.leads_out`."""
+        return tree.path != root.path and self._disk.leads_out(root.path, tree.path)
+
+    def _check_file(self, tree: Tree) -> bool:
+        if not tree.uses:
+            return False
+        if self._disk.is_file(tree.path):
+            return True
+        if tree.is_payload:
+            return self.is_upload(tree)
+        volume = self._name_volume(tree)
+        if any(self._swarm.users(volume + FILE_SUFFIX)):
+            return True
+        is_unknown = tree.is_written and not self._has_volume(volume)
+        return is_unknown and self._swarm.has_volume(volume + FILE_SUFFIX)
+
+    def _try_look(self, path: str) -> Sequence[LocalFile] | InvalidArgumentError | None:
+        try:
+            return self._disk.look(path)
+        except InvalidArgumentError as error:
+            return error
+
+    def _read(self, tree: Tree) -> Sequence[LocalFile]:
+        files = self._look(tree.path)
+        return () if isinstance(files, InvalidArgumentError) else files or ()
+
+    def is_missing(self, tree: Tree) -> bool:
+        """Whether the client has nothing there."""
+        if tree.is_payload:
+            return not self._disk.is_file(tree.path)
+        return self._look(tree.path) is None
+
+    def has_content(self, tree: Tree) -> bool:
+        """Whether the client has more there than placeholders."""
+        if tree.is_payload:
+            return self._disk.is_file(tree.path)
+        if isinstance(self._look(tree.path), InvalidArgumentError):
+            return True
+        return any(posixpath.basename(file.name) not in PLACEHOLDERS for file in self._read(tree))
+
+    def can_upload(self, tree: Tree) -> bool:
+        """Whether configs and secrets can stand for a mounted path."""
+        is_readable = not isinstance(self._look(tree.path), InvalidArgumentError)
+        return is_readable and can_upload(self._read(tree), is_written=tree.is_written)
+
+    def has_database(self, tree: Tree) -> bool:
+        """For a path that can be uploaded."""
+        files = self._read(tree)
+        names = [posixpath.basename(file.name) for file in files]
+        return is_database_directory(names) or any(is_database_file(f.name, f.data) for f in files)
+
+    def is_public_text(self, tree: Tree) -> bool:
+        """Whether it is a single text file that everybody may read; for a path with content."""
+        file = self._read(tree)[0]
+        return self.is_file(tree) and bool(file.mode & 0o004) and b"\0" not in file.data
+
+    def _name_volume(self, tree: Tree) -> str:
+        return f"{self._stack}_{name_folder_volume(tree.name)}"
+
+    def locate(self, tree: Tree, root: Tree) -> tuple[str, str]:
+        """The full name of the volume for `root`, and the subpath of `tree` in it."""
+        if self.is_file(root):
+            return self._name_volume(root) + FILE_SUFFIX, posixpath.basename(root.path)
+        subpath = "" if tree.path == root.path else posixpath.relpath(tree.path, root.path)
+        return self._name_volume(root), subpath
+
+    def has_folder_volume(self, tree: Tree) -> bool:
+        """Whether a service or a node that answers has the volume for a folder at this path."""
+        return self._swarm.has_volume(self._name_volume(tree))
+
+    def has_own_volume(self, tree: Tree) -> bool:
+        """A file that was missing at an earlier deployment has left one that does not count."""
+        if tree.is_payload or (self.is_file(tree) and not self.is_inside(tree)):
+            return False
+        return self._has_volume(self.locate(tree, tree)[0])
+
+    def is_deployed(self, tree: Tree) -> bool:
+        """Whether a service has anything at one of its targets."""
+        return any(map(self._deployed.find_mount, tree.uses)) or self.is_upload(tree)
+
+    def is_upload(self, tree: Tree) -> bool:
+        """Whether a service is deployed with a copy of it, and so may run on any node."""
+        return any(self._deployed.has_copy(use, is_payload=tree.is_payload) for use in tree.uses)
+
+    def is_deployed_part(self, tree: Tree, root: Tree) -> bool:
+        """Whether a service mounts it from the volume of `root`."""
+        if tree.path == root.path:
+            mounts = filter(None, map(self._deployed.find_mount, tree.uses))
+            return any(mount.get("Source") == self.locate(root, root)[0] for mount in mounts)
+        subpath = posixpath.relpath(tree.path, root.path)
+        return self._deployed.has_part(self._name_volume(root), subpath)
+
+    def _find_obstacle(self, tree: Tree) -> Obstacle | None:
+        obstacle = self.ties.explain_no_volume(tree.uses)
+        if obstacle or not self.is_file(tree):
+            return obstacle
+        return self.ties.explain_no_subpath("mount its folder")
+
+    def explain_no_part(self, tree: Tree) -> Obstacle | None:
+        """Why its services cannot mount it as a subpath; None if they can."""
+        for use in tree.uses if tree.is_payload else ():
+            for section in SECTIONS.values():
+                declared = self._loaded.model[section]
+                entries = (
+                    declared.get(r.get("source", ""), {}) for r in use.service.get(section, ())
+                )
+                if any(entry.get("template_driver") for entry in entries):
+                    return Obstacle(f"a template of {use.name} may need it", "remove that")
+        return self.ties.explain_no_volume(tree.uses) or self.ties.explain_no_subpath("upgrade it")
+
+    def can_be_volume(self, tree: Tree) -> bool:
+        """Others may use a folder outside the project, so a new volume stands only for an empty one."""
+        return self.is_inside(tree) or self.has_own_volume(tree) or not self.has_content(tree)
+
+    def needs_volume(self, tree: Tree) -> bool:
+        """Whether a volume takes the place of an upload that is impossible, or has taken it."""
+        if not self.is_inside(tree) or (self.has_content(tree) and self.can_upload(tree)):
+            return False
+        if any(self._swarm.users(self.locate(tree, tree)[0] + STORE_SUFFIX)):
+            return True
+        return self.has_content(tree) and not (
+            self.is_private(tree) or self.explain_no_volume(tree)
+        )
+
+    def has_other_data(self, tree: Tree) -> bool:
+        """Whether it has one service, which stays on a node because of another mount."""
+        first, *others = tree.uses
+        is_alone = all(use.name == first.name for use in others)
+        return is_alone and any(m is not first.mount for m in self._list_data_mounts(first.name))
+
+    def _find_data_mounts(self, service: str) -> list[model.Mount]:
+        return [
+            mount
+            for mount in self._loaded.model["services"][service]["volumes"]
+            for source in [posixpath.normpath(mount.get("source", ""))]
+            if not mount.get("read_only")
+            if mount.get("type") == "volume"
+            or (source in self._mounted and not self._disk.is_file(source))
+        ]
+
+    def check_present(self, tree: Tree, volume: str) -> None:
+        """Honour `create_host_path: false`.  A path is there if its volume or its mount is."""
+        for use in tree.uses:
+            if use.mount.get("bind", {}).get("create_host_path") is not False:
+                continue
+            is_in_swarm = self._deployed.find_mount(use) or (volume and self._has_volume(volume))
+            if not is_in_swarm and self.is_missing(tree):
+                raise use.at.refusal(
+                    f"{show_path(self._loaded, tree.path)} does not exist, and create_host_path is "
+                    "false: create it, or correct the path"
+                )
+
+    def read_upload(self, tree: Tree) -> Sequence[LocalFile]:
+        """The files to upload.  Raises ComposeError if no upload can stand for the path."""
+        shown = show_path(self._loaded, tree.path)
+        writer = next((use for use in tree.uses if not use.mount.get("read_only")), None)
+        at = (writer or tree.uses[0]).at
+        files = self._look(tree.path)
+        if isinstance(files, InvalidArgumentError):
+            advice = f". {FOR_DATA}, or move the folder away to start empty" if writer else ""
+            if writer and self.is_inside(tree):
+                command = f"swarmd volume import SERVICE {shlex.quote(shown)}"
+                advice += f". To bring a folder's data along, run `{command}` first"
+            raise at.refusal(f"{shown} {files}{advice}") from files
+        if files and self.has_content(tree):
+            if refusal := explain_no_upload(shown, files, is_written=tree.is_written):
+                raise at.refusal(refusal)
+            return files
+        if not self.is_inside(tree):
+            raise at.refusal(
+                f"{shown} is outside the project, and has no files to upload: mount a named "
+                "volume, or write the absolute path that it has on the node"
+            )
+        return ()
