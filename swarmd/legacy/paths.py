@@ -27,11 +27,11 @@ class FolderChooser:
         is_private: _Test = lambda _path: False,
     ) -> None:
         disk = Disk(look=look, is_file=is_file, is_private=is_private)
-        self._decide = lambda loaded: decide_layout(loaded, stack, swarm, disk, has_volume)
+        self._arguments = stack, swarm, disk, has_volume
 
     def choose(self, loaded: Loaded) -> Iterator[Folder]:
         """The paths of the whole project that become volumes."""
-        yield from self._decide(loaded).folders
+        yield from decide_layout(loaded, *self._arguments).folders
 
 
 def carried(

@@ -18,6 +18,8 @@ class Obstacle(NamedTuple):
 
     cause: str
     remedy: str
+    #: a folder could still have a volume of its own
+    is_for_subpaths: bool = False
 
     def __str__(self) -> str:
         return f"{self.cause}: {self.remedy}"
@@ -52,7 +54,7 @@ class Ties:
     def explain_no_subpath(self, remedy: str) -> Obstacle | None:
         """Why a node could not mount a subpath."""
         cause = f"the engine of {self._old_node} is older than {SUBPATH_ENGINE}"
-        return Obstacle(cause, remedy) if self._old_node else None
+        return Obstacle(cause, remedy, is_for_subpaths=True) if self._old_node else None
 
     @functools.cached_property
     def _old_node(self) -> str:

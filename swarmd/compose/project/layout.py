@@ -234,7 +234,7 @@ class _Decider:
         if is_outside and tree.is_written and len({u.name for u in (*root.uses, *tree.uses)}) == 1:
             self._layout.notes.append(_conflicts.note_own_volume(self._loaded, tree, root))
         elif obstacle:
-            may_nest = not (tree.is_payload or self._facts.leads_out(root, tree))
+            may_nest = obstacle.is_for_subpaths and not tree.is_payload
             raise _conflicts.refuse_part(self._loaded, tree, obstacle, may_nest=may_nest)
         else:
             raise _conflicts.refuse_own_volume(self._loaded, tree)

@@ -167,11 +167,12 @@ class PathFacts:
 
     def is_deployed_part(self, tree: Tree, root: Tree) -> bool:
         """Whether a service mounts it from the volume of `root`."""
-        if tree.path == root.path:
+        if tree.is_payload:  # a mount of the same file may be a part while this is a copy
             mounts = filter(None, map(self._deployed.find_mount, tree.uses))
             return any(mount.get("Source") == self.locate(root, root)[0] for mount in mounts)
         subpath = posixpath.relpath(tree.path, root.path)
-        return self._deployed.has_part(self._name_volume(root), subpath)
+        is_part = self._deployed.has_part(self._name_volume(root), subpath)
+        return is_part and not (self.is_file(tree) and self.is_upload(tree))
 
     def _find_obstacle(self, tree: Tree) -> Obstacle | None:
         obstacle = self.ties.explain_no_volume(tree.uses)

@@ -81,7 +81,7 @@ def add_mount_points(scan: Scan, parts: Collection[Part], owner: tuple[int, int]
     uid, gid = owner or (0, 0)
     made = Entry(EntryKind.DIRECTORY, mode=0o755, uid=uid, gid=gid, origin=scan.origin)
     unlisted = {*scan.databases, *scan.problems}
-    points = {}
+    points: dict[str, Entry] = {}
     for part in parts:
         way = [part.subpath, *list_parents(part.subpath)]
         entries = {path: scan.entries.get(path, made) for path in way}

@@ -91,23 +91,25 @@ class DataPlan:
             if "build" in service:
                 yield f"{name} is built here, and changes too if its sources have changed"
         yield from self.files.lines
+        shown = self._name_data()
         for group in self.groups:
             names = [name.removeprefix(f"{self.stack}_") for name in group.services]
             verb = "stay together" if names[1:] else "stays"
             node = self.swarm.names({group.node_id}) if group.node_id else "one node"
             line = f"{', '.join(names)} {verb} on {node}, with "
-            mounted = dict.fromkeys(map(self._name_data, group.data))
+            mounted = dict.fromkeys(
+                shown.get(name) or name.removeprefix(f"{self.stack}_") for name in group.data
+            )
             yield Remark(line + ", ".join(group.data), line + ", ".join(mounted))
 
-    def _name_data(self, volume: str) -> str:
-        """As the file has it.  A volume without a name goes by its path in the container."""
-        short = volume.removeprefix(f"{self.stack}_")
+    def _name_data(self) -> dict[str, str]:
+        """Volumes as the file has them.  One without a name goes by its path in the container."""
+        shown = {folder.volume: folder.shown for folder in self.files.folders}
         for name, service in self.files.loaded.model["services"].items():
             targets = [mount.get("target", "") for mount in service.get("volumes", ())]
             for target in (*targets, *self.kept.get(name_in(self.stack, name), ())):
-                if name_anonymous_volume(name, target) == short:
-                    return target
-        return next((f.shown for f in self.files.folders if f.volume == volume), short)
+                shown.setdefault(f"{self.stack}_{name_anonymous_volume(name, target)}", target)
+        return shown
 
     def warnings(self) -> Iterator[str]:
         """Yield warnings about nodes whose volumes are unknown, and about lost data."""

@@ -1,7 +1,7 @@
 """Gives each mounted folder of a project the version of its files that tasks are to get."""
 
 import os
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -13,7 +13,7 @@ from swarmd.compose import api
 from swarmd.compose.dialects.relations import name_in
 from swarmd.compose.project.data import Group
 from swarmd.compose.project.folders import find_owner, mount_versions
-from swarmd.compose.project.mounts import Folder
+from swarmd.compose.project.mounts import Folder, Use, get_target, list_uses
 from swarmd.compose.project.versions import (
     Scan,
     Update,
@@ -77,17 +77,23 @@ class FolderPlanner:
         self._project = Path(plan.files.loaded.folder)
         self._adopted = adopted
         self._checkouts = checkouts or {}
+        self._uses: dict[str, list[Use]] = {}
+        for use in list_uses(plan.files.loaded):
+            self._uses.setdefault(f"{plan.stack}_{use.mount.get('source')}", []).append(use)
+        self._deployed_mounts = _index_mounts(self._swarm.services.values())
+        self._deployed_versions = _index_versions(self._swarm.services.values())
+        self._former_volumes = _index_data_volumes(self._swarm.services)
         self._keep = self._resolve(keep, plan.files.folders)
         self._overwrite = self._resolve(overwrite, plan.files.folders)
         self.items = [self._plan_folder(folder, plan) for folder in plan.files.folders]
         for item in self.items:
-            item.former_volume = _find_former_volume(plan, item.folder) if item.is_new else ""
+            item.former_volume = self._find_former_volume(item, plan.stack) if item.is_new else ""
             if item.folder.volume not in self._overwrite:
                 check_not_stale(item)
         if conflicts := [text for item in self.items for text in describe_conflicts(item)]:
             raise PreconditionError("\n".join(map(one_line, conflicts)))
         self._versions = {item.folder.volume: item.version for item in self.items}
-        uncopied = [item.folder.volume for item in self.items if self._keeps_owner(item, plan)]
+        uncopied = [item.folder.volume for item in self.items if self._keeps_owner(item)]
         loaded = mount_versions(plan.files.loaded, plan.stack, self._versions, uncopied)
         self.plan = replace(plan, files=replace(plan.files, loaded=loaded))
 
@@ -118,7 +124,7 @@ class FolderPlanner:
         if scan and parts and folder.volume not in self._adopted:  # Compose has made its own
             scan = add_mount_points(scan, parts, owner)
         group = find_group(plan.groups, folder)
-        deployed = self._list_deployed_versions(folder.volume)
+        deployed = self._deployed_versions.get(folder.volume, {})
         item = FolderPlan(
             folder=folder,
             scan=scan or Scan(),
@@ -183,11 +189,12 @@ class FolderPlanner:
             overwrite=self._overwrite.get(folder.volume, ()),
         )
 
-    def _list_deployed_versions(self, volume: str) -> dict[str, str]:
-        return {
-            spec["Name"]: find_versions([(v.name, v.target) for v in volumes(spec)])[volume]
-            for spec in self._swarm.users(volume)
-        }
+    def _find_former_volume(self, item: FolderPlan, stack: str) -> str:
+        """The volume that a deployed service writes to in the folder's place."""
+        volume = item.folder.volume
+        targets = ((name_in(stack, u.name), get_target(u.mount)) for u in self._uses[volume])
+        formers = (self._former_volumes.get(target, volume) for target in targets)
+        return next((expand_slot(name, 1) for name in formers if name != volume), "")
 
     def _explain_obstacle(self, group: Group | None) -> str:
         if group is None:
@@ -204,20 +211,15 @@ class FolderPlanner:
         reason = f"{self._swarm.names({group.node_id})} is {state}: run `swarmd up` when it is back"
         return "" if state == "ready" else reason
 
-    def _keeps_owner(self, item: FolderPlan, plan: DataPlan) -> bool:
+    def _keeps_owner(self, item: FolderPlan) -> bool:
         """Whether to set NoCopy, or an empty volume gets the image's owner, whatever `user` is."""
         volume = item.folder.volume
-        if deployed := [
-            m for spec in self._swarm.users(volume) for m in _find_mounts(spec, volume)
-        ]:
+        if deployed := self._deployed_mounts.get(volume):
             return all(mount.get("VolumeOptions", {}).get("NoCopy") for mount in deployed)
         if volume in self._adopted:
             return True  # under Compose, even an empty folder hid the image's owner and files
-        return (item.is_seeded or not item.is_new) and any(
-            f"{plan.stack}_{mount.get('source')}" == volume and service.get("user")
-            for service in plan.files.loaded.model["services"].values()
-            for mount in service.get("volumes", ())
-        )
+        has_user = any(use.service.get("user") for use in self._uses[volume])
+        return has_user and (item.is_seeded or not item.is_new)
 
     @property
     def restarted(self) -> frozenset[str]:
@@ -225,7 +227,7 @@ class FolderPlanner:
         return frozenset(
             name
             for item in self.items
-            for name, version in self._list_deployed_versions(item.folder.volume).items()
+            for name, version in self._deployed_versions.get(item.folder.volume, {}).items()
             if item.needs_sending and version == item.version
         )
 
@@ -263,11 +265,12 @@ class FolderPlanner:
     def find_outdated(self, specs: compose.StackSpecs) -> dict[str, dict[str, api.Mount]]:
         """For each deployed service that is left out, the new mounts of its stores by their names."""
         services = specs.services
+        planned = _index_mounts(services.values())
         outdated: dict[str, dict[str, api.Mount]] = {}
         for volume, wanted in self._versions.items():
             store = volume + STORE_SUFFIX
-            mounts = [mount for spec in services.values() for mount in _find_mounts(spec, store)]
-            for name, version in self._list_deployed_versions(volume).items():
+            mounts = planned.get(store)
+            for name, version in self._deployed_versions.get(volume, {}).items():
                 if mounts and version != wanted and name not in services:
                     outdated.setdefault(name, {})[store] = mounts[0]
         return outdated
@@ -278,9 +281,32 @@ def find_group(groups: Sequence[Group], folder: Folder) -> Group | None:
     return next((group for group in groups if folder.volume in group.data), None)
 
 
-def _find_mounts(spec: api.ServiceSpec, volume: str) -> list[api.Mount]:
-    mounts = spec["TaskTemplate"]["ContainerSpec"].get("Mounts", ())
-    return [mount for mount in mounts if mount.get("Source") == volume]
+def _index_mounts(specs: Iterable[api.ServiceSpec]) -> dict[str, list[api.Mount]]:
+    """By their sources."""
+    mounts: dict[str, list[api.Mount]] = {}
+    for spec in specs:
+        for mount in spec["TaskTemplate"].get("ContainerSpec", {}).get("Mounts", ()):
+            mounts.setdefault(mount.get("Source", ""), []).append(mount)
+    return mounts
+
+
+def _index_versions(specs: Iterable[api.ServiceSpec]) -> dict[str, dict[str, str]]:
+    """By a folder's volume, the version that each of its services has."""
+    versions: dict[str, dict[str, str]] = {}
+    for spec in specs:
+        for volume, version in find_versions([(v.name, v.target) for v in volumes(spec)]).items():
+            versions.setdefault(volume, {})[spec["Name"]] = version
+    return versions
+
+
+def _index_data_volumes(specs: Mapping[str, api.ServiceSpec]) -> dict[tuple[str, str], str]:
+    """The volumes that keep data, by service and target."""
+    return {
+        (name, os.path.normpath(volume.target)): volume.name
+        for name, spec in specs.items()
+        for volume in volumes(spec)
+        if volume.keeps_data
+    }
 
 
 def _needs_seed(scan: Scan) -> bool:
@@ -292,22 +318,3 @@ def _needs_seed(scan: Scan) -> bool:
         name == ROOT and (e.uid, e.mode) == (0, 0o755) for name, e in scan.entries.items()
     )
     return bool(scan.databases) or not (scan.has_files or is_plain)
-
-
-def _find_former_volume(plan: DataPlan, folder: Folder) -> str:
-    for name, service in plan.files.loaded.model["services"].items():
-        targets = {
-            os.path.normpath(mount.get("target", ""))
-            for mount in service.get("volumes", ())
-            if f"{plan.stack}_{mount.get('source')}" == folder.volume
-        }
-        deployed = plan.swarm.services.get(name_in(plan.stack, name))
-        if not deployed:
-            continue
-        for volume in volumes(deployed):
-            is_replaced = (
-                os.path.normpath(volume.target) in targets and volume.name != folder.volume
-            )
-            if is_replaced and volume.keeps_data:
-                return expand_slot(volume.name, 1)
-    return ""

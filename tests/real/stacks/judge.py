@@ -19,7 +19,10 @@ PROJECT = "judged"
 class Runner(ABC):
     """One way to run the project in `folder`.  Steps and observations use only these methods."""
 
-    def __init__(self, swarm: RealSwarm, folder: Path, engine_bin: Path) -> None:
+    def __init__(
+        self, swarm: RealSwarm, folder: Path, engine_bin: Path, name: str = PROJECT
+    ) -> None:
+        self.name = name
         self.swarm = swarm
         self.folder = folder
         self._engine_bin = engine_bin
@@ -41,7 +44,7 @@ class Runner(ABC):
         variables = {
             "PATH": f"{self._engine_bin}:{os.environ['PATH']}",
             "PYTHONPATH": str(Path(__file__).parents[3]),
-            "COMPOSE_PROJECT_NAME": PROJECT,
+            "COMPOSE_PROJECT_NAME": self.name,
             "DOCKER_BUILDKIT": "0",
             "DOCKER_CONFIG": str(self.folder / ".docker"),
             "DOCKER_HOST": f"unix://{self.swarm.lab.socket_path(self.swarm.host(1))}",
@@ -109,7 +112,7 @@ class Compose(Runner):
         return [str(self._engine_bin / "docker-compose")]
 
     def _labels(self, service: str) -> list[str]:
-        return [f"com.docker.compose.project={PROJECT}", f"com.docker.compose.service={service}"]
+        return [f"com.docker.compose.project={self.name}", f"com.docker.compose.service={service}"]
 
 
 class Swarmd(Runner):
@@ -119,11 +122,11 @@ class Swarmd(Runner):
         return self.run("up", "--verbose", "--pull=never", "--timeout=3m", *flags)
 
     def await_exit(self, service: str) -> None:
-        name = f"{PROJECT}_{service}"
+        name = f"{self.name}_{service}"
         self.swarm.eventually(f"{service} has exited", lambda: not self.swarm.running(name))
 
     def _command(self) -> list[str]:
         return [sys.executable, "-m", "swarmd", "--host", self.swarm.daemons[1].url]
 
     def _labels(self, service: str) -> list[str]:
-        return [f"com.docker.swarm.service.name={PROJECT}_{service}"]
+        return [f"com.docker.swarm.service.name={self.name}_{service}"]

@@ -1,0 +1,153 @@
+"""A folder and the paths in it stay one volume, through all that happens to a project."""
+
+import json
+from pathlib import Path
+
+import msgspec
+import pytest
+from msgspec.structs import replace
+
+from swarmd.client.http import Client
+from swarmd.deploy.messages import SILENT
+from swarmd.deploy.request import Request
+from swarmd.deploy.sources import DeployedProject
+from swarmd.deploy.stored import Edit, plan_stored
+from swarmd.errors import PreconditionError
+from swarmd.model.deployment.rollout import PullPolicy
+from swarmd.ports.compose import ComposeMount
+from swarmd.ports.trees import Entry, EntryKind, Tree
+from swarmd.sim.fakes.engine_state import volume_path
+from swarmd.sim.fakes.trees import open_tree
+from tests.unit.advice.compose_blog import SOURCES, TAKE_OVER, Blog, read_rows
+from tests.unit.advice.conftest import Site
+from tests.unit.advice.helpers.projects import UP, write_project
+from tests.unit.advice.helpers.sources import HOST
+from tests.unit.agent.helpers.folder_store import SQLITE, write
+
+pytestmark = pytest.mark.slow
+
+VOLUME = "blog_dir.data"
+OUTER = {"volumes": ["./data:/data"]}
+INNER = {"volumes": ["./data/db:/db"]}
+UNCHANGED = "Nothing had to change"
+
+
+class Project:
+    def __init__(self, site: Site) -> None:
+        self.site = site
+
+    def ok(self, command: str) -> str:
+        return self.site.user.ok(self.site.swarm.first, command)
+
+    def refused(self, command: str) -> str:
+        return self.site.user.refused(self.site.swarm.first, command)
+
+    @property
+    def tree(self) -> Tree:
+        self.site.user.wait_until(lambda: len({host.name for host in self.site.find_hosts()}) == 1)
+        return open_tree(self.site.find_hosts()[0].engine, volume_path(VOLUME))
+
+    def write_row(self) -> None:
+        tree = self.tree
+        tree.stage("db/row", b"kept")
+        tree.put("db/row", Entry(EntryKind.FILE))
+
+
+@pytest.fixture
+def project(site: Site, monkeypatch: pytest.MonkeyPatch) -> Project:
+    monkeypatch.chdir(site.folder)
+    monkeypatch.setenv("DOCKER_CONFIG", str(site.folder))
+    site.join(site.swarm.second, site.swarm.first, "worker")
+    site.user.wait(3)
+    write_project(app=OUTER, db=INNER)
+    return Project(site)
+
+
+def test_a_part_keeps_its_data_through_a_move_a_rename_and_down(project: Project) -> None:
+    assert "./data shares its volume with ./data/db" in project.ok(UP)
+    assert project.tree.inspect("db").mode == 0o755
+    project.write_row()
+    assert UNCHANGED in project.ok(UP)
+    project.ok("swarmd volume move blog_db.1")
+    project.ok("swarmd stop db")
+    write_project(app=OUTER, store=INNER)
+    project.ok(f"{UP} --remove-orphans")
+    assert "  ./data: `swarmd volume export" in project.ok("swarmd down")
+
+    # Of a folder that no service mounts, only the parts are sent.
+    write(Path("data"), {"private": "not mounted", "db/seed": "1"})
+    write_project(store=INNER)
+    project.ok(UP)
+    assert project.tree.list_names() == ["db"]
+    assert [project.tree.read(f"db/{name}", 9) for name in ("row", "seed")] == [b"kept", b"1"]
+    assert UNCHANGED in project.ok(UP)
+
+
+def test_up_makes_the_folder_of_a_new_part_and_of_one_that_was_removed(project: Project) -> None:
+    write_project(app=OUTER)
+    project.ok(UP)
+    write_project(app=OUTER, db={"volumes": ["./data/a/db:/db"]})
+    for _ in range(2):
+        project.ok(UP)
+        assert project.tree.inspect("a/db").kind is EntryKind.DIRECTORY
+        assert UNCHANGED in project.ok(UP)
+        project.tree.remove("a/db")
+
+
+def test_a_database_that_a_new_part_would_lack_is_refused(project: Project) -> None:
+    write_project(app=OUTER)
+    project.ok(UP)
+    write(Path("data"), {"db/PG_VERSION": "17", "other.db": SQLITE})
+    write_project(app=OUTER, db=INNER)
+    assert f"volume {VOLUME} lacks ./data/db, which is a database" in project.refused(UP)
+
+
+def test_an_import_into_a_part_does_not_replace_the_whole(project: Project) -> None:
+    write(Path("old"), {"row": "1"})
+    for command in (UP, "swarmd down"):
+        assert "only the part db" in project.refused("swarmd volume import --replace db ./old")
+        project.ok(command)
+
+
+def test_an_edit_in_the_console_keeps_parts_and_modes_and_adds_no_part(project: Project) -> None:
+    write(Path(), {"data/token": "1", "site/page": "1"})
+    Path("site").chmod(0o711)
+    write_project(app=OUTER, db={"volumes": ["./data/db:/db", "./site:/s:ro"], "secrets": ["t"]})
+    files = json.loads(Path("compose.yaml").read_text()) | {
+        "secrets": {"t": {"file": "data/token"}}
+    }
+    Path("compose.yaml").write_text(json.dumps(files))
+    project.ok(UP)
+    client = Client(HOST)
+    found = client.get("/swarmd/stacks/blog/project", {"files": "1"})
+    request = Request(pull=PullPolicy.NEVER, deployed=msgspec.convert(found, DeployedProject))
+    outcome = plan_stored(client, "blog", Edit(), request, SILENT.warn).preview(SILENT.warn)
+    assert [found for found in outcome.outcome()["Differences"] if found["Action"]] == []
+
+    edit = Edit(texts={"compose.yaml": json.dumps(files).replace("data/token", "data/other")})
+    with pytest.raises(PreconditionError, match=r"\./data/other needs files that the swarm lacks"):
+        plan_stored(client, "blog", edit, request, SILENT.warn)
+
+
+@pytest.mark.parametrize("is_outer_written", [True, False])
+def test_a_take_over_copies_a_folder_once_for_all_its_parts(
+    site: Site, monkeypatch: pytest.MonkeyPatch, is_outer_written: bool
+) -> None:
+    blog = Blog(site, monkeypatch)
+    (made,) = blog.engine.projects["blog"]
+    inner = ComposeMount(source=f"{SOURCES['/media']}/in", target="/in")
+    blog.engine.directories[inner.source] = ("row 0",)
+    blog.engine.projects["blog"] = [replace(made, mounts=(*made.mounts, inner))]
+    outer = "./media:/media" if is_outer_written else "./media:/media:ro"
+    blog.write_file(volumes=["rows:/rows", outer, "./media/in:/in"])
+    if is_outer_written:
+        blog.take_over()
+        assert "blog_dir.media.in" not in blog.engine.volumes
+        blog.user.ok(blog.manager, "swarmd down --hand-back --yes")
+        assert read_rows(blog.engine, SOURCES["/media"])
+        assert not [path for path in blog.engine.directories if "/in-before-" in path]
+    else:
+        write(Path("media"), {"page": "1"})
+        assert "list that folder in x-swarmd-bind" in blog.user.refused(blog.manager, TAKE_OVER)
+        Path("compose.override.yaml").write_text("x-swarmd-bind: [./media]")
+        assert "./media/in stays /srv/blog/media/in" in blog.user.ok(blog.manager, TAKE_OVER)

@@ -1,0 +1,279 @@
+"""Paths that lie in one another share a volume, whichever way the project names them."""
+
+import cProfile
+import json
+import re
+from collections.abc import Collection, Mapping
+from pathlib import Path
+
+import pytest
+
+from swarmd.compose import ComposeError
+from swarmd.compose.project.data import Swarm
+from swarmd.compose.render import render
+from swarmd.deploy.planner.data import DataPlan, plan_data
+from swarmd.deploy.planner.folders import FolderPlanner
+from swarmd.deploy.project import Project
+from tests.unit.compose.helpers.planned_paths import plan_folder
+from tests.unit.compose.helpers.project_data import container, fill, specs_of
+from tests.unit.compose.helpers.random_projects import make_project
+
+FILES = dict.fromkeys(["conf/app.ini", "conf/in/a", "keys/token", "../shared/a"], b"text")
+TOKEN = {"secrets": {"token": {"file": "./keys/token"}}}
+AFTER_A = {"depends_on": ["a"]}
+GLOBAL = {"deploy": {"mode": "global"}}
+STORE = {"volumes": {"store": {"driver_opts": {"type": "none", "o": "bind", "device": "./store"}}}}
+
+
+@pytest.fixture
+def folder(tmp_path: Path) -> Path:
+    fill(tmp_path / "project", FILES)
+    return tmp_path / "project"
+
+
+def make_swarm(services: Mapping = {}, volumes: Collection[str] = (), engine: str = "29") -> Swarm:
+    node = {
+        "Description": {"Hostname": "n1", "Engine": {"EngineVersion": engine}},
+        "Spec": {"Availability": "active", "Labels": {}},
+    }
+    copies = [{"Name": n, "NodeID": "n1", "State": "idle", "Driver": "local"} for n in volumes]
+    return Swarm(
+        services=services,
+        nodes={"n1": node},
+        volumes=lambda: {"Volumes": copies, "Missing": []},
+        takes_folders=lambda: True,
+    )
+
+
+def make_files(folder: Path, top: Mapping = {}, **services: str | dict) -> Project:
+    """A service is its keys, or only its mounts."""
+    keys = {
+        name: {"image": "a"} | ({"volumes": body.split()} if isinstance(body, str) else body)
+        for name, body in services.items()
+    }
+    text = json.dumps({"services": keys, **top}, indent=1)
+    return Project(name="s", folder=folder, texts={"c.yml": text}, variables={"HOME": "/nowhere"})
+
+
+def plan(folder: Path, there: Swarm | None = None, top: Mapping = {}, **services) -> DataPlan:
+    project = make_files(folder, top, **services)
+    return plan_data(project, project.load()[0], there or make_swarm())
+
+
+def list_places(made: DataPlan, service: str) -> str:
+    """Each mount's volume, with its subpath."""
+    return " ".join(
+        f"{mount.get('Source', mount['Type'])}/{mount.get('VolumeOptions', {}).get('Subpath', '')}".removeprefix(
+            "s_dir."
+        ).rstrip("/")
+        for mount in container(made, f"s_{service}").get("Mounts", ())
+    )
+
+
+def list_notes(made: DataPlan) -> str:
+    return "\n".join(map(str, made.files.loaded.notes))
+
+
+@pytest.mark.parametrize(
+    ("outer", "inner", "places"),
+    [
+        ("./data:/d", "./data/db:/db", "data, data/db"),
+        ("./data:/d:ro", "./data/db:/db ./data/db/wal:/wal", "data, data/db data/db/wal"),
+        ("./conf:/c", "./conf/app.ini:/a:ro ./conf/in:/in:ro", "conf, conf/app.ini conf/in"),
+        ("./conf:/c:ro", "./conf/app.ini:/a:rw", "conf, conf/app.ini"),
+        ("./conf:/c:ro", "./conf/app.ini:/a", "tmpfs, "),
+        ("./conf:/c:ro", "./conf/in:/in:ro", "tmpfs, tmpfs"),
+        ("./data:/d ./data/db:/d/db", "./data/db/wal:/wal", "data data.db, data.db/wal"),
+        ("./data:/d", "./database:/db", "data, database"),
+    ],
+)
+def test_a_tree_is_one_volume_or_is_sent(folder: Path, outer: str, inner: str, places: str) -> None:
+    made = plan(folder, a=outer, b=inner)
+    assert f"{list_places(made, 'a')}, {list_places(made, 'b')}" == places
+    assert list_notes(made) == ""
+
+
+def test_a_hidden_folder_is_sent_if_a_part_shows_it(folder: Path) -> None:
+    made = plan(folder, a="./data:/d /d/x/cache /d/y", b="./data/x:/x")
+    assert [set(found.covered) for found in made.files.folders] == [{"y"}]
+    assert [group.services for group in made.groups] == [["s_a", "s_b"]]
+
+
+@pytest.mark.parametrize("is_missing", [False, True])
+def test_a_secret_in_a_written_folder_is_that_file(folder: Path, is_missing: bool) -> None:
+    if is_missing:
+        (folder / "keys/token").unlink()
+    made = plan(folder, top=TOKEN, a="./keys:/k", b={"secrets": ["token"], **AFTER_A})
+    (mount,) = container(made, "s_b")["Mounts"]
+    assert (mount["Target"], mount["ReadOnly"]) == ("/run/secrets/token", True)
+    assert list_places(made, "b") == "keys/token"
+    assert not made.specs(made.files.loaded).secrets.specs
+    assert made.files.parts == {"s_dir.keys": [("token", is_missing)]}
+
+
+def test_a_missing_secret_that_nothing_can_have_created_is_refused(folder: Path) -> None:
+    (folder / "keys/token").unlink()
+    with pytest.raises(ComposeError, match=r"secrets\.token\.file: .*keys/token"):
+        plan(folder, top=TOKEN, a="./keys:/k", b={"secrets": ["token"]})
+
+
+@pytest.mark.parametrize(
+    ("mount", "keys", "engine", "cause"),
+    [
+        ("./keys:/k", GLOBAL, "29", "b cannot stay with a volume: remove its deploy.mode"),
+        ("./keys:/k", {}, "20.10", "the engine of n1 is older than 26: upgrade it"),
+        (".:/app", {}, "29", "that is the whole project"),
+    ],
+)
+def test_a_secret_that_stays_a_copy_is_named(folder: Path, mount, keys, engine, cause) -> None:
+    there = make_swarm(engine=engine)
+    made = plan(folder, there, TOKEN, a=mount, b={"secrets": ["token"], **keys})
+    assert [found["SecretName"] for found in container(made, "s_b")["Secrets"]] == ["s_token"]
+    assert re.search(rf"\./keys/token is a copy .* because {cause}", list_notes(made))
+
+
+def test_a_deployed_secret_stays_one(folder: Path) -> None:
+    services = {"a": "./keys:/k", "b": {"secrets": ["token"]}}
+    deployed = specs_of(plan(folder, make_swarm(engine="20.10"), TOKEN, **services))
+    made = plan(folder, make_swarm(deployed), TOKEN, **services)
+    assert specs_of(made) == deployed
+    assert "because it is deployed so" in list_notes(made)
+
+
+def test_the_advice_to_add_rw_works_for_nested_uploads(folder: Path) -> None:
+    inner = "./conf/app.ini:/a"
+    made = plan(folder, make_swarm(engine="20.10"), a="./conf:/c", b=inner)
+    assert "add :rw" in made.files.lines[0]
+    there = make_swarm(specs_of(made))
+    assert specs_of(plan(folder, there, a="./conf:/c", b=inner)) == specs_of(made)
+    assert list_places(plan(folder, there, a="./conf:/c:rw", b=inner), "a") == "conf"
+
+
+@pytest.mark.parametrize(
+    ("outer", "inner", "there", "cause"),
+    [
+        ("./data:/d", "./data/db:/db", make_swarm(engine="20.10"), "older than 26"),
+        ("./data:/d:ro", "./data/db:/db", make_swarm(volumes=["s_dir.data.db"]), "of its own"),
+        ("../shared:/d:ro", "../shared/db:/db", make_swarm(), "outside the project"),
+    ],
+)
+def test_a_refusal_has_both_lines_and_a_remedy_that_works(
+    folder, outer, inner, there, cause
+) -> None:
+    with pytest.raises(ComposeError, match=cause) as raised:
+        plan(folder, there, a=outer, b=inner)
+    lines = make_files(folder, a=outer, b=inner).texts["c.yml"].splitlines()
+    named = [lines[int(number) - 1] for number in re.findall(r"\(c.yml:(\d+)\)", str(raised.value))]
+    assert ["/db:/db" in named[0], outer in named[1]] == [True, True]
+    (added,) = re.findall("`(.*)` to the volumes of a", str(raised.value))
+    mended = plan(folder, there, a=f"{outer} {added}", b=inner)
+    assert list_places(mended, "a").split()[-1] == list_places(mended, "b")
+
+
+@pytest.mark.parametrize(
+    ("inner", "problem"),
+    [
+        ("./conf/app.ini:/a ./conf/app.ini/b:/b", "which is a file"),
+        ("./conf/linked:/a", "a link leads out of that folder"),
+        ("./conf/absolute:/a", "a link leads out of that folder"),
+        ("./conf/made:/a:ro", "create an empty one"),
+    ],
+)
+def test_a_part_that_no_volume_can_show_is_refused(folder: Path, inner: str, problem: str) -> None:
+    (folder / "conf/linked").symlink_to("../keys")
+    (folder / "conf/absolute").symlink_to(folder / "conf/in")
+    with pytest.raises(ComposeError, match=problem):
+        plan(folder, a="./conf:/c:rw", b={"volumes": inner.split(), **AFTER_A})
+
+
+def test_a_service_on_all_nodes_cannot_have_a_part(folder: Path) -> None:
+    with pytest.raises(ComposeError, match=r"lies in \./data .* remove its deploy\.mode$"):
+        plan(folder, a="./data:/d", b={"volumes": ["./data/db:/db"], **GLOBAL})
+
+
+@pytest.mark.parametrize("is_down", [False, True])
+@pytest.mark.parametrize("outer", ["", "./data:/d ./data/db:/d/db"])
+def test_a_part_stays_in_its_volume_if_the_folder_shows_it_no_more(folder, outer, is_down) -> None:
+    deployed = specs_of(plan(folder, a="./data:/d", b="./data/db:/db"))
+    there = make_swarm({} if is_down else deployed, ["s_dir.data"])
+    made = plan(folder, there, a=outer, b="./data/db:/db")
+    assert list_places(made, "b") == "data/db"
+    assert [set(found.covered) for found in made.files.folders] == [set() if outer else {"."}]
+
+
+def test_a_part_does_not_move_into_a_folder_further_out(folder: Path) -> None:
+    there = make_swarm(specs_of(plan(folder, a="./x/data:/d", b="./x/data/db:/db")))
+    with pytest.raises(ComposeError, match=r"add `\./x/data:/x/data` to the volumes of a"):
+        plan(folder, there, a="./x:/x", b="./x/data/db:/db")
+    mended = plan(folder, there, a="./x:/x ./x/data:/x/data", b="./x/data/db:/db")
+    assert list_places(mended, "b") == "x.data/db"
+
+
+def test_a_secret_is_found_that_a_service_of_another_profile_has_generated(folder: Path) -> None:
+    setup = {"volumes": ["./keys:/k"], "profiles": ["setup"]}
+    made = plan(
+        folder, make_swarm(volumes=["s_dir.keys"]), TOKEN, a=setup, b={"secrets": ["token"]}
+    )
+    assert list_places(made, "b") == "keys/token"
+
+
+def test_a_relative_device_is_a_folder_of_the_project(folder: Path) -> None:
+    made = plan(folder, top=STORE, a="store:/s", b="./store/in:/in")
+    assert (list_places(made, "a"), list_places(made, "b")) == ("store", "store/in")
+    assert "device_path" not in render(made.files.loaded)
+    kept = plan(folder, make_swarm(volumes=["s_store"]), STORE, a="store:/s")
+    assert list_places(kept, "a") == "s_store"
+    assert "mount ./store instead" in list_notes(kept)
+
+
+@pytest.mark.parametrize("is_read_only", [False, True])
+def test_create_host_path_false_needs_the_path_here_or_in_the_swarm(folder, is_read_only) -> None:
+    mount = {"type": "bind", "source": "./rows", "target": "/r", "read_only": is_read_only}
+    strict = {"volumes": [mount | {"bind": {"create_host_path": False}}]}
+    with pytest.raises(
+        ComposeError, match=r"\./rows does not exist, and create_host_path is false"
+    ):
+        plan(folder, a=strict)
+    deployed = specs_of(plan(folder, a={"volumes": [mount]}))
+    assert specs_of(plan(folder, make_swarm(deployed), a=strict)) == deployed
+    (folder / "rows").mkdir()
+    assert specs_of(plan(folder, a=strict)) == deployed
+
+
+def test_any_project_is_planned_the_same_once_it_is_deployed(tmp_path: Path) -> None:
+    planned = 0
+    for seed in range(150):
+        make_project(seed, is_plain=False).write(folder := tmp_path / str(seed) / "project")
+        try:
+            first = plan_folder(folder)
+        except ComposeError:
+            continue
+        planned += 1
+        assert plan_folder(folder, first["services"], first["folders"]) == first, seed
+        assert plan_folder(folder, {}, first["folders"]) == first, seed
+    assert planned > 75
+
+
+SHAPES = {
+    "parts": lambda n: {"a": "./data:/d"} | {f"s{i}": f"./data/{i}:/d" for i in range(n)},
+    "folders": lambda n: {f"s{i}": f"./data/{i}:/d" for i in range(n)},
+    "one folder": lambda n: {f"s{i}": "./data:/d" for i in range(n)},
+    "one service": lambda n: {"a": " ".join(f"./d/{i}:/d/{i} ./e/{i}:/e/{i}:ro" for i in range(n))},
+}
+
+
+def count_calls(folder: Path, services: Mapping) -> int:
+    """Of the first plan, and of the next."""
+    project = make_files(folder, **services)
+    loaded = project.load()[0]
+    with cProfile.Profile(builtins=False) as profile:
+        first = plan_data(project, loaded, make_swarm())
+        list(FolderPlanner(None, first, {}).plan.lines())
+        FolderPlanner(None, plan_data(project, loaded, make_swarm(specs_of(first))), {})
+    return sum(entry.callcount for entry in profile.getstats())
+
+
+@pytest.mark.parametrize("shape", SHAPES)
+def test_ten_times_the_mounts_cost_at_most_twelve_times_the_planning(folder, shape: str) -> None:
+    count_calls(folder, SHAPES[shape](1))  # it imports what is needed
+    assert count_calls(folder, SHAPES[shape](200)) <= 12 * count_calls(folder, SHAPES[shape](20))
