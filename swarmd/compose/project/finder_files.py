@@ -46,4 +46,5 @@ def _fits(service: model.Service, target: str) -> bool:
         return False
     mounts = {posixpath.normpath(m.get("target", "")): m for m in service.get("volumes", ())}
     nearest = max((path for path in mounts if is_within(target, path)), key=len, default="")
-    return mounts.get(nearest) == {"type": "tmpfs", "target": nearest, "read_only": True}
+    mount = mounts.get(nearest, {})
+    return mount.get("type") == "tmpfs" and bool(mount.get("read_only"))

@@ -5,8 +5,9 @@
     sent           each path is a read-only copy: an upload, or a volume if it is too large for one
 
 **Invariant: what a service can write at a path, every service that names this path sees.**  So a tree
-with a written volume has no second one, and no copy.  Only a single file may stay a copy, and then
-the plan says so.  Any other tree is refused, with the lines of both paths.
+with a written volume has no second one, and no copy.  The plan names the two exceptions: a single
+file that stays a copy, and folders outside the project that only one service mounts.  Any other tree
+is refused, with the lines of both paths.
 
 **Data never changes its volume, and a deployed copy stays one.**  A path that has a volume keeps it,
 also if the folder around it is mounted later, or no longer.  A new client thus restarts nothing.
@@ -89,7 +90,7 @@ class _Decider:
                 self._holders[tree] = folders[holder.path] = holder
         unmounted = [tree for tree in folders.values() if not tree.uses]
         roots = group_paths([*paths, *unmounted], self._holders)
-        holders = set(self._holders.values())
+        holders = {holder.path for holder in self._holders.values()}
         while roots:
             roots = [
                 apart
@@ -119,13 +120,13 @@ class _Decider:
         holder = next(filter(facts.has_folder_volume, around), None)
         return None if holder and facts.explain_no_part(tree) else holder
 
-    def _decide_tree(self, root: Tree, holders: set[Tree]) -> list[Tree]:
+    def _decide_tree(self, root: Tree, holders: set[str]) -> list[Tree]:
         """Decide on it, and return the trees inside that stay apart."""
         members = [tree for tree in root.walk() if not tree.is_payload]
         is_costly = functools.cache(lambda: self._is_costly(members))
         for tree in members:
             is_written = tree.is_written and not (members[1:] and self._is_settled(tree))
-            if tree in holders or (is_written and self._takes_writes(tree, root, is_costly)):
+            if tree.path in holders or (is_written and self._takes_writes(tree, root, is_costly)):
                 if not self._facts.can_be_volume(root):
                     raise _conflicts.refuse_copy(self._loaded, tree, root)
                 return self._share(root, holders)
@@ -145,7 +146,10 @@ class _Decider:
     def _is_costly(self, members: Sequence[Tree]) -> bool:
         """Whether one volume for these paths is impossible, or would take services off their nodes."""
         uses = [use for tree in members for use in tree.uses]
-        if members[1:] and any(map(self._facts.explain_no_part, members)):
+        root, *parts = members
+        if any(
+            self._explain_obstacle(tree, root) or self._is_ambiguous(tree, root) for tree in parts
+        ):
             return True
         return any(is_spread(use.service) for use in uses) or self._facts.ties.are_apart(uses)
 
@@ -182,7 +186,7 @@ class _Decider:
             )
         return True
 
-    def _share(self, root: Tree, holders: set[Tree]) -> list[Tree]:
+    def _share(self, root: Tree, holders: set[str]) -> list[Tree]:
         """Make it a volume with the paths inside as parts, and return those that stay apart."""
         facts = self._facts
         parts = []
@@ -193,7 +197,7 @@ class _Decider:
             assert tree.outer is not None
             if tree.path != tree.outer.path and facts.is_file(tree.outer):
                 raise _conflicts.refuse_inside_file(self._loaded, tree)
-            has_data = tree in holders or any(inner.is_written for inner in tree.walk())
+            has_data = tree.path in holders or any(inner.is_written for inner in tree.walk())
             if facts.is_deployed_part(tree, root):
                 self._check_still_tied(tree)
                 parts.append(tree)
@@ -306,17 +310,25 @@ class _Decider:
 
         Here that is made before any service starts, and would be in the way of a generated file.
         """
-        subpath = self._facts.locate(tree, root)[1]
-        if not self._facts.is_missing(tree) or tree.is_payload:
-            return Part(subpath, is_generated=self._facts.is_missing(tree))
-        if tree.inner or not self._awaits_writer(tree):
-            return Part(subpath)
-        if posixpath.splitext(tree.path)[1] not in ("", ".d"):
-            return Part(subpath, is_generated=True)
-        if not (tree.is_written or self._facts.has_folder_volume(root)):
+        if self._is_ambiguous(tree, root):
             raise _conflicts.refuse_unknown_kind(self._loaded, tree)
-        return Part(subpath)
+        is_file = tree.is_payload or (_has_extension(tree) and self._may_be_generated(tree))
+        return Part(self._facts.locate(tree, root)[1], is_file and self._facts.is_missing(tree))
+
+    def _is_ambiguous(self, tree: Tree, root: Tree) -> bool:
+        """Whether a part of a new volume is as likely a generated file as a folder."""
+        if tree.is_payload or tree.is_written or _has_extension(tree):
+            return False
+        return self._may_be_generated(tree) and not self._facts.has_folder_volume(root)
+
+    def _may_be_generated(self, tree: Tree) -> bool:
+        return not tree.inner and self._facts.is_missing(tree) and self._awaits_writer(tree)
 
     def _send(self, tree: Tree) -> None:
         self._facts.check_present(tree, "")
         self._layout.uploads[tree.path] = self._facts.read_upload(tree)
+
+
+def _has_extension(tree: Tree) -> bool:
+    """Whether its name is that of a file."""
+    return posixpath.splitext(tree.path)[1] not in ("", ".d")

@@ -16,6 +16,7 @@ from swarmd.compose.project.mounts import (
     FOR_DATA,
     LocalFile,
     Look,
+    Use,
     can_upload,
     explain_no_upload,
     find_uses,
@@ -182,15 +183,16 @@ class PathFacts:
 
     def explain_no_part(self, tree: Tree) -> Obstacle | None:
         """Why its services cannot mount it as a subpath; None if they can."""
-        for use in tree.uses if tree.is_payload else ():
-            for section in SECTIONS.values():
-                declared = self._loaded.model[section]
-                entries = (
-                    declared.get(r.get("source", ""), {}) for r in use.service.get(section, ())
-                )
-                if any(entry.get("template_driver") for entry in entries):
-                    return Obstacle(f"a template of {use.name} may need it", "remove that")
+        if tree.is_payload and (use := next(filter(self._has_template, tree.uses), None)):
+            return Obstacle(f"a template of {use.name} may need it", "remove that")
         return self.ties.explain_no_volume(tree.uses) or self.ties.explain_no_subpath("upgrade it")
+
+    def _has_template(self, use: Use) -> bool:
+        return any(
+            self._loaded.model[section].get(reference.get("source", ""), {}).get("template_driver")
+            for section in SECTIONS.values()
+            for reference in use.service.get(section, ())
+        )
 
     def can_be_volume(self, tree: Tree) -> bool:
         """Others may use a folder outside the project, so a new volume stands only for an empty one."""

@@ -79,7 +79,9 @@ class Update:
 def add_mount_points(scan: Scan, parts: Collection[Part], owner: tuple[int, int] | None) -> Scan:
     """Note the directories that these parts need.  Compose makes a missing one for root."""
     uid, gid = owner or (0, 0)
-    made = Entry(EntryKind.DIRECTORY, mode=0o755, uid=uid, gid=gid, origin=scan.origin)
+    made = Entry(
+        EntryKind.DIRECTORY, mode=0o755, uid=uid, gid=gid
+    )  # of no checkout, so none deletes it
     unlisted = {*scan.databases, *scan.problems}
     points: dict[str, Entry] = {}
     for part in parts:

@@ -103,9 +103,9 @@ def test_missing_folders_below_home_are_data_directories(
 ) -> None:
     up = "swarmd up -p jitsi --node h2"
     blog.write_file(volumes=["~/.cfg/web:/media:Z", "~/.cfg/web/crontabs:/crontabs:Z"])
-    plan = blog.user.run(blog.manager, up).err
-    assert "Empty volumes stand for ~/.cfg/web" in plan
-    assert "~/.cfg/web/crontabs is a volume of its own" in plan
+    ran = blog.user.run(blog.manager, up)
+    assert "Empty volumes stand for ~/.cfg/web" in ran.err
+    assert "~/.cfg/web shares its volume with ~/.cfg/web/crontabs" in ran.out
     assert find_mount(blog)[1].startswith("jitsi_dir.")
     home = tmp_path_factory.mktemp("colleague")
     monkeypatch.setenv("HOME", str(home))

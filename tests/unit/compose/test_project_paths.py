@@ -186,6 +186,14 @@ def test_a_part_that_no_volume_can_show_is_refused(folder: Path, inner: str, pro
         plan(folder, a="./conf:/c:rw", b={"volumes": inner.split(), **AFTER_A})
 
 
+def test_folders_below_home_that_one_service_has_apart_stay_so(folder: Path) -> None:
+    mounts = "~/web:/w ~/web/cron:/c"
+    deployed = specs_of(plan(folder, make_swarm(engine="20.10"), a=mounts))
+    made = plan(folder, make_swarm(deployed), a=mounts)
+    assert specs_of(made) == deployed
+    assert "~/web/cron is a volume of its own, whose files ~/web does not show" in list_notes(made)
+
+
 def test_a_service_on_all_nodes_cannot_have_a_part(folder: Path) -> None:
     with pytest.raises(ComposeError, match=r"lies in \./data .* remove its deploy\.mode$"):
         plan(folder, a="./data:/d", b={"volumes": ["./data/db:/db"], **GLOBAL})
