@@ -85,9 +85,9 @@ def add_mount_points(scan: Scan, parts: Collection[Part], owner: tuple[int, int]
     unlisted = {*scan.databases, *scan.problems}
     points: dict[str, Entry] = {}
     for part in parts:
-        way = [part.subpath, *list_parents(part.subpath)]
+        way = [part.subpath, *list_parents(part.subpath), ROOT]
         entries = {path: scan.entries.get(path, made) for path in way}
-        is_plain = all(map(is_directory, entries.values())) and unlisted.isdisjoint([ROOT, *way])
+        is_plain = all(map(is_directory, entries.values())) and unlisted.isdisjoint(way)
         if is_plain and not part.is_generated:
             points |= entries
     return dataclasses.replace(scan, mount_points=points)
@@ -137,7 +137,7 @@ def plan_update(
     unseen |= _find_finder_files(base, scan)
     kept = select_within({*base, *wanted}, keep) - absent
     forced = select_within({*base, *wanted}, overwrite) - kept - unseen - {ROOT}
-    forced |= absent
+    forced |= absent - {ROOT}
     kept |= state.find_declined(wanted) - forced
     chosen = set(kept)
     # A user may clear out the local copy of data that now lives in the swarm.
