@@ -280,8 +280,13 @@ def groups(specs: StackSpecs, swarm: Swarm, chosen: Collection[str]) -> list[Gro
     ]
 
 
-def tied(specs: StackSpecs, found: Sequence[Group]) -> StackSpecs:
-    """The specs with the labels of their groups, and with the pins of all members in each."""
+def tied(
+    specs: StackSpecs, found: Sequence[Group], required: Collection[tuple[str, str]] = ()
+) -> StackSpecs:
+    """The specs with the labels of their groups, and with the pins of all members in each.
+
+    `required` are the service and target of each bind mount whose source has to exist.
+    """
     services = dict(specs.services)
     for group in found:
         for name in services.keys() & group.services:
@@ -293,7 +298,11 @@ def tied(specs: StackSpecs, found: Sequence[Group]) -> StackSpecs:
             if wanted := list(dict.fromkeys([*placement.get("Constraints", ()), *group.pins])):
                 placement = {**placement, "Constraints": wanted}
             if "Mounts" in container:
-                container = {**container, "Mounts": list(map(_created, container["Mounts"]))}
+                mounts = [
+                    mount if (name, mount["Target"]) in required else _created(mount)
+                    for mount in container["Mounts"]
+                ]
+                container = {**container, "Mounts": mounts}
             template = {**template, "Placement": placement, "ContainerSpec": container}
             services[name] = {**spec, "Labels": spec["Labels"] | labels, "TaskTemplate": template}
     return replace(specs, services=services)

@@ -22,6 +22,7 @@ from swarmd.compose.project.mounts import (
     Use,
     find_covered_by_path,
     find_uses,
+    list_uses,
     name_anonymous_volume,
     name_data_directory,
 )
@@ -82,8 +83,18 @@ class DataPlan:
             return self.files.data.get(file) or own(file, kind)
 
         specs = add_mounts(compose.specs(loaded, self.stack, read_data=read), self.kept)
-        specs = tied(label_adopted(specs, self.adopted), self.groups)
+        specs = tied(label_adopted(specs, self.adopted), self.groups, self._list_required(loaded))
         return keep_protection(specs, self.swarm.protection)
+
+    def _list_required(self, loaded: compose.Loaded) -> set[tuple[str, str]]:
+        """The mounts with `create_host_path: false`.  One that is deployed otherwise stays so."""
+        deployed = DeployedMounts(self.stack, self.swarm)
+        return {
+            (name_in(self.stack, use.name), use.mount.get("target", ""))
+            for use in list_uses(loaded)
+            if use.mount.get("bind", {}).get("create_host_path") is False
+            if not (deployed.find_mount(use) or {}).get("BindOptions", {}).get("CreateMountpoint")
+        }
 
     def lines(self) -> Iterator[str]:
         """Yield the plan as lines for the user."""

@@ -248,6 +248,17 @@ def test_create_host_path_false_needs_the_path_here_or_in_the_swarm(folder, is_r
     assert specs_of(plan(folder, a=strict)) == deployed
 
 
+def test_create_host_path_false_holds_for_a_path_of_the_node(folder: Path) -> None:
+    mount = {"type": "bind", "source": "/srv/rows", "target": "/r"}
+    pinned = {"deploy": {"placement": {"constraints": ["node.hostname==n1"]}}}
+    strict = {"volumes": [mount | {"bind": {"create_host_path": False}}], **pinned}
+    assert container(plan(folder, a=strict))["Mounts"][0]["BindOptions"] == {}
+    lenient = plan(folder, a={"volumes": [mount], **pinned})
+    assert container(lenient)["Mounts"][0]["BindOptions"] == {"CreateMountpoint": True}
+    deployed = specs_of(lenient)
+    assert specs_of(plan(folder, make_swarm(deployed), a=strict)) == deployed
+
+
 def test_any_project_is_planned_the_same_once_it_is_deployed(tmp_path: Path) -> None:
     planned = 0
     for seed in range(150):
