@@ -55,6 +55,8 @@ class SeveralError(SwarmError):
 
     def __init__(self, problems: Sequence[object]) -> None:
         super().__init__("\n".join(map(str, problems)))
+        if problems and isinstance(last := problems[-1], SwarmError):
+            self.__cause__ = last  # the message ends with it, so its steps count
 
 
 class Session:

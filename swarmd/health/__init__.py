@@ -5,7 +5,6 @@ find         the whole list, and which problem follows from which
 hosts        nodes, managers and disks
 quorum       what a manager without a leader knows to be wrong
 stranded     what becomes of the slots of a host that is down, and whether to act
-data_steps   the steps that bring a slot's data back, or give it up
 clocks       wrong clocks, and a wrong time of the swarm
 node_faults  what nodes report: proxies, networks, crashing loops, OOM kills, take-overs
 paths        blocked paths of the overlay networks

@@ -2,8 +2,8 @@
 
 from collections.abc import Iterator
 
+from swarmd.dispatcher.scheduler.data_steps import advise_reaching
 from swarmd.health.problem import Problem, Topic
-from swarmd.health.stranded import advise_starting
 from swarmd.lib.advice import NextStep
 from swarmd.model.receiver import Severity
 from swarmd.model.spec import SECOND
@@ -22,7 +22,7 @@ def find_stalled_handovers(view: View, now: Timestamp) -> Iterator[Problem]:
         is_waiting = not record.stage.has_ended and now > record.since + _MAX_WAIT
         if is_waiting and (problem := absence(node)):
             cause = f"{name_of(node)} {problem}. No data is lost, and it goes on when that node is back or removed"
-            step = advise_starting(node)
+            step = advise_reaching(node)
         elif record.lacks_start:
             cause = f"Compose on {name_of(node)} has the data, but did not start: {record.error}"
             step = NextStep("start Compose again", ("swarmd", "down", "--hand-back", "-p", stack))

@@ -20,6 +20,8 @@ from swarmd.stacks.content import AUTOMATIC_ROLLBACK, open_deployment, revisions
 from swarmd.stacks.progress import Judge
 from swarmd.store.view import View
 
+#: Of a failure's words, so that a cause has room for the sentence after them.
+_QUOTED_CHARS = 440
 _MEND_FIRST = "Mend the cause before you try it again"
 
 
@@ -110,7 +112,7 @@ def _advise_resuming(service: Service) -> NextStep:
 
 
 def _add_expiry(cause: str, change: str) -> str:
-    return f"{cause.rstrip('. ')}. This is listed until the next {change}, or for a day"
+    return f"{cause[:_QUOTED_CHARS].rstrip('. ')}. This is listed until the next {change}, or for a day"
 
 
 def _describe_bad_release(

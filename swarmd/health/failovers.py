@@ -1,15 +1,16 @@
 """Slots that could not fail over, are failing over, or have left writes behind.  Pure."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace
 
+from swarmd.dispatcher.scheduler.data_steps import advise_accepting, advise_taking_mirror
 from swarmd.dispatcher.scheduler.reverted_data import find_mirror_conflict
-from swarmd.health.data_steps import advise_accepting, advise_taking_mirror
 from swarmd.health.hosts import node_key
-from swarmd.health.mirrors import format_image_key
+from swarmd.health.mirrors import advise_on_mirror, format_image_key
 from swarmd.health.problem import BRIEF, CERTAIN, PLANNED, Problem, Topic, of_service
 from swarmd.health.stranded import assess_slots, is_relayed
+from swarmd.health.upkeep import last_backup_key
 from swarmd.lib.advice import NextStep
 from swarmd.lib.golang import duration_text
 from swarmd.lib.printable import quote_word
@@ -100,20 +101,32 @@ def _describe_risk(
             return replace(_make_problem(service, slot, title, cause), grace=None)
         problem = _make_problem(service, slot, title, recovery.obstacle)
         if not recovery.lacks_nodes:
-            return replace(problem, grace=_choose_grace(view, service, slot))
+            steps = _advise_on_copy(view, service, slot, home)
+            return replace(problem, grace=_choose_grace(view, service, slot), steps=steps)
         down = (node for node in view.nodes().values() if node.status.state is NodeState.DOWN)
         causes = (node_key(node.id) for node in down if not node.status.has_left)
         return replace(problem, grace=PLANNED, follows=next(causes, ""))
     if recovery.risk:
         title = f"may not come back if {name_of(home)} dies"
         problem = _make_problem(service, slot, title, recovery.risk)
-        return replace(problem, follows=format_image_key(home_label(service.name, slot)))
+        cause = format_image_key(home_label(service.name, slot))
+        if recovery.copy and not recovery.copy.is_mirror:
+            cause = last_backup_key(f"{service.name}.{slot}")
+        return replace(problem, follows=cause)
     if recovery.passed_over_mirror:
         title = f"would return to its last backup if {name_of(home)} died"
         cause = f"its mirror is newer, but {recovery.passed_over_mirror}"
         problem = _make_problem(service, slot, title, cause)
         return replace(problem, grace=BRIEF, follows=_find_down_mirror_key(view, service, slot))
     return _describe_few_managers(view, service, slot)
+
+
+def _advise_on_copy(view: View, service: Service, slot: int, home: Node) -> Sequence[NextStep]:
+    """The steps of a mirror that has yet to copy all of the slot's volumes."""
+    mirror = view.mirrors().get(home_label(service.name, slot))
+    if mirror is None or (mirror.copy and set(mirror.volumes) <= set(mirror.copy.volumes)):
+        return ()
+    return advise_on_mirror(view, mirror, home).steps
 
 
 def _find_down_mirror_key(view: View, service: Service, slot: int) -> str:
@@ -132,10 +145,14 @@ def _describe_few_managers(view: View, service: Service, slot: int) -> Problem |
     if has_enough_managers(view):
         return None
     cause = (
-        "with fewer than three managers, the loss of one ends the quorum, and a node without it stops such a service. "
-        "Run three managers; a small host can be the third: `swarmd node add --witness USER@HOST`"
+        "with fewer than three managers, the loss of one ends the quorum, and a node without it "
+        "stops such a service"
     )
-    return replace(_make_problem(service, slot, "stops if a manager fails", cause), grace=PLANNED)
+    step = NextStep(
+        "run three managers; a small host can be the third: `swarmd node add --witness USER@HOST`"
+    )
+    problem = _make_problem(service, slot, "stops if a manager fails", cause)
+    return replace(problem, grace=PLANNED, steps=(step,))
 
 
 def _describe_progress(

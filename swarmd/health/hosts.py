@@ -6,18 +6,20 @@ from collections.abc import Iterator
 from msgspec.structs import replace
 
 from swarmd.dispatcher.nodes import ENGINE_AWAY, ENGINE_GRACE
+from swarmd.dispatcher.scheduler.data_steps import advise_reaching
 from swarmd.health.problem import CERTAIN, PLANNED, Facts, Finding, Problem, Topic, Undecided
 from swarmd.health.stranded import assess_slots
 from swarmd.lib.advice import NextStep
 from swarmd.lib.golang import size_text
 from swarmd.lib.printable import quote_word
 from swarmd.model.faults import FaultKind
-from swarmd.model.node import Availability, Node, NodeState
+from swarmd.model.node import Availability, Node, NodeState, Role
 from swarmd.model.receiver import Severity
 from swarmd.model.task import VACATED
 from swarmd.ports import Timestamp
 from swarmd.store.find import refer_to_node
 from swarmd.store.losses import list_stranded_slots
+from swarmd.store.marks import with_name
 from swarmd.store.view import View
 from swarmd.wire.times import rfc3339
 
@@ -106,16 +108,35 @@ def _outage(view: View, node: Node, facts: Facts, now: Timestamp | None) -> Iter
         deadline = rfc3339(node.certificate_expires_at)[:10]
         note = f"It can return by itself until its certificate expires on {deadline}"
         problem = replace(problem, cause=". ".join(filter(None, (problem.cause, note))))
-    if is_down and not lacks_engine and (slots := list_stranded_slots(view, node)):
-        outlook = assess_slots(view, slots, node, now or view.time, hides_names=True)
-        problem = replace(
-            problem,
-            cause=". ".join(filter(None, (problem.cause, outlook.advice.cause))),
-            steps=(*problem.steps, *outlook.advice.steps),
-            outlook=outlook.text,
-            needs_action=outlook.needs_action,
-        )
-    yield problem
+    yield _add_steps(view, node, problem, now) if is_down and not lacks_engine else problem
+
+
+def _add_steps(view: View, node: Node, outage: Problem, now: Timestamp | None) -> Problem:
+    """Say what becomes of the slots of a host that is down, and what to do."""
+    slots = list_stranded_slots(view, node)
+    if not slots:
+        return outage if outage.steps else _add_first_step(view, node, outage)
+    outlook = assess_slots(view, slots, node, now or view.time, hides_names=True)
+    return replace(
+        outage,
+        cause=". ".join(filter(None, (outage.cause, outlook.advice.cause))),
+        steps=(*outage.steps, *outlook.advice.steps),
+        outlook=outlook.text,
+        needs_action=outlook.needs_action,
+    )
+
+
+def _add_first_step(view: View, node: Node, outage: Problem) -> Problem:
+    """A node without data is started again, unless its host is in the swarm as another node."""
+    namesakes = view.nodes_marked(with_name(node.hostname))
+    if not any(other.status.state is NodeState.READY for other in namesakes):
+        return replace(outage, steps=(advise_reaching(node),))
+    if node.spec.role is Role.MANAGER:
+        step = NextStep("demote it first", ("swarmd", "node", "demote", node.id))
+    else:
+        step = NextStep("remove it", ("swarmd", "node", "rm", node.id))
+    outlook = "Another node has its name. If that is the same host, remove this former node"
+    return replace(outage, outlook=outlook, steps=(step,))
 
 
 def _describe_expiry(view: View, node: Node, outage: Problem, now: Timestamp) -> Problem:

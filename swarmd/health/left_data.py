@@ -2,13 +2,11 @@
 
 from collections.abc import Iterator
 
+from swarmd.dispatcher.scheduler.data_steps import advise_accepting, list_returns
 from swarmd.dispatcher.scheduler.local_volumes import follows_volumes
-from swarmd.health.data_steps import advise_accepting, list_returns
 from swarmd.health.problem import CERTAIN, Problem, Topic, of_service
-from swarmd.lib.advice import Advice, NextStep
+from swarmd.lib.advice import Advice
 from swarmd.model.receiver import Severity
-from swarmd.model.service import Service
-from swarmd.model.settings import is_sticky
 from swarmd.model.storage.slot_volumes import SlotVolumes
 from swarmd.store.view import View
 
@@ -23,7 +21,7 @@ def find_left_data(view: View) -> Iterator[Problem]:
         if not any(task.slot == record.slot and task.is_wanted for task in tasks):
             continue
         hosts = " and ".join(copy.hostname for copy in record.left)
-        cause, steps = _advise(view, service, record)
+        cause, steps = _advise(view, record)
         problem = Problem(
             key=f"left-data/{record.id}",
             topic=Topic.LOST_DATA,
@@ -40,14 +38,11 @@ def find_left_data(view: View) -> Iterator[Problem]:
         yield of_service(view, service, problem)
 
 
-def _advise(view: View, service: Service, record: SlotVolumes) -> Advice:
+def _advise(view: View, record: SlotVolumes) -> Advice:
     """Name the first copy, because it has what the slot wrote before it ever moved."""
     first = record.left[0]
     cause = f"It wrote that data to {', '.join(first.names)} on {first.hostname}"
     accept = advise_accepting(record.subject, "go on without it")
     if view.node(first.node_id) is None:
         return Advice(f"{cause}. That node was removed", (accept,))
-    if is_sticky(view.spec(service).labels):
-        choose = NextStep("start it there, as 'Choose a copy' in the manual says")
-        return Advice(f"{cause}. The slot is sticky now", (choose, accept))
     return Advice(cause, (*list_returns(view, record, [first]), accept))

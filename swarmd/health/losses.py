@@ -3,39 +3,30 @@
 from collections.abc import Iterator
 
 from swarmd.dispatcher.scheduler.lost_data import (
-    advise_on_loss,
+    advise_recovering,
     choose_restore_command,
-    format_age,
-    format_slots,
     summarize_loss,
 )
-from swarmd.dispatcher.scheduler.misplaced_data import describe_unusable
-from swarmd.dispatcher.scheduler.reverted_data import find_mirror_conflict
-from swarmd.dispatcher.scheduler.stateful import doubt, label_of
-from swarmd.health.data_steps import (
-    advise_accepting,
-    advise_restoring,
-    advise_restoring_copy,
-    advise_taking_mirror,
+from swarmd.dispatcher.scheduler.misplaced_data import (
+    advise_on_doubt,
+    advise_on_unusable,
+    summarize_unusable,
 )
+from swarmd.dispatcher.scheduler.reverted_data import advise_on_mirror_conflict
+from swarmd.dispatcher.scheduler.stateful import label_of
 from swarmd.health.problem import CERTAIN, Problem, Topic, of_service
-from swarmd.lib.advice import Advice, NextStep
-from swarmd.lib.printable import quote_word
+from swarmd.lib.advice import NextStep
 from swarmd.model.cluster import from_logical_time
 from swarmd.model.deployment.project import is_compose
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.receiver import Severity
 from swarmd.model.settings import is_sticky, move_after
-from swarmd.model.storage.loss import Loss
-from swarmd.model.storage.mirror import Mirror
-from swarmd.model.storage.stamps import Condition
 from swarmd.model.storage.volume_record import VolumeRecord
 from swarmd.model.storage.volumes import SHARED_HOME, home_slot
 from swarmd.ports import Timestamp
-from swarmd.store.data_location import find_left_copies, find_returned_host, locate_data
-from swarmd.store.losses import Slot, find_newest_copy, keeps_data, parse_slots
+from swarmd.store.data_location import find_returned_host, locate_data
+from swarmd.store.losses import find_newest_copy, keeps_data, parse_slots
 from swarmd.store.view import View
-from swarmd.volumes.lookups import name_of
 from swarmd.volumes.status import has_lost_owner
 
 _CHOOSE = "Choose which data it goes on with"
@@ -56,14 +47,15 @@ def find_doubts(view: View) -> Iterator[Problem]:
     for service in view.services().values():
         tasks = view.tasks_of(service.id).values() if is_sticky(view.spec(service).labels) else ()
         for slot in sorted({task.slot for task in tasks if task.is_wanted}):
-            if cause := doubt(view, service, slot):
+            if advice := advise_on_doubt(view, view.spec(service), slot):
                 problem = Problem(
                     key=doubt_key(label_of(view, service, slot)),
                     topic=Topic.LOST_DATA,
                     severity=Severity.CRITICAL,
                     title=f"it is in doubt where the data of {service.name}.{slot} is",
-                    cause=cause,
+                    cause=advice.cause,
                     command=f"swarmd service explain {service.name}",
+                    steps=advice.steps,
                     outlook=_CHOOSE,
                     needs_action=True,
                 )
@@ -73,9 +65,9 @@ def find_doubts(view: View) -> Iterator[Problem]:
 def find_mirror_conflicts(view: View) -> Iterator[Problem]:
     """Slots whose home lacks writes that their mirror has, even if no task is meant to run."""
     for mirror in view.mirrors().values():
-        if find_mirror_conflict(view, mirror.id):
+        if advice := advise_on_mirror_conflict(view, mirror.id):
             service = view.service_named(mirror.service)
-            cause, steps = _advise_on_conflict(view, mirror)
+            cause, steps = advice
             problem = Problem(
                 key=doubt_key(mirror.id),
                 topic=Topic.LOST_DATA,
@@ -89,23 +81,6 @@ def find_mirror_conflicts(view: View) -> Iterator[Problem]:
                 needs_action=True,
             )
             yield of_service(view, service, problem) if service else problem
-
-
-def _advise_on_conflict(view: View, mirror: Mirror) -> Advice:
-    assert mirror.copy  # a conflict has one
-    home = name_of(view.nodes()[mirror.source])
-    other = name_of(view.nodes()[mirror.copy.node_id])
-    cause = (
-        f"the disk of {home} was reverted, and lacks writes that the mirror's copy of "
-        f"{format_age(mirror.copy.at, None)} on {other} has"
-    )
-    restore = advise_taking_mirror(mirror.subject, f"the data on {home} becomes an old copy")
-    if view.service_named(mirror.service) is None:
-        restore = restore._replace(purpose=f"{restore.purpose}, once the service is deployed again")
-    accept = advise_accepting(
-        mirror.subject, f"stay with the data on {home}", "the mirror's writes become an old copy"
-    )
-    return Advice(cause, (restore, accept))
 
 
 def unusable_key(record: VolumeRecord) -> str:
@@ -126,34 +101,19 @@ def find_unusable_volumes(view: View, now: Timestamp) -> Iterator[Problem]:
         slots = {*range(1, spec.replicas + 1), *(slot for name, slot in homes if name == owner)}
         for slot in sorted(slots):
             for record in locate_data(view, spec, slot).unusable:
-                title, remedies = describe_unusable(view, spec, slot, record, now)
-                steps = _list_restore_steps(
-                    view, home_slot(spec.labels, spec.name, slot), record, now
-                )
+                cause, steps = advise_on_unusable(view, spec, slot, record, now)
                 problem = Problem(
                     key=unusable_key(record),
                     topic=Topic.LOST_DATA,
                     severity=Severity.CRITICAL if slot <= spec.replicas else Severity.WARNING,
-                    title=title,
-                    cause="" if steps else remedies,
+                    title=summarize_unusable(view, record),
+                    cause=cause,
                     command="swarmd volume ls",
                     grace=CERTAIN,
                     steps=steps,
                     needs_action=True,
                 )
                 yield of_service(view, service, problem)
-
-
-def _list_restore_steps(
-    view: View, slot: Slot, record: VolumeRecord, now: Timestamp
-) -> tuple[NextStep, ...]:
-    """The steps for a volume that was removed from its node, if the slot has a copy."""
-    is_removed = record.condition is Condition.MISSING and view.node(record.node_id) is not None
-    copy = find_newest_copy(view, slot) if is_removed else None
-    if copy is None:
-        return ()
-    accept = advise_accepting(format_slots([slot]), "go on without that data")
-    return advise_restoring_copy(slot, copy, now), accept
 
 
 def find_losses(view: View, now: Timestamp) -> Iterator[Problem]:
@@ -169,7 +129,7 @@ def find_losses(view: View, now: Timestamp) -> Iterator[Problem]:
         is_urgent = loss.slot <= spec.replicas and not is_expected
         needs_restore = has_backup and find_returned_host(view, loss) is None
         explain = f"swarmd service explain {service.name}"
-        cause, steps = _advise_on_loss(view, loss, now)
+        cause, steps = advise_recovering(view, loss, now)
         problem = Problem(
             key=loss_key(loss.id),
             topic=Topic.LOST_DATA,
@@ -185,31 +145,24 @@ def find_losses(view: View, now: Timestamp) -> Iterator[Problem]:
         yield of_service(view, service, problem)
 
 
-def _advise_on_loss(view: View, loss: Loss, now: Timestamp) -> Advice:
-    """The way back to a copy on a host takes several commands, which only the scheduler's text has."""
-    slot = (loss.service, loss.slot)
-    has_only_old_copies = not find_newest_copy(view, slot) and find_left_copies(view, slot)
-    if has_only_old_copies or find_returned_host(view, loss):
-        return Advice(advise_on_loss(view, loss, now))
-    cause, restores = advise_restoring(view, [slot], now)
-    return Advice(cause, (*restores, advise_accepting(loss.subject, "go on without the lost data")))
-
-
 def find_lost_owners(view: View) -> Iterator[Problem]:
     """Protected services that get no copies, because the owner of their home has made those."""
     for service in view.services().values():
         if not has_lost_owner(view, service):
             continue
         spec = view.spec(service)
-        stack = quote_word(spec.labels.get(NAMESPACE_LABEL, service.name))
+        stack = spec.labels.get(NAMESPACE_LABEL, service.name)
+        if is_compose(spec):
+            step = NextStep(f"deploy {stack} again, in its folder", ("swarmd", "up"))
+        else:
+            step = NextStep("protect it again", ("swarmd", "protect", stack))
         problem = Problem(
             key=f"owner/{service.id}",
             topic=Topic.BACKUP,
             title=f"{service.name} is no longer protected",
             cause=f"{spec.labels[SHARED_HOME]} made its copies, but was removed or is not sticky",
-            command=f"swarmd up    # in the folder of {stack}"
-            if is_compose(spec)
-            else f"swarmd protect {stack}",
+            command=step.command,
+            steps=(step,),
             needs_action=True,
         )
         yield of_service(view, service, problem)

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace
 
-from swarmd.dispatcher.scheduler.reverted_data import describe_mirror_conflict
+from swarmd.dispatcher.scheduler.reverted_data import advise_on_mirror_conflict
 from swarmd.dispatcher.scheduler.stateful import doubt
 from swarmd.health.hosts import node_key
 from swarmd.health.node_faults import REPORTED, Reported
@@ -31,6 +31,7 @@ from swarmd.volumes.slots import is_home_serving, list_read_only_volumes
 from swarmd.wire.times import rfc3339
 
 _CREATE_POOL = "`swarmd volume pool create --size SIZE`"
+_WAIT = NextStep("wait until the mirror has its copy")
 _FULL_PERCENT = 95
 
 
@@ -58,7 +59,7 @@ def describe_mirrors(view: View, service: Service, now: Timestamp) -> Iterator[s
     for own, mirror, home in _list_mirrors(view):
         if own.name != owner:
             continue
-        if conflict := describe_mirror_conflict(view, mirror.id):
+        if conflict := advise_on_mirror_conflict(view, mirror.id):
             yield f"{mirror.subject} is not mirrored until you choose a copy: {conflict}"
         elif _is_behind(view, own, mirror, now):
             problem = _describe_late_mirror(view, mirror, home)
@@ -69,7 +70,7 @@ def describe_mirrors(view: View, service: Service, now: Timestamp) -> Iterator[s
                 f"{duration_text(mirror.interval)}; its copy is from {rfc3339(mirror.copy.at)[:19]}Z"
             )
         if missing := _describe_missing_image(view, mirror):
-            yield f"{missing.title}: {missing.cause}"
+            yield f"{missing.title}: {missing.advice}"
         for member in sharers(view, own, mirror.slot):
             yield from describe_unmirrored_mounts(view.spec(member))
         for name in list_read_only_volumes(view, own):
@@ -147,15 +148,27 @@ def format_image_key(label: str) -> str:
 def _describe_missing_image(view: View, mirror: Mirror) -> Problem | None:
     if not (mirror.image_problem and (target := view.node(mirror.target))):
         return None
+    load = NextStep(f"load the image on {name_of(target)}, or pull it there, if that keeps failing")
     return Problem(
         key=format_image_key(mirror.id),
         topic=Topic.MIRROR,
         title=f"{mirror.subject} could not start on its mirror",
-        cause=f"on {name_of(target)}: {mirror.image_problem}. The node keeps trying; if that "
-        "fails, pull or load the image there",
+        cause=f"on {name_of(target)}: {mirror.image_problem}. The node keeps trying",
+        steps=(NextStep("wait until it has arrived"), load) if mirror.awaits_images else (load,),
         command=f"swarmd service explain {mirror.service}",
         grace=PLANNED if mirror.awaits_images else BRIEF,
     )
+
+
+def advise_on_mirror(view: View, mirror: Mirror, home: Node) -> Advice:
+    """What keeps a mirror from having a recent copy of all volumes, and what to do."""
+    if absent := _explain_absence(home):
+        return Advice(absent)
+    if obstacle := _advise_on_obstacle(view, mirror, home, view.node(mirror.target)):
+        return obstacle
+    if mirror.needs_move:
+        return _advise_on_move(view, mirror, home)
+    return _advise_on_delay(mirror, name_of(view.nodes()[mirror.target]))
 
 
 def _describe_late_mirror(view: View, mirror: Mirror, home: Node) -> Problem:
@@ -164,12 +177,7 @@ def _describe_late_mirror(view: View, mirror: Mirror, home: Node) -> Problem:
     move = find_move_into_pool(view, mirror)
     is_moving = mirror.needs_move and move is not None and not move.has_ended
     is_stuck = target is None or (mirror.problem and not is_moving)
-    if obstacle := _explain_absence(home) or _explain_obstacle(view, mirror, home, target):
-        advice = Advice(obstacle)
-    elif mirror.needs_move:
-        advice = _advise_on_move(view, mirror, home)
-    else:
-        advice = Advice(_explain_delay(mirror, name_of(view.nodes()[mirror.target])))
+    advice = advise_on_mirror(view, mirror, home)
     problem = Problem(
         key=f"mirror/{mirror.id}",
         topic=Topic.MIRROR,
@@ -198,34 +206,44 @@ def _explain_absence(home: Node) -> str:
     )
 
 
-def _explain_obstacle(view: View, mirror: Mirror, home: Node, target: Node | None) -> str:
-    """Why no node can copy the slot; empty if its target can."""
+def _advise_on_obstacle(
+    view: View, mirror: Mirror, home: Node, target: Node | None
+) -> Advice | None:
+    """Why no node can copy the slot; None if its target can."""
     if not mirror.volumes:
-        return "it has no named local volume that it writes to: mount one, or remove --mirror"
+        step = NextStep("mount one, or remove --mirror")
+        return Advice("it has no named local volume that it writes to", (step,))
     if not home.pool:
-        return f"{name_of(home)} has no pool: run {_CREATE_POOL} there, or move the data"
+        step = NextStep(f"run {_CREATE_POOL} there, or move the data")
+        return Advice(f"{name_of(home)} has no pool", (step,))
     if target is None:
-        idle = describe_idle_pool(view, home)
-        return idle or f"no other node that could run it has a pool: run {_CREATE_POOL} on one"
+        if idle := describe_idle_pool(view, home):
+            return Advice(idle)
+        step = NextStep(f"add a host with a pool, or run {_CREATE_POOL} on another node")
+        return Advice("no other node that could run it has a pool", (step,))
     if why := absence(target):
-        return f"{name_of(target)} {why}, and no other node that could run it has a pool"
-    return ""
+        return Advice(f"{name_of(target)} {why}, and no other node that could run it has a pool")
+    return None
 
 
-def _explain_delay(mirror: Mirror, name: str) -> str:
+def _advise_on_delay(mirror: Mirror, name: str) -> Advice:
+    if not mirror.problem:
+        return Advice(f"{name} is copying it", (_WAIT,))
     outlook = "" if mirror.is_refused else ". If that goes on, another node with a pool takes over"
-    return f"on {name}: {mirror.problem}{outlook}" if mirror.problem else f"{name} is copying it"
+    return Advice(
+        f"on {name}: {mirror.problem}{outlook}",
+        (NextStep("wait for its next attempt, and mend that if it lasts"),),
+    )
 
 
 def _advise_on_move(view: View, mirror: Mirror, home: Node) -> Advice:
     move = find_move_into_pool(view, mirror)
     if move and not move.has_ended:
-        return Advice("its volumes are moving into the pool")
+        return Advice("its volumes are moving into the pool", (_WAIT,))
+    args = ("swarmd", "volume", "move", mirror.subject, refer_to_node(view, home))
+    step = NextStep("move them into the pool now", args, "it takes one short stop")
     if move and move.phase is Phase.FAILED:
         cause = f"its volumes could not move into the pool ({move.problem})"
-        purpose = "try again, when that is mended"
-    else:
-        cause = "its volumes will move into the pool when its tasks have been ready for a minute"
-        purpose = "do that now"
-    args = ("swarmd", "volume", "move", mirror.subject, refer_to_node(view, home))
-    return Advice(cause, (NextStep(purpose, args, "it takes one short stop"),))
+        return Advice(cause, (step._replace(purpose="try again, when that is mended"),))
+    cause = "its volumes will move into the pool when its tasks have been ready for a minute"
+    return Advice(cause, (_WAIT, step))

@@ -11,8 +11,19 @@ from swarmd.dispatcher.control.restart import given_up_task
 from swarmd.dispatcher.control.slots import key_of
 from swarmd.dispatcher.control.spared import is_serving_unattended
 from swarmd.dispatcher.control.versions import last_good
+from swarmd.dispatcher.scheduler.data_steps import advise_readying
+from swarmd.dispatcher.scheduler.lost_data import advise_recovering, explain_loss
+from swarmd.dispatcher.scheduler.misplaced_data import advise_on_data_wait
 from swarmd.dispatcher.scheduler.readiness import waits
-from swarmd.dispatcher.scheduler.stateful import doubt, homes, label_of, slot_of
+from swarmd.dispatcher.scheduler.stateful import (
+    doubt,
+    find_other_server,
+    held_back,
+    homes,
+    label_of,
+    old_copies,
+    slot_of,
+)
 from swarmd.explain.service import name_image_id, refusing_nodes
 from swarmd.health.hosts import node_key
 from swarmd.health.losses import doubt_key, loss_key, unusable_key
@@ -33,6 +44,7 @@ from swarmd.health.problem import (
 from swarmd.health.shortages import phrase
 from swarmd.health.slow_starts import describe_start
 from swarmd.health.stranded import is_coming_back
+from swarmd.lib.advice import Advice, NextStep, merge_steps
 from swarmd.model.deployment.project import is_compose
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node, NodeState
@@ -42,10 +54,12 @@ from swarmd.model.settings import ONE_SHOT, is_sticky
 from swarmd.model.spec import SECOND, RestartCondition, ServiceSpec
 from swarmd.model.storage.operation import Action, Phase
 from swarmd.model.task import NOT_HEALTHY, UNPLACED_STATES, Task, TaskState, ending
+from swarmd.ports import Timestamp
 from swarmd.stacks.crashes import find_crashes, group_by_slot, has_ended_by_itself, is_pause
 from swarmd.stacks.progress import Judge, State
 from swarmd.stacks.stopped import find_stopped_servers, is_declared_server
 from swarmd.store.data_location import locate_data
+from swarmd.store.view import View
 
 #: Each diagnosis of waiting tasks examines every node, so one list has only this many.
 _DIAGNOSES = 5
@@ -194,18 +208,26 @@ class Examiner:
         # It may wait for something that is on its way, such as a dependency.
         grace = BRIEF if self._judge.of(service).has_failed else SLOW
         follows = node_key(left.id) if left and left.status.state is NodeState.DOWN else ""
-        if (loss := view.losses().get(label_of(view, service, first.slot))) and loss.awaits_restore:
+        loss = view.losses().get(label_of(view, service, first.slot))
+        steps: Sequence[NextStep] = ()
+        if loss and loss.awaits_restore and view.service_named(loss.service):
             follows = loss_key(loss.id)
         elif doubt(view, service, first.slot):
             follows = doubt_key(label_of(view, service, first.slot))
         elif is_sticky(spec.labels) and (records := locate_data(view, spec, first.slot).unusable):
             follows = unusable_key(records[0])
+        elif advice := _advise_on_former_owner(view, service, first):
+            cause = f"{called(view, first)} {verb}: {advice.cause}"
+            steps = advice.steps
+        elif not follows:
+            steps = _advise_on_wait(view, service, first, self._now)
         return replace(
             base,
             cause=cause.replace(f"{verb}: waiting for ", f"{verb} for ", 1),
             since=min(task.created_at for task in waiting),
             grace=PLANNED if left or is_held else grace,
             follows=follows,
+            steps=steps,
             needs_action=self._awaits_person(service, waiting) or None,
         )
 
@@ -288,6 +310,33 @@ class Examiner:
                 since = task.created_at
                 return replace(base, cause=cause, since=since, grace=grace, task_id=task.id)
         return None
+
+
+def _advise_on_former_owner(view: View, service: Service, task: Task) -> Advice | None:
+    """For a task whose data awaits its restore under the name of a service that is gone."""
+    loss = view.losses().get(label_of(view, service, task.slot))
+    if loss and loss.awaits_restore:
+        return explain_loss(view, loss, None)
+    spec = view.spec(service)
+    return advise_on_data_wait(view, spec, task.slot) if is_sticky(spec.labels) else None
+
+
+def _advise_on_wait(view: View, service: Service, task: Task, now: Timestamp) -> Sequence[NextStep]:
+    """The steps for a task that waits for its home, or for another task."""
+    for home in homes(view, task):
+        if not home.is_ready:
+            return (advise_readying(view, home),)
+    if held_back(view, service, [task], now):
+        return (NextStep("wait until that is over"),)
+    if old_copies(view, task):
+        loss = view.losses().get(label_of(view, service, task.slot))
+        ways = advise_recovering(view, loss, now).steps if loss else ()
+        return merge_steps((NextStep("add a host that can run it"), *ways))
+    for home in homes(view, task):
+        if server := find_other_server(view, task, home.id):
+            args = ("swarmd", "service", "scale", f"{service.name}=0")
+            return (NextStep(f"leave the files to {server}", args, f"{service.name} stays off"),)
+    return ()
 
 
 def _may_be_server(spec: ServiceSpec) -> bool:

@@ -4,8 +4,8 @@ from collections.abc import Sequence
 from enum import Enum, auto
 from typing import NamedTuple
 
-from swarmd.dispatcher.scheduler.lost_data import format_slots
-from swarmd.health.data_steps import advise_restoring
+from swarmd.dispatcher.scheduler.data_steps import advise_reaching
+from swarmd.dispatcher.scheduler.lost_data import advise_restoring, format_slots
 from swarmd.lib.advice import Advice, NextStep
 from swarmd.lib.golang import duration_text
 from swarmd.model.node import Node
@@ -52,6 +52,14 @@ class Outlook(NamedTuple):
     text: str
     needs_action: bool
     advice: Advice
+    #: some of them start elsewhere without a command, which the node's removal could prevent
+    is_any_coming_back: bool
+
+    def __str__(self) -> str:
+        if not self.needs_action:
+            return f"{self.text}; you need not do anything"
+        remarks, (_, *restores) = self.advice  # the text ends with the first step
+        return str(Advice(". ".join(filter(None, (self.text, remarks))), restores))
 
 
 def is_relayed(home: Node, now: Timestamp) -> bool:
@@ -87,19 +95,15 @@ def assess_slots(
         if needs_action:
             text += ", but may not come back; start that host again if you can"
     elif waiting:
-        first = advise_starting(home)
+        first = advise_reaching(home)
         needs_action = True
         text += "; start that host again" + (", or restore the data" if restores else "")
     else:
         first = NextStep(f"mend the network between {name_of(home)} and the leader")
         needs_action = True
         text += "; mend the network between it and the leader"
-    return Outlook(text, needs_action, Advice(remarks, (first, *restores)))
-
-
-def advise_starting(node: Node) -> NextStep:
-    """The step for a host that is away, which loses nothing."""
-    return NextStep(f"start {name_of(node)} again, or mend its network")
+    is_any_coming_back = any(prospect.is_coming_back for prospect in prospects)
+    return Outlook(text, needs_action, Advice(remarks, (first, *restores)), is_any_coming_back)
 
 
 def _predict(view: View, slot: Slot, home: Node, now: Timestamp) -> _Prospect:

@@ -1,14 +1,15 @@
 """Failures of what the swarm does by itself: backups, certificates, logins and notifications.  Pure."""
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace
 
 from swarmd.dispatcher.control.published import find_route_blockers, list_route_ports
-from swarmd.errors import InvalidArgumentError
+from swarmd.errors import InvalidArgumentError, SwarmError
 from swarmd.health.hosts import node_key
 from swarmd.health.problem import CERTAIN, DAY, SLOW, Problem, Topic, of_service
+from swarmd.lib.advice import NextStep
 from swarmd.lib.printable import quote_word
 from swarmd.model.receiver import Severity
 from swarmd.model.settings import BACKUP
@@ -18,6 +19,7 @@ from swarmd.ports import Crypto, Timestamp
 from swarmd.routes.dns_settings import find_refusals
 from swarmd.routes.report import certified
 from swarmd.routes.table import all_routes
+from swarmd.store.losses import find_last_backup
 from swarmd.store.view import View
 from swarmd.volumes import status
 from swarmd.volumes.lookups import homes_of
@@ -28,6 +30,7 @@ from swarmd.volumes.repository import (
     find_twin_time,
     location_of,
 )
+from swarmd.volumes.requests import Request, requested
 from swarmd.volumes.slots import bound_slots, follows_schedule
 from swarmd.wire.times import rfc3339
 
@@ -57,10 +60,41 @@ def backups(view: View, now: Timestamp) -> Iterator[Problem]:
         )
         if is_key_refusal(location_of(view), operation.failure):
             problem = replace(problem, command=format_key_command(location_of(view)))
+        elif not (is_late or operation.has_found_damage):
+            problem = replace(problem, steps=_advise_retrying(view, operation, now))
         if operation.has_found_damage:
             problem = _describe_damage(operation, problem)
         service = view.service_named(operation.service)
         yield of_service(view, service, problem) if service else problem
+
+
+def _advise_retrying(view: View, failed: Operation, now: Timestamp) -> Sequence[NextStep]:
+    """The steps after a slot's backup or trial has failed.  A trial ends with a backup that passes."""
+    if not failed.service or failed.action not in (Action.BACKUP, Action.TRIAL):
+        return ()
+    if failed.action is Action.BACKUP:
+        return _advise_backup(view, failed.subject, "try again, when that is mended", now)
+    last = find_last_backup(view, (failed.service, failed.slot))
+    if failed.reads_mirror:
+        return ()
+    if last and failed.backup and last.id != failed.backup.id:
+        args = ("swarmd", "volume", "restore", "--trial", failed.subject)
+        return (NextStep("try its newer backup", args),)
+    return _advise_backup(view, failed.subject, "make a new backup, which you then try", now)
+
+
+def _advise_backup(view: View, subject: str, purpose: str, now: Timestamp) -> Sequence[NextStep]:
+    """The step that backs a slot up, or those of the refusal that it would meet."""
+    try:
+        requested(view, Request(action=Action.BACKUP, slot=subject), "", now)
+    except SwarmError as refusal:
+        return refusal.advice.steps
+    return (NextStep(purpose, ("swarmd", "volume", "backup", subject)),)
+
+
+def last_backup_key(subject: str) -> str:
+    """The key of the problem that a slot such as db.1 needs a new backup."""
+    return f"last-backup/{subject}"
 
 
 def examine_last_backups(view: View, now: Timestamp) -> Iterator[Problem | None]:
@@ -74,13 +108,18 @@ def examine_last_backups(view: View, now: Timestamp) -> Iterator[Problem | None]
         if not rebuild.outdated_backup:
             yield None
             continue
+        subject = f"{service.name}.{slot}"
+        steps = _advise_backup(view, subject, "make one now, ahead of its schedule", now)
         problem = Problem(
-            key=f"last-backup/{service.name}.{slot}",
+            key=last_backup_key(subject),
             topic=Topic.BACKUP,
             severity=Severity.WARNING,
-            title=f"{service.name}.{slot} needs a new backup",
-            cause=f"{rebuild.outdated_backup}. Make one now, or wait for the next one of its schedule",
-            command=f"swarmd volume backup {service.name}.{slot}",
+            title=f"{subject} needs a new backup",
+            cause=rebuild.outdated_backup,
+            command=next(
+                (s.command for s in steps if s.args and not s.loses_data), "swarmd status"
+            ),
+            steps=steps,
             grace=SLOW,
             follows=node_key(home.id),
         )
@@ -95,13 +134,17 @@ def find_closed_repositories(view: View) -> Iterator[Problem]:
         return
     for name, cause in failures.items():
         if service := view.service_named(name):
+            step = NextStep(
+                "make a new one, if they are gone for good", ("swarmd", "volume", "backup", name)
+            )
             problem = Problem(
                 key=f"repository/{name}",
                 topic=Topic.BACKUP,
                 severity=Severity.CRITICAL,
                 title=f"the backups of {name} cannot be opened",
-                cause=f"{cause[:_QUOTED_CHARS]}. If they are gone for good, make a new one",
-                command=f"swarmd volume backup {name}",
+                cause=cause[:_QUOTED_CHARS],
+                command=step.command,
+                steps=(step,),
                 grace=CERTAIN,
             )
             yield of_service(view, service, problem)

@@ -3,9 +3,12 @@
 from typing import Any
 
 from swarmd.dispatcher.control import rollback
+from swarmd.dispatcher.scheduler.lost_data import advise_on_old_home
+from swarmd.dispatcher.scheduler.misplaced_data import advise_on_unusable, summarize_unusable
 from swarmd.explain.service import Autoscaled, Failure
 from swarmd.health.doctor import swarm_findings
 from swarmd.health.doctor.facts import Finding
+from swarmd.model.node import Node
 from swarmd.model.service import Service, StoredSpec
 from swarmd.model.spec import Mount, ServiceSpec
 from swarmd.model.storage.volume_record import VolumeRecord
@@ -26,6 +29,24 @@ def digest_of(view: View, service: Service) -> str:
 def list_unusable(view: View, spec: ServiceSpec, slot: int) -> list[VolumeRecord]:
     """The records of a sticky slot whose current copy is gone, cannot be told, or was never seen."""
     return list(locate_data(view, spec, slot).unusable)
+
+
+def describe_unusable(
+    view: View, spec: ServiceSpec, slot: int, record: VolumeRecord, now: Timestamp | None
+) -> tuple[str, str]:
+    """What is wrong with one of `list_unusable`, and the remedies, the safe one first."""
+    return summarize_unusable(view, record), str(advise_on_unusable(view, spec, slot, record, now))
+
+
+def describe_old_home(view: View, spec: ServiceSpec, slot: int) -> str:
+    """Why a sticky slot must not start, if its home has only an old copy; otherwise empty."""
+    return str(advise_on_old_home(view, spec, slot) or "")
+
+
+def format_confirmation(label: str, home: Node) -> str:
+    """The command that lets a slot go on with whatever its home has: any new value decides."""
+    value = "yes" if home.homes[label] == "anyway" else "anyway"
+    return f"swarmd node update --label-add {label}={value} {home.id}"
 
 
 def obstacle(view: View, service: Service) -> str:

@@ -12,9 +12,8 @@ Decide (no I/O):
     lost_saves  keeps the records of saves true when a node deletes or renames their copies
     failover    grants leases, and queues the restore of a slot whose host has died
     recovery    forecasts how a slot's data comes back after a disaster
-    _outages    since when such a host cannot serve, and until when it has taken writes
+    _outages    since when a dead host cannot serve, and until when it has taken writes
     _leases     until when it may still run the slot, for which every restore waits
-    down_hosts  the advice for its slots
     renewals    renews leases outside a session
     departure   what becomes of the slots of a node that leaves the swarm
     phases      takes each operation through its phases

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 
 from swarmd.dispatcher.control.draft import Draft
 from swarmd.dispatcher.control.versions import untried
-from swarmd.dispatcher.scheduler.lost_data import describe_loss
+from swarmd.dispatcher.scheduler.lost_data import explain_loss
 from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.model.features import ARCHIVES_LEVEL
 from swarmd.model.ids import ServiceID, Version, id_from
@@ -147,7 +147,7 @@ def _find_home(view: View, operation: Operation) -> Node | None:
             f"`swarmd service explain {operation.service}`"
         )
     if loss and not location.homes and not loss.is_accepted:
-        raise PreconditionError(describe_loss(view, loss, None))
+        raise PreconditionError().with_advice(explain_loss(view, loss, None))
     return location.homes[0] if location.homes else None
 
 

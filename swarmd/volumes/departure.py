@@ -7,8 +7,8 @@ The other slots stay on its disk, and do not fail over.
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 
-from swarmd.dispatcher.scheduler.lost_data import advise_restore, list_last_mirrors
-from swarmd.dispatcher.scheduler.reverted_data import describe_conflict_on
+from swarmd.dispatcher.scheduler.lost_data import advise_if_lost, list_last_mirrors
+from swarmd.dispatcher.scheduler.reverted_data import advise_on_conflict_at
 from swarmd.errors import SwarmError
 from swarmd.lib.printable import quote_word
 from swarmd.model.ids import id_from
@@ -171,14 +171,14 @@ def _is_stalled(view: View, node: Node, now: Timestamp) -> bool:
 
 def _describe_refusal(view: View, node: Node, slots: Sequence[Slot]) -> str:
     """Why the node may leave only by force; empty if it may leave."""
-    if conflict := describe_conflict_on(view, node):
+    if conflict := advise_on_conflict_at(view, node):
         return f"This node {conflict}. To give this copy up, add --force."
     if mirrors := list_last_mirrors(view, node):
         lost = [(mirror.service, mirror.slot) for mirror in mirrors]
         return (
             f"This node has the mirror of {', '.join(map(_format_slot, lost))}, whose home is away. "
-            f"Start that host first. If it is lost for good, {advise_restore(view, lost, None)} on a "
-            "manager. To give the copy up, add --force."
+            f"Start that host first. {advise_if_lost(view, lost, None)} on a manager. "
+            "To give the copy up, add --force."
         )
     if not slots:
         return ""
@@ -204,8 +204,7 @@ def _describe_stay(view: View, slot: Slot, problem: str, now: Timestamp) -> str:
         )
     return (
         f"{cause} stays in this host's volumes, which a prune would now delete, and the slot waits "
-        "until this host joins again. "
-        f"Otherwise, {advise_restore(view, [slot], now)}"
+        f"until this host joins again. {advise_if_lost(view, [slot], now)}"
     )
 
 

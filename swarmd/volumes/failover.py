@@ -305,7 +305,7 @@ def forecast(view: View, service: Service, slot: int, home: Node, now: Timestamp
     backup = last_good(view, operation) if operation else None
     if mirror is None and mirror_interval(view.spec(service).labels) is None:
         if backup is None:
-            return Forecast(f"it has no backup{_advise_backup(service, slot, home)}")
+            return Forecast(f"it has no backup{_advise_backup(view, service, slot, home)}")
         return _forecast_copy(view, service, home, backup, now)
     copy = find_mirror_copy(view, (service.name, slot))
     if copy is None:
@@ -325,9 +325,11 @@ def forecast(view: View, service: Service, slot: int, home: Node, now: Timestamp
     return from_mirror if from_backup.obstacle else from_backup
 
 
-def _advise_backup(service: Service, slot: int, home: Node) -> str:
-    is_down = home.status.state is NodeState.DOWN
-    return "" if is_down else f": run `swarmd volume backup {service.name}.{slot}`"
+def _advise_backup(view: View, service: Service, slot: int, home: Node) -> str:
+    """Empty if that would be refused."""
+    if home.status.state is NodeState.DOWN or home_label(service.name, slot) in view.losses():
+        return ""
+    return f": run `swarmd volume backup {service.name}.{slot}`"
 
 
 def _forecast_copy(
@@ -341,7 +343,7 @@ def _forecast_copy(
     if obstacle := next(_check_data(view, service, slot, copy, age), ""):
         return Forecast(obstacle)
     if gap := _find_gap(view, service, slot, home, copy):
-        return Forecast(gap if copy.is_mirror else gap + _advise_backup(service, slot, home))
+        return Forecast(gap if copy.is_mirror else gap + _advise_backup(view, service, slot, home))
     if home.feature_level < FAILOVER_LEVEL:
         return Forecast(f"{name_of(home)} runs an older swarmd: upgrade it")
     has_failed_pool = bool(record and record.pool_failed_at)

@@ -5,9 +5,12 @@ from typing import Annotated
 
 import msgspec
 
-from swarmd.dispatcher.scheduler.lost_data import describe_loss
-from swarmd.dispatcher.scheduler.stateful import doubt
+from swarmd.dispatcher.scheduler.constraints import matches
+from swarmd.dispatcher.scheduler.data_steps import advise_choosing, advise_reaching, advise_readying
+from swarmd.dispatcher.scheduler.lost_data import explain_loss
+from swarmd.dispatcher.scheduler.misplaced_data import advise_on_doubt
 from swarmd.errors import ConflictError, InvalidArgumentError, PreconditionError
+from swarmd.lib.advice import NextStep
 from swarmd.model.features import DUMP_FILES_LEVEL, REPOSITORY_CHECKS_LEVEL
 from swarmd.model.ids import NO_NODE
 from swarmd.model.node import Node, NodeState, PoolState
@@ -146,9 +149,10 @@ def requested(view: View, request: Request, run: str, now: Timestamp) -> Operati
 def _check_no_conflict(view: View, operation: Operation) -> None:
     earlier = view.open_operations().get(operation.id)
     if earlier and (earlier.is_under_way or earlier.is_requested):
-        raise ConflictError(
-            f"{'an' if operation.has_archive else 'a'} {operation.title} has not ended yet: wait for it, or run "
-            f"`swarmd volume cancel {operation.subject}`"
+        article = "an" if operation.has_archive else "a"
+        raise ConflictError(f"{article} {operation.title} has not ended yet").with_steps(
+            NextStep("wait until it has ended"),
+            NextStep("end it now", ("swarmd", "volume", "cancel", operation.subject)),
         )
 
 
@@ -275,9 +279,10 @@ def _plan_mirror_restore(view: View, operation: Operation) -> Operation:
     if node is None:
         raise PreconditionError(f"no mirror has a copy of {operation.subject}: restore a backup")
     if place := describe_unreachable_mirror(view, slot):
-        raise PreconditionError(
-            f"the mirror of {operation.subject} is on {place}: bring that back, and try again"
-        )
+        cause = f"the mirror of {operation.subject} is on {place}"
+        if node.status.state is NodeState.DOWN:
+            raise PreconditionError(cause).with_steps(advise_reaching(node))
+        raise PreconditionError(f"{cause}: bring that back, and try again")
     if operation.node_id not in (NO_NODE, node.id):
         raise PreconditionError(
             f"the mirror's copy is on {name_of(node)}: restore it there, and then move the slot"
@@ -354,22 +359,31 @@ def _find_home(view: View, operation: Operation, service: Service) -> Node | Non
     subject = operation.subject
     if len(homes) > 1:
         names = " and ".join(map(name_of, homes))
-        raise PreconditionError(f"{subject} has its home on {names}: remove all labels but one")
+        cost = "what only the others have stays behind"
+        raise PreconditionError(f"{subject} has its home on {names}").with_steps(
+            *(advise_choosing(view, subject, n, f"keep only {name_of(n)}", cost) for n in homes)
+        )
     if operation.action is Action.RESTORE:
         if operation.is_for_lost_home and homes:
             _check_lost(view, operation, service, homes[0])
         return homes[0] if homes else None
     loss = view.losses().get(home_label(service.name, operation.slot))
     if loss and (not homes or (operation.action is Action.BACKUP and not operation.allows_empty)):
-        raise PreconditionError(describe_loss(view, loss, None))
+        raise PreconditionError().with_advice(explain_loss(view, loss, None))
     if not homes:
         raise PreconditionError(f"{subject} has never run, so it has no data")
-    if reason := doubt(view, service, operation.slot):
-        raise WaitError(reason)
+    if advice := advise_on_doubt(view, view.spec(service), operation.slot):
+        raise WaitError().with_advice(advice)
     check_current(view, operation, service)
-    if reason := absence(homes[0]):
-        raise WaitError(f"{name_of(homes[0])}, which has the data of {subject}, {reason}")
+    _check_present(homes[0], subject)
     return homes[0]
+
+
+def _check_present(home: Node, subject: str) -> None:
+    if reason := absence(home):
+        error = WaitError(f"{name_of(home)}, which has the data of {subject}, {reason}")
+        is_away = home.status.state is not NodeState.READY or not home.status.engine_reachable
+        raise error.with_steps(advise_reaching(home)) if is_away else error
 
 
 def _check_lost(view: View, restore: Operation, service: Service, home: Node) -> None:
@@ -395,12 +409,13 @@ def _choose_node(view: View, operation: Operation, service: Service, home: Node 
     if operation.node_id and node is None:
         raise PreconditionError("its node was removed from the swarm")
     if node is None and home and not is_move and home.status.state is not NodeState.DOWN:
-        if reason := absence(home):
-            raise WaitError(f"{name_of(home)}, which has the data of {subject}, {reason}")
+        _check_present(home, subject)
         return home
     node = node or best_node(view, service, operation.slot, home)
     if node is None:
-        raise WaitError(f"no other node can run {subject}: name one to see why")
+        raise WaitError(f"no other node can run {subject}: name one to see why").with_steps(
+            _advise_on_lack_of_nodes(view, service, home)
+        )
     if node is home and is_move and not node.pool:
         raise PreconditionError(f"{subject} is on {name_of(node)} already")
     if reason := absence(node) or (
@@ -408,6 +423,14 @@ def _choose_node(view: View, operation: Operation, service: Service, home: Node 
     ):
         raise PreconditionError(f"{subject} cannot run on {name_of(node)}, which {reason}")
     return node
+
+
+def _advise_on_lack_of_nodes(view: View, service: Service, home: Node | None) -> NextStep:
+    for node in view.nodes().values():
+        is_suited = node is not home and matches(view.spec(service).constraints, node)
+        if is_suited and not (node.is_ready or node.is_witness):
+            return advise_readying(view, node)
+    return NextStep("add a host that can run it")
 
 
 def volumes_for(view: View, operation: Operation, service: Service) -> tuple[SlotVolume, ...]:

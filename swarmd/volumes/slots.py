@@ -11,6 +11,7 @@ from swarmd.dispatcher.control.spared import is_serving_unattended
 from swarmd.dispatcher.scheduler.filters import Needs, candidate, first_no, own_counts, pipeline
 from swarmd.dispatcher.scheduler.stateful import find_project_homes
 from swarmd.errors import InvalidArgumentError, NotFoundError, PreconditionError
+from swarmd.lib.advice import NextStep
 from swarmd.model.containers.container_options import options_of
 from swarmd.model.node import Node, NodeState, PoolState
 from swarmd.model.scheduling.autoscale import scaled
@@ -86,9 +87,9 @@ def find_slot(view: View, reference: str) -> tuple[Service, int]:
     name, slot = split_slot(reference)
     service = view.service_named(name)
     if service and not is_sticky(view.spec(service).labels):
-        raise PreconditionError(
-            f"service {service.name} is not sticky, so its data has no home: run "
-            f"`swarmd service update --sticky {service.name}`"
+        cause = f"service {service.name} is not sticky, so its data has no home"
+        raise PreconditionError(cause).with_steps(
+            NextStep("give it one", ("swarmd", "service", "update", "--sticky", service.name))
         )
     if service and (owner := view.spec(service).labels.get(SHARED_HOME)):
         return _find_home_owner(view, service, owner), 1

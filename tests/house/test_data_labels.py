@@ -18,6 +18,7 @@ TAINTS = re.compile(r"untolerated\([\w.]+")
 READERS = {
     "swarmd.store.old_rules": "converts what an older version has written",
     "swarmd.api.writes._protection": "writes a home's label as a user would",
+    "swarmd.api.extensions._chosen_copy": "likewise",
     "swarmd.api.access.ownership": "hides those of other stacks",
 }
 

@@ -32,6 +32,7 @@ doctor         diagnoses hosts, also outside a swarm
 doctor_report  builds its response
 _homes         chooses the nodes for a project's data
 _left_data     returns a slot to data that it has left on another node
+_chosen_copy   does that for a sticky slot, whose home it changes
 _protection    plans, sets and shows a project's protection
 _pools         enlarges a node's pool
 _backup_keys   compares, checks and stores new keys of the backups

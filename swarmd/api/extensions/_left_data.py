@@ -5,13 +5,14 @@ from collections.abc import Mapping, Sequence
 from swarmd.api import respond
 from swarmd.api.access.slots import check_slot
 from swarmd.api.cluster import Call
+from swarmd.api.extensions._chosen_copy import choose_copy
 from swarmd.api.extensions.volumes import VolumeHandlers
 from swarmd.api.message import Response
 from swarmd.dispatcher.control.slots import new_task
+from swarmd.dispatcher.scheduler.data_steps import advise_accepting, advise_readying, list_returns
 from swarmd.dispatcher.scheduler.filters import Needs, candidate, first_no, own_counts, pipeline
 from swarmd.dispatcher.scheduler.local_volumes import follows_volumes
 from swarmd.errors import InvalidArgumentError, NotFoundError, PreconditionError, UnavailableError
-from swarmd.health.data_steps import advise_accepting, list_returns
 from swarmd.lib.advice import NextStep
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node
@@ -59,6 +60,9 @@ async def return_to_data(volumes: VolumeHandlers | None, call: Call) -> Response
     reference = call.request.params["id"]
     node_reference = call.request.query.get("node", "")
     check_slot(call.view, call.rights, reference)
+    service = call.view.service_named(split_slot(reference)[0])
+    if service and is_sticky(call.view.spec(service).labels):
+        return await choose_copy(volumes, call)
 
     def decide(view: View, now: Timestamp) -> Sequence[Change]:
         record, copy = _choose_copy(view, reference, node_reference, now)
@@ -88,10 +92,6 @@ def _choose_copy(
     service = view.service_named(name)
     if service is None:
         raise NotFoundError("service", name)
-    if is_sticky(view.spec(service).labels):
-        raise PreconditionError(f"{name} is sticky, so it stays at its home").with_steps(
-            NextStep("see what it needs", ("swarmd", "status"))
-        )
     record = find_left_data(view, reference)
     if record is None or not follows_volumes(view.spec(service)):
         raise PreconditionError(f"{reference} has left no data behind").with_steps(
@@ -120,6 +120,9 @@ def _check_node(
     view: View, service: Service, record: SlotVolumes, node: Node, now: Timestamp
 ) -> None:
     """Raise PreconditionError unless the node would take the slot's next task."""
+    if not node.is_ready:
+        cause = f"{record.subject} cannot run on {node.hostname} yet"
+        raise PreconditionError(cause).with_steps(advise_readying(view, node))
     task = new_task(view, service, now, slot=record.slot)
     own = own_counts(view, service.id).get(node.id, 0)
     target = candidate(view, node, Needs.of(view.spec_of(task)), own=own)

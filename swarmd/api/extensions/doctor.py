@@ -19,6 +19,7 @@ from swarmd.api import respond
 from swarmd.api.extensions.doctor_report import Told, report, report_without_records
 from swarmd.api.message import Handler, Request, Response
 from swarmd.dispatcher.nodes import ENGINE_AWAY
+from swarmd.dispatcher.scheduler.lost_data import advise_if_lost
 from swarmd.dispatcher.scheduler.stateful import homes
 from swarmd.errors import SwarmError, UnavailableError
 from swarmd.health.doctor import swarm_findings
@@ -26,6 +27,7 @@ from swarmd.health.doctor.facts import Answered, Finding, Severity
 from swarmd.health.doctor.listed import Row, to_finding
 from swarmd.health.hosts import has_expired, node_key
 from swarmd.health.losses import find_doubts, find_losses
+from swarmd.health.stranded import assess_slots
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node, NodeState
 from swarmd.model.settings import PUBLISH_ON
@@ -34,7 +36,6 @@ from swarmd.ports import Crypto, Timestamp
 from swarmd.routes.report import route_problems
 from swarmd.store.losses import list_stranded_slots
 from swarmd.store.view import View
-from swarmd.volumes.down_hosts import advise_on_down_host
 from swarmd.volumes.status import problems
 from swarmd.wire.swarm import Standing
 
@@ -187,15 +188,16 @@ def down(view: View, now: Timestamp | None = None) -> list[Told]:
 
 
 def _describe_down(view: View, node: Node, now: Timestamp | None) -> Finding:
-    advice = advise_on_down_host(view, list_stranded_slots(view, node), now)
-    if advice.outlook:
-        return swarm_findings.down_with_returning_slots(node.hostname or node.id, str(advice))
+    slots = list_stranded_slots(view, node)
+    outlook = assess_slots(view, slots, node, now or view.time)
+    if outlook.is_any_coming_back:
+        return swarm_findings.down_with_returning_slots(node.hostname or node.id, str(outlook))
     return swarm_findings.down(
         node.hostname,
         node.id,
         _waiting(view, node),
         is_manager=bool(node.member),
-        advice=advice.remedy,
+        advice=advise_if_lost(view, slots, now),
         has_expired=has_expired(node, now),
     )
 

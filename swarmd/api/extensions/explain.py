@@ -16,6 +16,7 @@ from swarmd.explain.task import explain_task
 from swarmd.health.failovers import describe_failovers
 from swarmd.health.mirrors import describe_mirrors
 from swarmd.health.pools import describe_full_pools
+from swarmd.health.stranded import assess_slots
 from swarmd.model.service import Service
 from swarmd.model.settings import home_label, is_sticky
 from swarmd.ports import Timestamp
@@ -23,9 +24,9 @@ from swarmd.routes.table import addresses
 from swarmd.store.data_location import is_lost
 from swarmd.store.entry import Kind
 from swarmd.store.find import find_named_task, find_service
+from swarmd.store.homes import homes_of
 from swarmd.store.recording import subject_of
 from swarmd.store.view import View
-from swarmd.volumes.down_hosts import advise_on_down_host
 from swarmd.volumes.status import data_lines
 
 #: Events of a slot that are shown: those of about ten tasks.
@@ -59,7 +60,8 @@ def _describe_lost_data(view: View, found: Service, now: Timestamp) -> Iterator[
         if loss := view.losses().get(home_label(*slot)):
             yield describe_loss(view, loss, now)
         elif is_lost(view, slot):
-            yield str(advise_on_down_host(view, [slot], now))
+            home = homes_of(view, home_label(*slot))[0]
+            yield f"{home.hostname} is down, and {assess_slots(view, [slot], home, now)}"
 
 
 async def task(call: Call) -> Response:

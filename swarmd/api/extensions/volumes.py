@@ -14,6 +14,7 @@ from swarmd.api.message import Handler, Request, Response, Upload
 from swarmd.api.read import read_json
 from swarmd.api.writes.levels import check_level
 from swarmd.errors import BadRequestError, ConflictError, NotFoundError
+from swarmd.health.stranded import assess_slots
 from swarmd.model.features import OPERATIONS_LEVEL
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node, NodeState
@@ -37,7 +38,6 @@ from swarmd.volumes import archives
 from swarmd.volumes.ancestry import find_ancestry, find_foreign_ids
 from swarmd.volumes.anonymous import NameOrder
 from swarmd.volumes.catalog import Catalog
-from swarmd.volumes.down_hosts import advise_on_down_host
 from swarmd.volumes.local import name_kept_copy
 from swarmd.volumes.report import VolumeReports
 from swarmd.volumes.states import NodeVolume, State, node_volumes
@@ -159,9 +159,10 @@ class VolumeHandlers:
 
     def _advise(self, view: View, node: Node) -> dict[str, str]:
         slots = list_stranded_slots(view, node) if node.status.state is NodeState.DOWN else []
-        now = self._now() if self._now else None
-        advice = str(advise_on_down_host(view, slots, now, hides_names=True))
-        return {"Advice": advice} if advice else {}
+        if not slots:
+            return {}
+        now = self._now() if self._now else view.time
+        return {"Advice": str(assess_slots(view, slots, node, now, hides_names=True).advice)}
 
     async def remove(self, request: Request) -> Response:
         """Remove a volume of the node in `node` (204), unless a service names it there."""

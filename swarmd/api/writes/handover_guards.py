@@ -6,6 +6,7 @@ from msgspec.structs import replace
 
 from swarmd.api.access.ownership import stack_of
 from swarmd.errors import ConflictError
+from swarmd.lib.advice import NextStep
 from swarmd.model.storage.handover import Handover, Stage
 from swarmd.ports import Timestamp
 from swarmd.stacks.content import forked
@@ -42,8 +43,8 @@ def guard_handovers(
         if not is_free:
             check_idle(view, record.id)
         if record.is_returned and not source:
-            raise ConflictError(
-                f"Docker Compose has the data of {record.id}: bring it back with `swarmd up --take-over`"
+            raise ConflictError(f"Docker Compose has the data of {record.id}").with_steps(
+                NextStep("bring it back, in the project's folder", ("swarmd", "up", "--take-over"))
             )
         if record.is_returned:
             changes = [*changes, PutHandover(record=replace(record, is_returned=False))]

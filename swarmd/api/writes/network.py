@@ -24,6 +24,7 @@ from swarmd.errors import (
     PreconditionError,
     UnsupportedError,
 )
+from swarmd.health.stranded import assess_slots
 from swarmd.model.features import (
     AUXILIARY_LEVEL,
     ENCRYPTION_LEVEL,
@@ -58,7 +59,6 @@ from swarmd.store.entry import Change, Delete, Kind, PutContainer, PutNetwork, l
 from swarmd.store.find import check_new, find_network
 from swarmd.store.losses import list_stranded_slots
 from swarmd.store.view import View
-from swarmd.volumes.down_hosts import advise_on_down_host
 
 #: IPv4 needs 68 (RFC 791); an IP packet has at most 65535.
 _MTUS = range(68, 1 << 16)
@@ -261,8 +261,8 @@ def _check_hosts(view: View, subnets: Sequence[_IPNetwork], now: Timestamp) -> N
             for subnet in subnets:
                 if ipaddress.ip_address(address) in subnet:
                     slots = list_stranded_slots(view, node)
-                    advice = advise_on_down_host(view, slots, now, hides_names=True)
-                    first = f"{advice}. Then" if str(advice) else "If the host is lost for good,"
+                    advice = assess_slots(view, slots, node, now, hides_names=True).advice
+                    first = f"{advice}. Then" if slots else "If the host is lost for good,"
                     raise NotPermittedError(
                         f"subnet {subnet} contains {address}, an address of node "
                         f"{node.hostname or node.id}, which is down: choose another subnet. {first} "

@@ -13,9 +13,12 @@ from swarmd.api.writes.transaction import Transaction
 from swarmd.ca.authorize import READMITTED_WITHIN
 from swarmd.ca.former import with_removed
 from swarmd.dispatcher.control.homes import evict_slots
-from swarmd.dispatcher.scheduler.lost_data import advise_if_lost, list_last_mirrors
-from swarmd.dispatcher.scheduler.reverted_data import describe_conflict_on
+from swarmd.dispatcher.scheduler.data_steps import advise_reaching
+from swarmd.dispatcher.scheduler.lost_data import advise_restoring, format_slots, list_last_mirrors
+from swarmd.dispatcher.scheduler.reverted_data import advise_on_conflict_at
 from swarmd.errors import PreconditionError, SwarmError
+from swarmd.health.stranded import assess_slots
+from swarmd.lib.advice import NextStep
 from swarmd.model.features import LOSSES_LEVEL, READMISSION_LEVEL
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node, NodeSpec, NodeState, Role
@@ -27,7 +30,7 @@ from swarmd.model.settings import (
 )
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, Delete, Kind, PutCluster, PutNode, level_of
-from swarmd.store.find import find_unique_node
+from swarmd.store.find import find_unique_node, refer_to_node
 from swarmd.store.losses import (
     find_newest_copy,
     list_stranded_slots,
@@ -39,7 +42,7 @@ from swarmd.store.node_data import relabelled
 from swarmd.store.sequencer import check_version
 from swarmd.store.view import View
 from swarmd.store.volume_requests import forget_node, record_requests, unmark_named_copies
-from swarmd.volumes.down_hosts import advise_on_down_host
+from swarmd.volumes.lookups import name_of
 from swarmd.wire.node import ManagerStatus
 
 Managers = Mapping[NodeID, ManagerStatus]
@@ -174,39 +177,48 @@ def remove(reference: str, *, force: bool) -> Decide:
 
 def _check_mirrors(view: View, node: Node) -> None:
     """Raises PreconditionError if the node has the copy of a slot whose home is down, gone or reverted."""
-    if conflict := describe_conflict_on(view, node):
-        raise PreconditionError(f"node {node.id} {conflict}. To give this copy up, add --force")
+    name = name_of(node)
+    force = _advise_force(view, node, "give this copy up", "only it has the newest writes")
+    if conflict := advise_on_conflict_at(view, node):
+        raise PreconditionError(f"{name} {conflict.cause}").with_steps(*conflict.steps, force)
     if mirrors := list_last_mirrors(view, node):
-        raise PreconditionError(
-            f"node {node.id} has the mirror of {mirrors[0].subject}, whose home is away: start it, "
-            "and restore that slot first. To give the copy up, add --force"
+        cause = f"{name} has the mirror of {mirrors[0].subject}, whose home is away"
+        raise PreconditionError(f"{cause}, so restore that slot first").with_steps(
+            advise_reaching(node), force
         )
 
 
 def _check_data(view: View, node: Node, now: Timestamp, *, force: bool) -> None:
     """Raises PreconditionError if the node's removal would give up data unasked."""
+    name = name_of(node)
     slots = list_stranded_slots(view, node)
     saved = [slot for slot in slots if find_newest_copy(view, slot)]
+    condition = f", if {name} is lost for good"
     if saved and level_of(view.cluster) < LOSSES_LEVEL:
         raise PreconditionError(
-            f"node {node.id} has data that cannot wait for its restore until all managers are "
-            f"upgraded: move or restore it first. {advise_if_lost(view, saved, now)}"
-        )
-    services = filter(None, (view.service_named(name) for name, _ in slots))
+            f"{name} has data that cannot wait for its restore until all managers are "
+            "upgraded: move or restore it first"
+        ).with_steps(*advise_restoring(view, saved, now, condition=condition).steps)
+    services = filter(None, (view.service_named(service) for service, _ in slots))
     if force or all(move_after(view.spec(service).labels) is not None for service in services):
         return
-    names = ", ".join(f"{name}.{number}" for name, number in slots)
-    advice = advise_on_down_host(view, slots, now)
-    if advice.outlook:
-        raise PreconditionError(
-            f"node {node.id} still has the data of {names}. {advice}. Remove the node afterwards"
+    cause = f"{name} has the data of {format_slots(slots)}"
+    outlook = assess_slots(view, slots, node, now)
+    if outlook.is_any_coming_back:
+        raise PreconditionError(f"{cause}: {outlook.text}. Remove the node afterwards").with_steps(
+            *outlook.advice.steps
         )
-    fate = "wait for a restore" if saved else "start elsewhere with empty volumes"
+    remarks, restores = advise_restoring(view, slots, now, condition=condition)
+    fate = "waits for a restore" if saved else "starts elsewhere with empty volumes"
     if saved and saved != slots:
-        fate += ", or start empty without a backup"
-    raise PreconditionError(
-        f"node {node.id} has the data of {names}, which would {fate}. Join its host again before "
-        f"you remove it. {advice}. "
-        f"{'Then run' if saved == slots else 'To give up the data without a backup, run'} "
-        f"`swarmd node rm --force {node.id}`"
+        fate += ", or starts empty without a backup"
+    raise PreconditionError(". ".join(filter(None, (cause, remarks)))).with_steps(
+        NextStep(f"join {name} to the swarm again, before you remove this node"),
+        *restores,
+        _advise_force(view, node, "remove it with that data", f"a slot that is still there {fate}"),
     )
+
+
+def _advise_force(view: View, node: Node, purpose: str, cost: str) -> NextStep:
+    args = ("swarmd", "node", "rm", "--force", refer_to_node(view, node))
+    return NextStep(purpose, args, cost, loses_data=True)

@@ -9,6 +9,7 @@ readiness    whether the dependencies of a service are met
 partners     pairs tasks that share namespaces or volumes
 stateful     where and when tasks of sticky and ordered services may start
 local_volumes  when the other slots return to the node with their volumes
+data_steps   the steps by which a person chooses a copy of a slot's data, or gives one up
 lost_data    the advice for slots whose host is down or gone
 misplaced_data  why the records of a slot's volumes forbid its start, and how to decide
 reverted_data   a home that lacks writes of its mirror, and how to decide

@@ -3,11 +3,19 @@
 It is safe to follow in its order: the restore comes first, and no later command undoes it.
 """
 
+import shlex
 from collections.abc import Iterator, Mapping, Sequence
 
+from swarmd.dispatcher.scheduler.data_steps import (
+    advise_accepting,
+    advise_choosing,
+    advise_former_name,
+    advise_reaching,
+    list_ways_to,
+)
+from swarmd.lib.advice import Advice, NextStep
 from swarmd.lib.golang import duration_text
-from swarmd.lib.printable import quote_word
-from swarmd.model.node import Availability, Node
+from swarmd.model.node import Node, NodeState
 from swarmd.model.settings import home_label
 from swarmd.model.spec import SECOND, ServiceSpec
 from swarmd.model.storage.data_labels import old_copy_label
@@ -22,11 +30,11 @@ from swarmd.store.data_location import (
     is_lost,
     locate_data,
 )
-from swarmd.store.find import refer_to_node
 from swarmd.store.homes import homes_of
 from swarmd.store.losses import (
     Slot,
     describe_unreachable_mirror,
+    find_last_backup,
     find_mirror_copy,
     find_mirror_node,
     find_newest_copy,
@@ -35,42 +43,88 @@ from swarmd.store.view import View
 from swarmd.wire.times import rfc3339
 
 RESTORE_LOST = "swarmd volume restore --lost"
+_LOSES_LATER_WRITES = "it loses the later writes"
 
 
-def advise_restore(
-    view: View, slots: Sequence[Slot], now: Timestamp | None, *, hides_names: bool = False
-) -> str:
-    """How the slots get their data back and how old that is, or that they have no backup.
+def advise_restoring(
+    view: View,
+    slots: Sequence[Slot],
+    now: Timestamp | None,
+    *,
+    condition: str = "",
+    hides_names: bool = False,
+) -> Advice:
+    """The restores of slots that have lost their home.  The cause names the copies that they lack.
 
     Without `now` it gives a time instead of an age, for a text that is stored.  `hides_names` is for
     a text that the users of all stacks see; it leaves out the slots that need a command of their own.
     """
     copies = {slot: copy for slot in slots if (copy := find_newest_copy(view, slot))}
-    by_command: dict[str, list[Slot]] = {RESTORE_LOST: []}
-    for slot in copies:
-        by_command.setdefault(choose_restore_command(view, slot), []).append(slot)
-    parts = []
-    for command, saved in by_command.items():
-        if saved and (command == RESTORE_LOST or not hides_names):
-            kinds = sorted({copies[slot].kind for slot in saved})
-            several = f"their {' and '.join(f'{kind}s' for kind in kinds)}, the oldest"
-            source = f"its {kinds[0]}" if len(saved) == 1 else several
-            when = format_age(min(copies[slot].at for slot in saved), now)
-            subject = format_slots(saved, hides_names=hides_names)
-            parts.append(f"`{command}` restores {subject} from {source} of {when}")
+    by_command: dict[str, dict[Slot, Backup]] = {RESTORE_LOST: {}}
+    for slot, copy in copies.items():
+        by_command.setdefault(choose_restore_command(view, slot), {})[slot] = copy
+    steps = [
+        NextStep(
+            _describe_restore(saved, now, hides_names=hides_names) + condition,
+            tuple(shlex.split(command)),
+            _LOSES_LATER_WRITES,
+            loses_data=True,
+        )
+        for command, saved in by_command.items()
+        if saved and (command == RESTORE_LOST or not hides_names)
+    ]
+    remarks = []
     if unsaved := [slot for slot in slots if slot not in copies]:
         subject = format_slots(unsaved, hides_names=hides_names)
-        parts.append(f"{subject} {'has' if len(unsaved) == 1 else 'have'} no backup")
-    parts += describe_missed_mirrors(view, copies, now, hides_names=hides_names)
+        remarks.append(f"{subject} {'has' if len(unsaved) == 1 else 'have'} no backup")
+    remarks += _describe_missed_mirrors(view, copies, now, hides_names=hides_names)
     if not hides_names:
         for slot in unsaved:
             if nodes := find_left_copies(view, slot):
                 hosts = " and ".join(sorted(node.hostname for node in nodes))
-                parts.append(f"an old copy of {format_slots([slot])} was left on {hosts}")
-    return "; ".join(parts)
+                remarks.append(f"an old copy of {format_slots([slot])} was left on {hosts}")
+    return Advice("; ".join(remarks), steps)
 
 
-def describe_missed_mirrors(
+def advise_restore(
+    view: View, slots: Sequence[Slot], now: Timestamp | None, *, hides_names: bool = False
+) -> str:
+    """`advise_restoring` as a text."""
+    return str(advise_restoring(view, slots, now, hides_names=hides_names))
+
+
+def advise_if_lost(
+    view: View, slots: Sequence[Slot], now: Timestamp | None, *, hides_names: bool = False
+) -> str:
+    """`advise_restoring` as a text on a host that may still return; empty without advice."""
+    condition = ", if the host is lost for good"
+    return str(advise_restoring(view, slots, now, condition=condition, hides_names=hides_names))
+
+
+def advise_restoring_copy(slot: Slot, copy: Backup, now: Timestamp | None) -> NextStep:
+    """The restore of a slot whose home is up."""
+    flags = ("--mirror",) if copy.is_mirror else ()
+    return NextStep(
+        _describe_restore({slot: copy}, now, hides_names=False),
+        ("swarmd", "volume", "restore", *flags, format_slots([slot])),
+        _LOSES_LATER_WRITES,
+        loses_data=True,
+    )
+
+
+def _describe_restore(
+    copies: Mapping[Slot, Backup], now: Timestamp | None, *, hides_names: bool
+) -> str:
+    kinds = sorted({copy.kind for copy in copies.values()})
+    if len(copies) == 1:
+        source = f"its {kinds[0]}"
+    else:
+        source = f"their {' and '.join(f'{kind}s' for kind in kinds)}, the oldest"
+    age = format_age(min(copy.at for copy in copies.values()), now)
+    return f"restore {format_slots(list(copies), hides_names=hides_names)} from {source} of {age}"
+
+
+def _describe_missed_mirrors(
     view: View, copies: Mapping[Slot, Backup], now: Timestamp | None, *, hides_names: bool
 ) -> Iterator[str]:
     """Yield a remark for each node that is away with a slot's newest copy."""
@@ -94,14 +148,6 @@ def format_slots(slots: Sequence[Slot], *, hides_names: bool = False) -> str:
     if hides_names:
         return "1 replica" if len(slots) == 1 else f"{len(slots)} replicas"
     return ", ".join(f"{service}.{number}" for service, number in slots)
-
-
-def advise_if_lost(
-    view: View, slots: Sequence[Slot], now: Timestamp | None, *, hides_names: bool = False
-) -> str:
-    """`advise_restore` as a sentence on a host that may still return; empty without advice."""
-    advice = advise_restore(view, slots, now, hides_names=hides_names)
-    return advice and f"If the host is lost for good: {advice}"
 
 
 def format_age(at: Timestamp, now: Timestamp | None) -> str:
@@ -146,68 +192,85 @@ def summarize_loss(view: View, loss: Loss) -> str:
     return f"{loss.subject} will start without the data that it had on {loss.hostname}"
 
 
-def advise_on_loss(view: View, loss: Loss, now: Timestamp | None) -> str:
-    """Advise how to recover the data or accept its loss.  Accepting undoes no recovery."""
-    restore = _advise_recovery(view, loss, now)
+def advise_recovering(view: View, loss: Loss, now: Timestamp | None) -> Advice:
+    """How to recover the data, or accept its loss.  Accepting undoes no recovery."""
+    cause, steps = _advise_on_newest_data(view, loss, now)
     if loss.is_accepted:
-        return restore
-    return (
-        f"{restore}. To go on without the lost data, run `swarmd volume accept-loss {loss.subject}`"
-    )
+        return Advice(cause, steps)
+    return Advice(cause, (*steps, advise_accepting(loss.subject, "go on without the lost data")))
 
 
-def _advise_recovery(view: View, loss: Loss, now: Timestamp | None) -> str:
+def _advise_on_newest_data(view: View, loss: Loss, now: Timestamp | None) -> Advice:
     """How to get the newest data that is left: the returned host's, a backup, or an old copy."""
     slot = (loss.service, loss.slot)
+    homes = " and ".join(home.hostname for home in homes_of(view, loss.id))
+    cost = f"what it has written since stays on {homes}" if homes else _LOSES_LATER_WRITES
     if host := find_returned_host(view, loss):
-        return f"{host.hostname} is back. To return to its data, {_advise_switch(view, loss, host)}"
-    restore = advise_restore(view, [slot], now)
+        steps = list_ways_to(
+            view, loss.subject, host, f"return to the data on {host.hostname}", cost
+        )
+        return Advice(f"{host.hostname} is back", steps)
+    restore = advise_restoring(view, [slot], now)
     copies = find_left_copies(view, slot)
-    if find_newest_copy(view, slot) or not (copies and homes_of(view, loss.id)):
+    if find_newest_copy(view, slot):
+        return Advice(restore.cause, (*_prepare_restore(view, loss), *restore.steps))
+    if not copies:
         return restore
     left_at = {node.id: left.at for node in copies if (left := node.home_changes.get(loss.id))}
     newest = max(copies, key=lambda node: left_at.get(node.id, 0))
-    return f"{restore}. To use the copy on {newest.hostname}, {_advise_switch(view, loss, newest)}"
+    steps = list_ways_to(view, loss.subject, newest, f"use the copy on {newest.hostname}", cost)
+    return Advice(restore.cause, steps)
 
 
-def _advise_switch(view: View, loss: Loss, target: Node) -> str:
-    homes = homes_of(view, loss.id)
-    names = {node.id: quote_word(refer_to_node(view, node)) for node in (target, *homes)}
-    commands = [
-        f"`swarmd node update --label-add {loss.id}=yes {names[target.id]}`",
-        *(f"`swarmd node update --label-rm {loss.id} {names[home.id]}`" for home in homes),
-    ]
-    if target.spec.availability is not Availability.ACTIVE:
-        commands.insert(0, f"`swarmd node update --availability active {names[target.id]}`")
-    hosts = " and ".join(home.hostname for home in homes)
-    return f"run {', then '.join(commands)}; what it has written since stays on {hosts}"
+def _prepare_restore(view: View, loss: Loss) -> Iterator[NextStep]:
+    """Yield what has to happen before a restore gets the newest copy."""
+    slot = (loss.service, loss.slot)
+    mirror = view.mirrors().get(loss.id)
+    node = find_mirror_node(view, mirror) if mirror else None
+    copy = find_mirror_copy(view, slot)
+    backup = find_last_backup(view, slot)
+    is_newest = copy is not None and not (backup and backup.at > copy.at)
+    if node and is_newest and node.status.state is NodeState.DOWN:
+        yield advise_reaching(node)
+    if view.service_named(loss.service) is None:
+        yield advise_former_name(loss.service)
+
+
+def advise_on_loss(view: View, loss: Loss, now: Timestamp | None) -> str:
+    """`advise_recovering` as a text."""
+    return str(advise_recovering(view, loss, now))
+
+
+def explain_loss(view: View, loss: Loss, now: Timestamp | None) -> Advice:
+    """Summarize the loss, and advise how to resolve it."""
+    remarks, steps = advise_recovering(view, loss, now)
+    return Advice(". ".join(filter(None, (summarize_loss(view, loss), remarks))), steps)
 
 
 def describe_loss(view: View, loss: Loss, now: Timestamp | None) -> str:
-    """Summarize the loss, and advise how to resolve it."""
-    return f"{summarize_loss(view, loss)}: {advise_on_loss(view, loss, now)}"
+    """`explain_loss` as a text."""
+    return f"{summarize_loss(view, loss)}. {advise_on_loss(view, loss, now)}"
 
 
-def describe_old_home(view: View, spec: ServiceSpec, slot: int) -> str:
-    """Why a sticky slot must not start, if its home has only an old copy; otherwise empty.
+def advise_on_old_home(view: View, spec: ServiceSpec, slot: int) -> Advice | None:
+    """Why a sticky slot must not start, if its home has only an old copy.
 
     The volumes may have moved while they belonged to a service of another name.
     """
     owner, number = home_slot(spec.labels, spec.name, slot)
-    label = home_label(owner, number)
+    subject = f"{owner}.{number}"
     for home, volumes in locate_data(view, spec, slot).old_at_home:
         name = home.hostname or home.id
-        update = "swarmd node update"
-        target = _find_last_target(view, volumes[0], number)
-        place = target.hostname if target else "NODE, which the list of volumes shows"
-        return (
-            f"{owner}.{number} has its home on {name}, where volume {', '.join(volumes)} is an "
-            f"old copy. The data went to {place}. To go there, run `{update} --label-add "
-            f"{label}=yes {target.id if target else 'NODE'}`, then `{update} --label-rm {label} "
-            f"{home.id}`. Only to give up all later writes, run "
-            f"`{format_unmarking(volumes, home)}` instead"
+        cause = (
+            f"{subject} has its home on {name}, where volume {', '.join(volumes)} is an old copy"
         )
-    return ""
+        stay = advise_choosing(view, subject, home, f"stay on {name}", _LOSES_LATER_WRITES)
+        if target := _find_last_target(view, volumes[0], number):
+            go = list_ways_to(view, subject, target, f"go to the data on {target.hostname}")
+            return Advice(cause, (*go, stay))
+        search = NextStep("see which node has the current copy", ("swarmd", "volume", "ls"))
+        return Advice(cause, (search, stay))
+    return None
 
 
 def format_unmarking(volumes: Sequence[str], node: Node) -> str:

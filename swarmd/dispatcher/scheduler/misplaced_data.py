@@ -1,134 +1,227 @@
 """Why the records of a slot's volumes forbid its start, and how a person decides.  Pure."""
 
-from swarmd.dispatcher.scheduler.lost_data import format_age
-from swarmd.model.node import Node
-from swarmd.model.settings import home_label
+from swarmd.dispatcher.scheduler.data_steps import (
+    advise_accepting,
+    advise_choosing,
+    advise_former_name,
+    advise_reaching,
+    list_ways_to,
+)
+from swarmd.dispatcher.scheduler.lost_data import (
+    advise_on_old_home,
+    advise_restoring_copy,
+    format_slots,
+)
+from swarmd.dispatcher.scheduler.reverted_data import advise_on_mirror_conflict
+from swarmd.lib.advice import Advice, NextStep, merge_steps
+from swarmd.model.node import Node, NodeState
+from swarmd.model.settings import is_sticky
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.storage.stamps import Condition
 from swarmd.model.storage.volume_record import VolumeRecord
 from swarmd.model.storage.volumes import home_slot
 from swarmd.ports import Timestamp
-from swarmd.store.data_location import Verdict, locate_data
+from swarmd.store.data_location import Verdict, locate_data, whereabouts
 from swarmd.store.homes import homes_of
 from swarmd.store.losses import Slot, find_newest_copy, find_saved_slot
 from swarmd.store.view import View
-from swarmd.store.volume_records import (
-    list_own_volumes,
-    make_home_label,
-)
+from swarmd.store.volume_records import can_stamp, list_own_volumes, make_home_label
 
-_UPDATE = "swarmd node update"
+_WITHOUT_DATA = "go on without that data"
 
 
 def _name(node: Node) -> str:
     return node.hostname or node.id
 
 
-def format_confirmation(label: str, home: Node) -> str:
-    """The command that lets a slot go on with whatever its home has: any new value decides."""
-    value = "yes" if home.homes[label] == "anyway" else "anyway"
-    return f"{_UPDATE} --label-add {label}={value} {home.id}"
+def _name_slot(spec: ServiceSpec, slot: int) -> str:
+    return format_slots([home_slot(spec.labels, spec.name, slot)])
 
 
-def _advise_switch(label: str, home: Node, target: Node) -> str:
-    return (
-        f"run `{_UPDATE} --label-add {label}=yes {target.id}`, then "
-        f"`{_UPDATE} --label-rm {label} {home.id}`"
+def advise_on_doubt(view: View, spec: ServiceSpec, slot: int) -> Advice | None:
+    """Why the slot's home may have old data, and how to decide; None if nothing says so."""
+    if not is_sticky(spec.labels):
+        return None
+    label = make_home_label(spec, slot)
+    location = whereabouts(view, label)
+    if not (location.homes and location.is_in_doubt):
+        return advise_on_wrong_home(view, spec, slot) or advise_on_mirror_conflict(view, label)
+    home = (location.outdated or location.homes)[0]
+    subject = _name_slot(spec, slot)
+    if location.claimant:
+        return _advise_on_claim(view, subject, label, home, location.claimant)
+    return Advice(
+        f"the data of {subject} on {_name(home)} is old: it moved away after the backup",
+        (
+            NextStep("start the host that it moved to, or join it again, if that is missing"),
+            advise_choosing(
+                view, subject, home, f"stay on {_name(home)}", "it loses the later writes"
+            ),
+        ),
     )
 
 
-def describe_misplaced(view: View, spec: ServiceSpec, slot: int) -> str:
-    """Which of a sticky slot's volumes are not at its home, if it cannot follow them; else empty."""
+def _advise_on_claim(view: View, subject: str, label: str, home: Node, claimant: Node) -> Advice:
+    name = _name(home)
+    other = _name(claimant)
+    if other == name and home.status.state is NodeState.DOWN:
+        is_unseen = can_stamp(view, claimant) and any(
+            record.condition is Condition.STAMPED and not record.find_copy(claimant.id)
+            for record in view.volumes_of_home(label)
+        )
+        data = f"{'but has not shown' if is_unseen else 'with'} the data of {subject}"
+        return Advice(
+            f"{name} has joined again {data}", list_ways_to(view, subject, claimant, "start there")
+        )
+    if other == name:
+        other = f"node {claimant.id}"
+    stay = advise_choosing(
+        view, subject, home, f"stay on {name}", f"what only {other} has stays behind"
+    )
+    *readying, go = list_ways_to(
+        view, subject, claimant, f"go to the data on {other}", f"what only {name} has stays behind"
+    )
+    if _is_earlier_rival(view, label, claimant):
+        cause = (
+            f"{other} has an earlier copy of {subject}, which may have writes that the one on "
+            f"{name} lacks"
+        )
+        return Advice(cause, (stay, go))
+    cause = f"{other} says that it has newer data of {subject} than {name}"
+    return Advice(cause, (*readying, go, stay))
+
+
+def _is_earlier_rival(view: View, label: str, node: Node) -> bool:
+    copies = ((record, record.find_copy(node.id)) for record in view.volumes_of_home(label))
+    return any(c and c.is_rival and 0 < c.generation < record.generation for record, c in copies)
+
+
+def advise_on_wrong_home(view: View, spec: ServiceSpec, slot: int) -> Advice | None:
+    """Why a sticky slot's home lacks current data, unless the slot can follow that."""
+    if locate_data(view, spec, slot).verdict is Verdict.FOLLOWS:
+        return None
+    return advise_on_misplaced(view, spec, slot) or advise_on_old_home(view, spec, slot)
+
+
+def advise_on_misplaced(view: View, spec: ServiceSpec, slot: int) -> Advice | None:
+    """Which of a sticky slot's volumes are not at its home, if it cannot follow them."""
     location = locate_data(view, spec, slot)
     if location.verdict is not Verdict.SCATTERED:
-        return ""
-    label = make_home_label(spec, slot)
+        return None
     home = next(iter(location.nodes.homes), None)
-    subject = "{}.{}".format(*_find_slot(spec, slot))
+    subject = _name_slot(spec, slot)
     elsewhere = location.elsewhere
     places = ", and ".join(f"volume {name} is on {_name(n)}" for name, n in elsewhere.items())
     nodes = list({node.id: node for node in elsewhere.values()}.values())
-    together = "Mount only the volumes of one node, and bring them to the other with `volume move`"
+    steps: tuple[NextStep, ...] = (
+        NextStep(
+            "mount only the volumes of one node, and bring them to the other with `volume move`"
+        ),
+    )
     if home is None:
-        return f"{subject} needs its data on one node, but {places}. {together}"
+        return Advice(f"{subject} needs its data on one node, but {places}", steps)
     has_data = any(record and record.node_id == home.id for _, _, record in location.rest)
     if len(nodes) == 1 and not has_data:
-        together = f"To go there, {_advise_switch(label, home, nodes[0])}"
-    return (
-        f"{subject} has its home on {_name(home)}, but {places}. {together}. Only to go on without "
-        f"that data, run `{format_confirmation(label, home)}` instead"
+        loss = f"what only {_name(home)} has stays behind"
+        steps = list_ways_to(view, subject, nodes[0], f"go to the data on {_name(nodes[0])}", loss)
+    stay = advise_choosing(
+        view, subject, home, f"stay on {_name(home)}", "it goes on without that data"
     )
+    return Advice(f"{subject} has its home on {_name(home)}, but {places}", (*steps, stay))
 
 
-def _find_slot(spec: ServiceSpec, slot: int) -> Slot:
-    return home_slot(spec.labels, spec.name, slot)
+def describe_misplaced(view: View, spec: ServiceSpec, slot: int) -> str:
+    """`advise_on_misplaced` as a text, which may be empty."""
+    return str(advise_on_misplaced(view, spec, slot) or "")
 
 
-def describe_unusable(
-    view: View, spec: ServiceSpec, slot: int, record: VolumeRecord, now: Timestamp | None
-) -> tuple[str, str]:
-    """What is wrong with one of `DataLocation.unusable`, and the remedies, the safe one first."""
-    label = make_home_label(spec, slot)
+def summarize_unusable(view: View, record: VolumeRecord) -> str:
+    """What is wrong with one of `DataLocation.unusable`."""
     node = view.node(record.node_id)
-    subject = "{}.{}".format(*_find_slot(spec, slot))
-    accept = f"To go on without that data, run `swarmd volume accept-loss {subject}`"
     if node is None:
-        return (
-            f"only old copies of volume {record.name} were found",
-            f"start the host that has the current one, or join it again. {accept}",
-        )
+        return f"only old copies of volume {record.name} were found"
     if record.condition is Condition.MISSING:
-        recovery = _advise_recovery(view, _find_slot(spec, slot), record, node, now)
-        return f"volume {record.name} was removed from {_name(node)}", f"{recovery}. {accept}"
-    fault = (
-        "an unreadable stamp" if record.condition is Condition.DAMAGED else "an old copy's stamp"
-    )
-    return (
-        f"volume {record.name} on {_name(node)} has {fault}",
-        f"if it has the right data, run `{format_confirmation(label, node)}`",
-    )
+        return f"volume {record.name} was removed from {_name(node)}"
+    is_damaged = record.condition is Condition.DAMAGED
+    fault = "an unreadable stamp" if is_damaged else "an old copy's stamp"
+    return f"volume {record.name} on {_name(node)} has {fault}"
 
 
-def _advise_recovery(
-    view: View, slot: Slot, record: VolumeRecord, home: Node, now: Timestamp | None
-) -> str:
-    if copy := find_newest_copy(view, slot):
-        command = (
-            f"swarmd volume restore {'--mirror ' if copy.is_mirror else ''}{slot[0]}.{slot[1]}"
+def advise_on_unusable(
+    view: View, spec: ServiceSpec, slot: int, record: VolumeRecord, now: Timestamp | None
+) -> Advice:
+    """The remedies for one of `DataLocation.unusable`.  The cause names the copies that it lacks."""
+    node = view.node(record.node_id)
+    subject = _name_slot(spec, slot)
+    accept = advise_accepting(subject, _WITHOUT_DATA)
+    if node is None:
+        start = NextStep(
+            "start the host that has the current one, or join it again, if that is missing"
         )
-        return f"`{command}` restores it from its {copy.kind} of {format_age(copy.at, now)}"
+        return Advice("", (start, accept))
+    if record.condition is not Condition.MISSING:
+        purpose = "go on with that volume, if it has the right data"
+        return Advice("", (advise_choosing(view, subject, node, purpose, "it may lack writes"),))
+    cause, steps = _advise_on_removed(view, home_slot(spec.labels, spec.name, slot), record, now)
+    if node.status.state is NodeState.DOWN:  # no loss is accepted meanwhile
+        steps = (advise_reaching(node), *steps)
+    return Advice(cause, merge_steps((*steps, accept)))
+
+
+def _advise_on_removed(
+    view: View, slot: Slot, record: VolumeRecord, now: Timestamp | None
+) -> Advice:
+    """How to get the newest data that is left of a volume which its node no longer has."""
+    if copy := find_newest_copy(view, slot):
+        return Advice("", (advise_restoring_copy(slot, copy, now),))
     if saved := find_saved_slot(view, record):
-        name = "{}.{}".format(*saved)
-        return f"its backups are those of {name}: deploy it under that name, and restore it"
+        cause = f"its backups are those of {format_slots([saved])}"
+        return Advice(cause, (advise_former_name(saved[0]),))
     copies = sorted(record.copies, key=lambda copy: copy.generation, reverse=True)
-    if node := next(filter(None, (view.node(copy.node_id) for copy in copies)), None):
-        label = home_label(*slot)
-        return f"it has no backup. To use the old copy on {_name(node)}, {_advise_switch(label, home, node)}"
-    return "it has no backup"
+    if other := next(filter(None, (view.node(copy.node_id) for copy in copies)), None):
+        purpose = f"use the old copy on {_name(other)}"
+        steps = list_ways_to(
+            view, format_slots([slot]), other, purpose, "it loses the later writes"
+        )
+        return Advice("it has no backup", steps)
+    return Advice("it has no backup")
+
+
+def explain_unusable(view: View, spec: ServiceSpec, slot: int, record: VolumeRecord) -> Advice:
+    """Summarize what is wrong with one of `DataLocation.unusable`, and add the remedies."""
+    remark, steps = advise_on_unusable(view, spec, slot, record, None)
+    return Advice(": ".join(filter(None, (summarize_unusable(view, record), remark))), steps)
+
+
+def advise_on_data_wait(view: View, spec: ServiceSpec, slot: int) -> Advice | None:
+    """Why a sticky slot lacks a volume that it may start on, wherever it is."""
+    if records := locate_data(view, spec, slot).unusable:
+        return explain_unusable(view, spec, slot, records[0])
+    return _advise_on_former_loss(view, spec, slot)
 
 
 def explain_data_wait(view: View, spec: ServiceSpec, slot: int) -> str:
     """Why the records let no task of a sticky spec start in this slot; empty if they do."""
     if reason := describe_misplaced(view, spec, slot):
         return f"waiting for a decision: {reason}"
-    for record in locate_data(view, spec, slot).unusable:
-        return "waiting for its data: {}: {}".format(
-            *describe_unusable(view, spec, slot, record, None)
-        )
-    return _explain_former_loss(view, spec, slot)
+    advice = advise_on_data_wait(view, spec, slot)
+    return f"waiting for its data: {advice}" if advice else ""
 
 
-def _explain_former_loss(view: View, spec: ServiceSpec, slot: int) -> str:
+def _advise_on_former_loss(view: View, spec: ServiceSpec, slot: int) -> Advice | None:
     """Why a slot waits for the restore that its volume awaits under a former name."""
     label = make_home_label(spec, slot)
     if not view.losses() or label in view.losses() or homes_of(view, label):
-        return ""
+        return None
     for record in filter(None, (v.record for v in list_own_volumes(view, spec, slot, None))):
         for loss in filter(None, map(view.losses().get, record.homes)):
             if loss.awaits_restore:
-                return (
-                    f"waiting for its data: volume {record.name} was lost with {loss.hostname}, and its "
-                    f"backups are those of {loss.subject}: deploy it under that name, and restore it. "
-                    f"To go on without that data, run `swarmd volume accept-loss {loss.subject}`"
+                return Advice(
+                    f"volume {record.name} was lost with {loss.hostname}, and its backups are "
+                    f"those of {loss.subject}",
+                    (
+                        advise_former_name(loss.service),
+                        advise_accepting(loss.subject, _WITHOUT_DATA),
+                    ),
                 )
-    return ""
+    return None

@@ -1,6 +1,8 @@
 """Slots whose home has lost writes that its mirror has, and how a person decides.  Pure."""
 
+from swarmd.dispatcher.scheduler.data_steps import advise_accepting, advise_taking_mirror
 from swarmd.dispatcher.scheduler.lost_data import format_age
+from swarmd.lib.advice import Advice
 from swarmd.model.node import Node
 from swarmd.model.storage.mirror import Mirror
 from swarmd.store.homes import homes_of
@@ -19,28 +21,32 @@ def find_mirror_conflict(view: View, label: str) -> Mirror | None:
     return mirror if any(home.id == mirror.source for home in homes_of(view, label)) else None
 
 
-def describe_conflict_on(view: View, node: Node) -> str:
-    """Say why the node must stay, if it has the mirror's copy of a conflict; else return ""."""
+def advise_on_conflict_at(view: View, node: Node) -> Advice | None:
+    """Say why the node must stay, if it has the mirror's copy of a conflict."""
     for label, mirror in sorted(view.mirrors().items()):
-        if mirror.copy and mirror.copy.node_id == node.id and find_mirror_conflict(view, label):
-            choices = describe_mirror_conflict(view, label)
-            return f"has the only copy of some writes of {mirror.subject}: {choices}"
-    return ""
+        has_copy = mirror.copy is not None and mirror.copy.node_id == node.id
+        if has_copy and (conflict := advise_on_mirror_conflict(view, label)):
+            cause = f"has the only copy of some writes of {mirror.subject}: {conflict.cause}"
+            return Advice(cause, conflict.steps)
+    return None
 
 
-def describe_mirror_conflict(view: View, label: str) -> str:
-    """Name both copies and the command that chooses each; return "" if there is no conflict."""
+def advise_on_mirror_conflict(view: View, label: str) -> Advice | None:
+    """Name both copies and the step that chooses each, if there is a conflict."""
     mirror = find_mirror_conflict(view, label)
     if mirror is None or mirror.copy is None:
-        return ""
+        return None
     home = view.nodes()[mirror.source]
     other = view.nodes()[mirror.copy.node_id]
-    home_name = home.hostname or home.id
-    slot = mirror.subject
-    first = "" if view.service_named(mirror.service) else "deploy the service again, and "
-    return (
-        f"the disk of {home_name} was reverted, and lacks writes that the mirror's copy of "
-        f"{format_age(mirror.copy.at, None)} on {other.hostname or other.id} has. To go on from the "
-        f"mirror, {first}run `swarmd volume restore --mirror {slot}`. To stay with the data on "
-        f"{home_name}, run `swarmd volume accept-loss {slot}`. The other copy stays as an old copy"
+    name = home.hostname or home.id
+    cause = (
+        f"the disk of {name} was reverted, and lacks writes that the mirror's copy of "
+        f"{format_age(mirror.copy.at, None)} on {other.hostname or other.id} has"
     )
+    restore = advise_taking_mirror(mirror.subject, f"the data on {name} becomes an old copy")
+    if view.service_named(mirror.service) is None:
+        restore = restore._replace(purpose=f"{restore.purpose}, once the service is deployed again")
+    accept = advise_accepting(
+        mirror.subject, f"stay with the data on {name}", "the mirror's writes become an old copy"
+    )
+    return Advice(cause, (restore, accept))

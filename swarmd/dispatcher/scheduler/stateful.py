@@ -10,40 +10,33 @@ from collections.abc import Iterator, Sequence
 
 from swarmd.dispatcher.control.restart import may_run
 from swarmd.dispatcher.scheduler.local_volumes import explain_volume_waits
-from swarmd.dispatcher.scheduler.lost_data import (
-    advise_if_lost,
-    describe_loss,
-    describe_old_home,
-)
+from swarmd.dispatcher.scheduler.lost_data import advise_if_lost, describe_loss
 from swarmd.dispatcher.scheduler.misplaced_data import (
-    describe_misplaced,
+    advise_on_doubt,
+    advise_on_wrong_home,
     explain_data_wait,
-    format_confirmation,
 )
 from swarmd.dispatcher.scheduler.refusals import not_ready
-from swarmd.dispatcher.scheduler.reverted_data import describe_mirror_conflict
 from swarmd.model.deployment.project import is_compose
 from swarmd.model.ids import NodeID, TaskID
 from swarmd.model.names import NAMESPACE_LABEL
-from swarmd.model.node import Availability, Node, NodeState
+from swarmd.model.node import Availability, Node
 from swarmd.model.service import Service
 from swarmd.model.settings import failover_max_loss, home_label, is_ordered, is_sticky
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.storage.databases import share_database_files
 from swarmd.model.storage.migration import find_written_data
 from swarmd.model.storage.operation import Action, operation_id
-from swarmd.model.storage.stamps import Condition
 from swarmd.model.storage.volumes import PROTECTED, SHARED_HOME, home_slot
 from swarmd.model.storage.writers import describe_source
 from swarmd.model.task import Task
 from swarmd.ports import Timestamp
-from swarmd.store.data_location import Verdict, find_old_copies, is_lost, locate_data, whereabouts
+from swarmd.store.data_location import find_old_copies, is_lost, locate_data
 from swarmd.store.homes import homes_of
 from swarmd.store.losses import Slot, find_newest_copy, keeps_data, parse_slots
 from swarmd.store.old_copies import find_old_mounts
 from swarmd.store.view import View
 from swarmd.store.volume_records import (
-    can_stamp,
     list_kept_mounts,
     list_own_volumes,
     make_home_label,
@@ -224,53 +217,12 @@ def _explain_operation_wait(view: View, service: Service, task: Task) -> str:
 
 def doubt(view: View, service: Service, slot: int) -> str:
     """Why the slot's home may have old data, and how to decide; empty if nothing says so."""
-    if not is_sticky(view.spec(service).labels):
-        return ""
-    label = label_of(view, service, slot)
-    location = whereabouts(view, label)
-    if not (location.homes and location.is_in_doubt):
-        wrong_home = describe_wrong_home(view, view.spec(service), slot)
-        return wrong_home or describe_mirror_conflict(view, label)
-    home = (location.outdated or location.homes)[0]
-    name = home.hostname or home.id
-    update = "swarmd node update"
-    stay = f"To stay on {name}, run `{format_confirmation(label, home)}`"
-    if location.claimant is None:
-        return (
-            f"the data of replica {slot} on {name} is old: it moved away after the backup. "
-            f"Start the node that it moved to, or join that host again. {stay}"
-        )
-    other = location.claimant.hostname or location.claimant.id
-    go = f"run `{update} --label-rm {label} {home.id}`"
-    if other == name:
-        other = f"node {location.claimant.id}"
-        if home.status.state is NodeState.DOWN:
-            records = view.volumes_of_home(label)
-            is_unseen = can_stamp(view, location.claimant) and any(
-                record.condition is Condition.STAMPED and not record.find_copy(location.claimant.id)
-                for record in records
-            )
-            data = f"{'but has not shown' if is_unseen else 'with'} the data of replica {slot}"
-            rejoined = f"{name} has joined again {data}, as {other}"
-            return f"{rejoined}. To start there, {go}"
-    if _is_earlier_rival(view, label, location.claimant):
-        return (
-            f"{other} has an earlier copy of replica {slot}, which may have writes that the one on "
-            f"{name} lacks. {stay}. To go back to that copy, {go}"
-        )
-    return f"{other} says that it has newer data of replica {slot} than {name}. To go there, {go}. {stay}"
-
-
-def _is_earlier_rival(view: View, label: str, node: Node) -> bool:
-    copies = ((record, record.find_copy(node.id)) for record in view.volumes_of_home(label))
-    return any(c and c.is_rival and 0 < c.generation < record.generation for record, c in copies)
+    return str(advise_on_doubt(view, view.spec(service), slot) or "")
 
 
 def describe_wrong_home(view: View, spec: ServiceSpec, slot: int) -> str:
     """Why a sticky slot's home lacks current data, unless the slot can follow that; else empty."""
-    if locate_data(view, spec, slot).verdict is Verdict.FOLLOWS:
-        return ""
-    return describe_misplaced(view, spec, slot) or describe_old_home(view, spec, slot)
+    return str(advise_on_wrong_home(view, spec, slot) or "")
 
 
 def list_eligible_homes(view: View, task: Task) -> list[Node]:
@@ -283,7 +235,7 @@ def list_eligible_homes(view: View, task: Task) -> list[Node]:
 
 
 def _advise_on_lost_home(view: View, slot: Slot) -> str:
-    """Advise a restore, unless the slot may return without one.  `volumes.down_hosts` judges that."""
+    """Advise a restore, unless the slot may return without one.  `health.stranded` judges that."""
     if operation_id(*slot, Action.RESTORE) in view.open_operations():
         return "It is being restored: see `swarmd volume ps`"
     owner = view.service_named(slot[0])

@@ -149,14 +149,18 @@ class LocalPool:
             if SUBVOLUME in await self.port.list_names(self.locate_snapshot(subject, snapshot))
         ]
 
-    async def find_tree(self, volumes: Sequence[Volume]) -> Tree:
-        """Return the tree that holds all these volumes.  Raises OutsidePoolError if none does."""
+    async def _find_common_tree(self, volumes: Sequence[Volume]) -> Tree:
         trees = set(map(find_own_tree, volumes))
         if len(trees) != 1 or (tree := trees.pop()) is None:
             raise OutsidePoolError("the volumes are not together in the pool yet")
         for volume in volumes:
             if await self._files.has_files(volume.path) is None:
                 raise PreconditionError(describe_missing_files(volume))
+        return tree
+
+    async def find_tree(self, volumes: Sequence[Volume]) -> Tree:
+        """Return the tree that holds all these volumes.  Raises OutsidePoolError if none does."""
+        tree = await self._find_common_tree(volumes)
         users = {name for volume in volumes for name in volume.running}
         names = {volume.name for volume in volumes}
         for other in await self._engine.list_volumes():
@@ -232,7 +236,8 @@ class LocalPool:
         self, subject: str, volumes: Sequence[Volume]
     ) -> AsyncIterator[tuple[str, ...]]:
         """Take a temporary snapshot, and yield the volumes' paths in it, stable for restic."""
-        tree = await self.find_tree(volumes)
+        # Only these paths are read, so another service's volume may still be in the tree.
+        tree = await self._find_common_tree(volumes)
         frozen = f"{self.path}/{FROZEN}/{subject}"
         await self.port.delete(frozen)
         await self.port.take_snapshot(self.locate_tree(tree), snapshot := f"{frozen}/snapshot")

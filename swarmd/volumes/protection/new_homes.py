@@ -10,7 +10,9 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from swarmd.compose.project.mounts import name_anonymous_volume
 from swarmd.dispatcher.control.restart import may_run
+from swarmd.dispatcher.scheduler.data_steps import advise_accepting, list_returns
 from swarmd.errors import PreconditionError
+from swarmd.lib.advice import merge_steps
 from swarmd.model.deployment.project import is_compose, short_name
 from swarmd.model.ids import NodeID, TaskID
 from swarmd.model.node import Node
@@ -119,11 +121,11 @@ class HomeFinder:
         for record in view.slot_volumes().values():
             is_own = record.service == service.name and record.slot in slots
             if is_own and (nodes := {c.node_id for c in record.left if view.node(c.node_id)}):
-                raise _refuse(
-                    [spec],
-                    f"{record.subject} runs without the data that it left on "
-                    f"{self._name_nodes(nodes)}. First return to that data or give it up: see "
-                    "`swarmd status`",
+                hosts = self._name_nodes(nodes)
+                reason = f"{record.subject} runs without the data that it left on {hosts}"
+                raise _refuse([spec], reason).with_steps(
+                    *merge_steps(list_returns(view, record, record.left)),
+                    advise_accepting(record.subject, "go on without it"),
                 )
 
     def _list_names(self, specs: Sequence[ServiceSpec], slot: int, node: Node | None) -> set[str]:

@@ -6,7 +6,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from swarmd.dispatcher.scheduler.lost_data import RESTORE_LOST
-from swarmd.dispatcher.scheduler.reverted_data import describe_mirror_conflict
+from swarmd.dispatcher.scheduler.reverted_data import advise_on_mirror_conflict
 from swarmd.lib.golang import duration_text
 from swarmd.model.deployment.project import short_name
 from swarmd.model.node import Node, Role
@@ -111,8 +111,8 @@ def _assess_home(view: View, home: Home, forecasts: _Forecasts, now: Timestamp) 
     )
     if reason := absence(home.node):
         return replace(state, waits_for=f"{name_of(home.node)} {reason}")
-    if conflict := describe_mirror_conflict(view, home_label(home.owner.name, home.slot)):
-        return replace(state, waits_for=conflict)
+    if conflict := advise_on_mirror_conflict(view, home_label(home.owner.name, home.slot)):
+        return replace(state, waits_for=str(conflict))
     for operation in view.open_operations().values():
         if operation.subject == home.subject and operation.action in _WORK:
             text = operation.problem or _WORK[operation.action]

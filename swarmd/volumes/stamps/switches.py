@@ -5,8 +5,8 @@ from collections.abc import Iterator
 from msgspec.structs import replace
 
 from swarmd.dispatcher.scheduler.misplaced_data import (
-    describe_misplaced,
-    describe_unusable,
+    advise_on_misplaced,
+    explain_unusable,
 )
 from swarmd.dispatcher.scheduler.reverted_data import find_mirror_conflict
 from swarmd.errors import PreconditionError
@@ -66,11 +66,11 @@ def check_current(view: View, operation: Operation, service: Service) -> None:
     if operation.action not in _READING or operation.allows_empty:
         return
     for spec in list_home_members(view, view.spec(service)):
-        if reason := describe_misplaced(view, spec, operation.slot):
-            raise PreconditionError(reason)
+        if advice := advise_on_misplaced(view, spec, operation.slot):
+            raise PreconditionError().with_advice(advice)
         for record in locate_data(view, spec, operation.slot).unusable:
-            problem, remedy = describe_unusable(view, spec, operation.slot, record, None)
-            raise PreconditionError(f"{problem}: {remedy}")
+            advice = explain_unusable(view, spec, operation.slot, record)
+            raise PreconditionError().with_advice(advice)
 
 
 def with_stamps(view: View, operation: Operation, now: Timestamp) -> Operation:

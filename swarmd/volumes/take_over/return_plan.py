@@ -8,6 +8,7 @@ import posixpath
 from collections.abc import Iterator, Mapping
 
 from swarmd.errors import PreconditionError
+from swarmd.lib.advice import NextStep
 from swarmd.model.containers.container_options import options_of
 from swarmd.model.deployment.project import TAKEN_FROM_LABEL, short_name
 from swarmd.model.ids import NodeID, ServiceID, TaskID, Version, id_from
@@ -287,10 +288,8 @@ class ReturnPlan:
         is_lost = record.condition.blocks_starts or has_open_loss(view, record)
         is_in_doubt = any(whereabouts(view, label).is_in_doubt for label in record.homes)
         if others or is_lost or is_in_doubt or list_rivals(view, record) or record.requested_node:
-            raise self._refuse(
-                f"the current copy of volume {volume} is missing or in doubt: while the project is "
-                "deployed, `swarmd status` says what to do"
-            )
+            cause = f"the current copy of volume {volume} is missing or in doubt"
+            raise self._refuse(cause).with_steps(_advise_on_doubt(view, self._stack))
         return record
 
     def _add_return(self, volume: str, source: str, file_name: str, home: Node | None) -> None:
@@ -415,3 +414,10 @@ class ReturnPlan:
             tuple(name for name in names if ranks.get(name, 0) == rank)
             for rank in sorted({ranks.get(name, 0) for name in names})
         )
+
+
+def _advise_on_doubt(view: View, stack: str) -> NextStep:
+    """`status` says where a volume's data is only while a service needs it."""
+    if view.services_in(stack):
+        return NextStep("see what to do", ("swarmd", "status"))
+    return NextStep("deploy the project first, in its folder", ("swarmd", "up"))

@@ -106,7 +106,7 @@ def test_the_slot_returns_to_its_host_after_that_has_joined_again(swarm: RealSwa
     with pytest.raises(DockerError, match=r"has the data of db\.1"):
         swarm.docker(1, "node", "rm", old)
     swarm.join(3, swarm.token("worker"))
-    waits = f"{swarm.host(3)} has joined again with the data of replica 1"
+    waits = f"{swarm.host(3)} has joined again with the data of db.1"
     swarm.eventually(
         "it says so", lambda: waits in swarm.docker(1, "service", "ps", "--no-trunc", "db")
     )

@@ -143,8 +143,7 @@ def test_a_slot_waits_for_a_volume_that_was_removed_behind_its_back(blog: Blog) 
     swarm.start(3)
     assert f"volume {VOLUME} was removed from {swarm.host(3)}" in blog.run(f"{UP} --timeout 10s", 1)
     assert "may be the only copy" in blog.run("volume rm --old-copies", 1)
-    for command in find_commands(blog.run("status", 1))[:2]:
-        blog.run(command.removeprefix("swarmd "))
+    blog.run(find_commands(blog.run("status", 1))[0].removeprefix("swarmd "))
     blog.await_starts("db", 2, 3)
 
 

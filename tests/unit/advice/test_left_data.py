@@ -70,10 +70,10 @@ def test_it_waits_for_a_reboot(site):
 def test_after_a_death_it_returns_to_its_rows(site):
     site.lose(site.swarm.second)
     go_back, _ = find_commands(wait_for_problem(site))
-    assert "h2: is down" in site.user.refused(site.swarm.first, go_back)
+    assert "Start h2 again" in site.user.refused(site.swarm.first, go_back)
     site.start(site.swarm.second)
     site.user.wait(20)
-    assert run(site, go_back).startswith("db.1 returns to h2.\nIts later writes stay in data on h")
+    assert run(site, go_back).startswith("db.1 goes on with its data on h2.\nWhat it wrote on h")
     site.user.wait(20)
     assert has_row(site)
     assert "Nothing is wrong" in run(site, "swarmd status")
@@ -83,8 +83,9 @@ def test_after_a_death_it_returns_to_its_rows(site):
 def test_after_a_drain_it_returns_to_its_rows(site):
     assert json.loads(run(site, "swarmd whatif --json --drain h2"))["LeftData"] == ["db.1"]
     run(site, DRAIN)
-    go_back, _ = find_commands(wait_for_problem(site))
-    site.user.follow(site.swarm.first, site.user.refused(site.swarm.first, go_back))
+    activate, go_back, _ = find_commands(wait_for_problem(site))
+    assert find_commands(site.user.refused(site.swarm.first, go_back)) == [activate]
+    run(site, activate)
     run(site, go_back)
     site.user.wait(20)
     assert has_row(site)
@@ -92,7 +93,7 @@ def test_after_a_drain_it_returns_to_its_rows(site):
 
 def test_a_user_accepts_the_empty_volume(site):
     run(site, DRAIN)
-    _, accept = find_commands(wait_for_problem(site))
+    *_, accept = find_commands(wait_for_problem(site))
     run(site, ACTIVATE)
     run(site, accept)
     run(site, "swarmd service update --force db")
@@ -116,7 +117,7 @@ def test_the_problem_outlasts_the_service_and_the_leader(site):
 
 def test_it_does_not_return_to_a_volume_that_is_gone(site):
     run(site, DRAIN)
-    go_back, _ = find_commands(wait_for_problem(site))
+    _, go_back, _ = find_commands(wait_for_problem(site))
     run(site, ACTIVATE)
     del site.swarm.second.engine.volumes["data"]
     refusal = site.user.refused(site.swarm.first, go_back)
@@ -125,16 +126,13 @@ def test_it_does_not_return_to_a_volume_that_is_gone(site):
     assert "Nothing is wrong" in run(site, "swarmd status")
 
 
-def test_a_sticky_slot_returns_by_the_labels_of_its_home(site):
+def test_a_sticky_slot_returns_to_the_data_from_before_it_was_sticky(site):
     run(site, DRAIN)
     wait_for_problem(site)
     run(site, ACTIVATE)
     run(site, "swarmd service update --sticky db")
-    assert "Choose a copy" in wait_for_problem(site)
-    (host,) = site.find_hosts()
-    run(site, "swarmd node update --label-add swarmd.home.db.1=yes h2")
-    run(site, f"swarmd node update --label-rm swarmd.home.db.1 {host.name}")
-    run(site, "swarmd service update --force db")
+    run(site, find_commands(wait_for_problem(site))[0])
+    site.user.wait(20)
     assert has_row(site)
     assert list_problems(site) == []
 

@@ -57,8 +57,8 @@ def test_a_manager_leaves_beside_a_dead_one(site: Site, is_forced: bool) -> None
 def test_the_leaders_refusal_keeps_its_steps_on_a_follower(site: Site) -> None:
     _, follower, _ = site.form(managers=3)
     assert site.user.refused(follower, "swarmd volume return db").splitlines() == [
-        "Error response from daemon: db is sticky, so it stays at its home",
-        "  To see what it needs: swarmd status",
+        "Error response from daemon: db is sticky, so name the node whose copy it goes on with",
+        "  To see where its copies are: swarmd volume ls",
     ]
 
 

@@ -51,9 +51,9 @@ def test_a_service_of_a_former_name_finds_the_moved_data(site: Site) -> None:
     assert list_hosts(site) == ["h3"]
 
 
-@pytest.mark.parametrize(("commands", "host"), [(slice(2), "h3"), (slice(2, 3), "h2")])
+@pytest.mark.parametrize(("choice", "host"), [(0, "h3"), (1, "h2")])
 def test_a_slot_whose_home_has_an_old_copy_and_a_folder_waits_for_a_decision(
-    site: Site, commands: slice, host: str
+    site: Site, choice: int, host: str
 ) -> None:
     status = return_to_former_name(site)
     assert list_hosts(site) == []
@@ -62,8 +62,8 @@ def test_a_slot_whose_home_has_an_old_copy_and_a_folder_waits_for_a_decision(
     )
     site.user.run(site.swarm.first, "swarmd volume rm --old-copies")
     assert NEW_ROW in read(site.world.machines[2])
-    for command in find_commands(status)[commands]:
-        run(site, command)
+    assert find_commands(status)[choice] == f"swarmd volume return blog_db.1 {host}"
+    run(site, find_commands(status)[choice])
     assert list_hosts(site) == [host]
 
 
@@ -71,7 +71,7 @@ def test_a_home_that_is_labelled_as_old_waits_for_a_decision(site: Site) -> None
     run(site, "swarmd stop")
     run(site, f"swarmd node update --label-add {OLD_COPY}blog_data=yes h2")
     run(site, "swarmd start --wait-timeout 10", 1)
-    run(site, find_commands(site.user.run(site.swarm.first, "swarmd status").out)[2])
+    run(site, find_commands(site.user.run(site.swarm.first, "swarmd status").out)[1])
     assert list_hosts(site) == ["h2"]
     assert ROW in read(site.world.machines[1])
 
@@ -90,6 +90,28 @@ def test_the_label_of_a_home_names_its_copy(site: Site) -> None:
     run(site, "swarmd node update --label-rm swarmd.home.blog_db.1 h3")
     run(site, "swarmd restart")
     assert list_hosts(site) == ["h2"]
+
+
+def test_a_running_slot_returns_to_its_old_copy_by_one_command(site: Site) -> None:
+    move_and_write(site, "blog_db")
+    assert "name the node" in run(site, "swarmd volume return blog_db", 1)
+    assert "blog_db.1 goes on with its data on h2" in run(site, "swarmd volume return blog_db h2")
+    site.user.wait(10)
+    assert list_hosts(site) == ["h2"]
+    assert ROW in read(site.world.machines[1])
+    assert NEW_ROW in read(site.world.machines[2])
+    run(site, "swarmd volume return blog_db h2")
+    assert "Nothing is wrong" in run(site, "swarmd status")
+
+
+def test_a_slot_does_not_stop_for_a_node_that_cannot_serve_its_data(site: Site) -> None:
+    move_and_write(site, "blog_db")
+    go_back = "swarmd volume return blog_db h2"
+    run(site, "swarmd node update --availability pause h2")
+    site.user.follow(site.swarm.first, site.user.refused(site.swarm.first, go_back))
+    del site.swarm.second.engine.volumes["blog_data"]
+    assert "h2 has no volume blog_data" in run(site, go_back, 1)
+    assert list_hosts(site) == ["h3"]
 
 
 def read_marks(site: Site) -> list[str]:

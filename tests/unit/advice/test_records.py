@@ -139,7 +139,6 @@ def test_writes_that_a_choice_has_left_behind_go_only_by_force(site: Site) -> No
 
 def test_a_host_that_joins_again_with_two_names_of_a_slot_gets_it_back(site: Site) -> None:
     first, second, _ = site.world.machines
-    former = second.node_id
     rename(site, "db", pg=mount("data"))
     site.user.ok(second, "swarmd swarm leave --force")
     prune(second)
@@ -147,7 +146,7 @@ def test_a_host_that_joins_again_with_two_names_of_a_slot_gets_it_back(site: Sit
     site.user.wait(20)
     status = read_status(site)
     assert "has joined again but has not shown the data" in status
-    assert f"--label-rm swarmd.home.blog_pg.1 {former}" in run(
+    assert f"volume return blog_pg.1 {second.node_id}" in run(
         site, "swarmd service explain blog_pg"
     )
     choose(site, status)

@@ -247,7 +247,7 @@ def test_two_copies_that_both_took_writes_need_a_person(site: Site) -> None:
     assert list_hosts(site) == []
     assert "Would remove" not in run(site, "swarmd volume rm --old-copies --dry-run", 1)
     status = read_status(site)
-    assert "h3 says that it has newer data of replica 1 than h2" in status
+    assert "h3 says that it has newer data of blog_db.1 than h2" in status
     choose(site, status)
     assert list_hosts(site) == ["h3"]
 
@@ -306,9 +306,11 @@ def test_old_facts_that_contradict_each_other_make_neither_copy_old(
         run(site, ROLLBACK)
     run(site, "swarmd swarm update --task-history-limit 4")
     assert list_hosts(site) == ["h2"]
-    assert "h3 says that it has newer data of replica 1 than h2" in read_status(site)
+    assert "h3 says that it has newer data of blog_db.1 than h2" in read_status(site)
     run(site, "swarmd volume rm --old-copies")
     assert NEW_ROW in read(site.swarm.third)
+    choose(site, read_status(site))
+    assert list_hosts(site) == ["h3"]
 
 
 def test_another_stack_needs_external_to_write_to_a_volume(site: Site) -> None:
@@ -377,7 +379,7 @@ def test_a_new_swarm_prefers_no_copy_of_a_host_that_was_off_in_a_failover(site: 
     run(site, f"{CREATE} --name blog_db --sticky busybox")
     assert list_hosts(site) == []
     status = read_status(site)
-    assert "h2 has an earlier copy of replica 1" in status
+    assert "h2 has an earlier copy of blog_db.1" in status
     choose(site, status)
     assert list_hosts(site) == ["h3"]
 

@@ -46,7 +46,8 @@ def test_a_dead_host_is_one_incident_with_all_that_waits_for_it(shop: Shop) -> N
     ran = shop("status")
     assert ran.code == 1
     assert "\nCRITICAL  h3 is down (began " in ran.out
-    assert "because of it: shop_db has 0 of 1 replicas\n          next: swarmd doctor\n" in ran.out
+    assert "because of it: shop_db has 0 of 1 replicas\n          Start h3 again" in ran.out
+    assert "more: swarmd doctor\n" in ran.out
 
 
 def test_a_missing_image_that_is_deployed_by_its_id_is_named_by_its_tag(shop: Shop) -> None:

@@ -53,7 +53,7 @@ def test_later_volumes_are_covered(blog: Blog) -> None:
     blog.user.wait(120)
     status = blog.user.run(blog.swarm.first, "swarmd status").out
     assert "its last backup lacks volume blog_more" in status
-    blog.run(status.partition("next: ")[2].partition("\n")[0])
+    blog.run(status.partition("ahead of its schedule: ")[2].partition("\n")[0])
     blog.survive()
     assert "an entry" in blog.read("cache", "more")
 

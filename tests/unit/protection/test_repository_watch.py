@@ -67,7 +67,7 @@ def test_a_vanished_location_is_named_until_each_backup_is_made_anew(alone: Blog
     blog.user.wait(NOTICE_S)
     status = blog.run("swarmd status", 1)
     assert "the backups of blog_db cannot be opened" in status
-    assert "next: swarmd volume backup blog_db" in status
+    assert "gone for good: swarmd volume backup blog_db" in status
     blog.run("swarmd volume backup blog_db")
     blog.user.wait(NOTICE_S)
     assert "Nothing is wrong" in blog.run("swarmd status")

@@ -187,7 +187,7 @@ def test_a_home_whose_owner_does_not_return_is_named_and_mended(stack: Blog) -> 
     blog.run(f"{PROTECT} blog")
     docker.remove("blog")
     warning = deploy(blog, web=WEB).partition("makes the copies")[2]
-    assert f"next: {find_commands(warning)[0]}\n" in blog.run("swarmd status")
+    assert f"To protect it again: {find_commands(warning)[0]}\n" in blog.run("swarmd status")
     blog.run(f"{find_commands(warning)[0]} --yes")
     assert "Nothing is wrong" in blog.run("swarmd status")
     blog.lose(blog.find_host("web"))
@@ -503,7 +503,7 @@ def test_a_home_that_has_lost_its_owner_is_a_problem(one_host: Blog, way: str) -
     blog.user.wait(20)
     status = blog.run("swarmd status")
     assert "is no longer protected" in status
-    assert ("next: swarmd up" if way == "up" else "next: swarmd protect blog") in status
+    assert ("its folder: swarmd up" if way == "up" else "again: swarmd protect blog") in status
     blog.run(UP if way == "up" else f"{PROTECT} blog")
     blog.user.wait(30)
     assert "is no longer protected" not in blog.run("swarmd status")

@@ -40,7 +40,7 @@ def test_one_nodes_claim_moves_no_slot_but_asks_for_a_decision() -> None:
     tell(cluster, other, is_home=True, ago_s=50)
     assert places(cluster) == {1: home}
     why = doubt(cluster.tables, cluster.tables.service_named("web"), 1)
-    assert f"host-{other} says that it has newer data of replica 1 than host-{home}" in why
+    assert f"host-{other} says that it has newer data of web.1 than host-{home}" in why
     assert whereabouts(cluster.tables, HOME).heir is None
     tell(cluster, home, is_home=False, ago_s=49)
     assert whereabouts(cluster.tables, HOME).heir.id == other

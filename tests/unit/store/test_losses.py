@@ -1,5 +1,7 @@
 """Where a slot may start after it has lost its home, as the control passes decide it."""
 
+import re
+
 import pytest
 from msgspec.structs import replace
 
@@ -81,7 +83,7 @@ def test_a_removed_service_still_awaits_its_restore_hours_later() -> None:
     cluster.tidy()
     cluster.deploy(with_volume(2, SHARED))
     assert not places(cluster)
-    assert "`swarmd volume restore --lost` restores web.1" in cluster.explained()
+    assert re.search("To restore web.1 .*`swarmd volume restore --lost`", cluster.explained())
 
 
 def test_a_project_that_was_removed_with_its_volumes_may_start_anywhere() -> None:

@@ -271,7 +271,7 @@ def test_a_restart_after_a_step_of_the_clock_neither_ends_nor_extends_a_lease(
 
 def test_a_node_needs_force_to_be_removed_and_the_slot_never_starts_empty(story: Story) -> None:
     story.lose(story.home)
-    assert "fails over by itself" in story.user.refused(
+    assert "Remove the node afterwards" in story.user.refused(
         story.scene.managers[0], "swarmd node rm h2"
     )
     story.run("swarmd node rm --force h2")

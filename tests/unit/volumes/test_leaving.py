@@ -157,7 +157,7 @@ def test_a_mirror_whose_node_has_left_is_no_copy(
     if not is_home_lost_first:
         story.lose(story.home)
     story.user.wait(60)
-    assert "restores db.1 from its backup" in story.read_problems()
+    assert "To restore db.1 from its backup" in story.read_problems()
     assert "from its mirror" not in story.read_problems()
     story.run("swarmd node rm h3")
     story.run("swarmd volume restore --lost")

@@ -120,7 +120,7 @@ def test_the_doctors_advice_works_for_a_manager(story: Story) -> None:
     story.run("swarmd node promote h2 h3")
     story.user.wait(15)
     story.run("swarmd volume backup db")
-    assert re.search(f"`{RESTORE}` restores db.1 .* ago", story.run("swarmd whatif --down h3"))
+    assert re.search(f"restore db.1 .* ago.*`{RESTORE}`", story.run("swarmd whatif --down h3"))
     story.lose(story.home)
     story.follow(story.read_doctor())
     assert (len(story.scene.hosts()), len(story.scene.view.nodes())) == (1, 2)
@@ -260,10 +260,9 @@ def test_a_slot_that_started_empty_returns_to_its_host(story: Story, is_removed:
     assert story.scene.writes(story.old)
 
     story.scene.checks.forget(1)
-    add, remove, accept, *_ = find_commands(story.read_status())
-    story.run(add)
-    assert "has started without the data" in story.read_status()
-    story.run(remove)
+    go_back, accept, *_ = find_commands(story.read_status())
+    assert go_back == "swarmd volume return db.1 h3"
+    story.run(go_back)
     assert "has its data: nothing was changed" in story.run(accept)
     assert story.await_start(story.home) == newest
     assert story.scene.writes(story.manager)
@@ -279,7 +278,7 @@ def test_the_way_back_to_a_drained_host_activates_it_first(story: Story) -> None
     story.run("swarmd node update --label-rm swarmd.home.db.1 h3")
     assert story.await_start(story.manager) == ()
     story.scene.checks.forget(1)
-    for command in find_commands(story.read_status())[:3]:
+    for command in find_commands(story.read_status())[:2]:
         story.run(command)
     assert story.await_start(story.home) == newest
 

@@ -198,7 +198,7 @@ def test_a_full_pool_keeps_its_last_copy_which_is_too_old_for_a_fail_over(
 @pytest.mark.parametrize(
     ("story", "cause"),
     [
-        ({"without_pool": ["h2"]}, "h2 has no pool: run `swarmd volume pool create"),
+        ({"without_pool": ["h2"]}, "h2 has no pool. Run `swarmd volume pool create"),
         ({"without_pool": ["h3"]}, "no other node that could run it has a pool"),
     ],
     indirect=["story"],

@@ -199,7 +199,7 @@ def test_the_backup_is_taken_if_the_mirror_is_down_too(story: MirrorStory) -> No
     story.world.kill(story.other, power=True)
     story.lose(story.home)
     story.check_waits(60, "db.1 does not fail over")
-    assert "restores db.1 from its backup" in story.run("swarmd service explain db")
+    assert "To restore db.1 from its backup" in story.run("swarmd service explain db")
     said = type_command(story, LOST)
     assert "lacks the later writes that its mirror has on h3, which is down" in said
     story.saved = backed_up

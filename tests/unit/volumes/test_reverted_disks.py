@@ -290,7 +290,7 @@ def test_the_mirrors_node_does_not_decide_a_conflict_by_leaving(story: MirrorSto
     story.world.kill(story.other, power=True)
     story.user.wait(30)
     refusal = story.user.refused(story.scene.managers[0], "swarmd node rm h3")
-    assert find_commands(refusal) == CHOICES
+    assert find_commands(refusal) == [*CHOICES, "swarmd node rm --force h3"]
     assert read_conflict(story)
     assert story.scene.hosts() == []
 

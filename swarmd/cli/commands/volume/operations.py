@@ -205,7 +205,9 @@ def restore_lost(client: Client, at: str, node: str = "", **how: bool) -> None:
     except SwarmError as error:
         problems.append(str(error))
     if problems:
-        raise SeveralError(problems)
+        raise SeveralError(problems).with_steps(
+            NextStep("see what is left to do", ("swarmd", "status"))
+        )
 
 
 def _request_best_copy(client: Client, slot: str, mirror: Json | None, at: str, node: str) -> Json:
@@ -226,10 +228,7 @@ def _request_best_copy(client: Client, slot: str, mirror: Json | None, at: str, 
 def _choose_lost_backup(client: Client, slot: str, at: str) -> Json:
     if backups := client.list("/swarmd/backups", {"of": slot, "all": "1"}):
         return _choose_backup(client, backups, at, slot)
-    raise PreconditionError(
-        f"{slot} has no backup in the swarm's repository. "
-        f"`swarmd service explain {slot.rpartition('.')[0]}` shows what is left to do"
-    )
+    raise PreconditionError(f"{slot} has no backup in the swarm's repository")
 
 
 @command("accept-loss", "SLOT", count=(1, 1))
@@ -255,18 +254,20 @@ def accept_loss(session: Session, args: list[str]) -> None:
 
 @command("return", "SLOT [NODE]", count=(1, 2))
 def return_(session: Session, args: list[str]) -> None:
-    """Restart a slot on the node where it has left its data.
+    """Restart a slot on the copy of its data that NODE has.
 
-    This is for a service that is not sticky, after `swarmd status` has reported such data.  What the
-    slot has written since stays in the volume of the node that it leaves.
+    `swarmd status` prints this command when there is a copy to choose.  Nothing is copied or deleted:
+    what the slot has written elsewhere stays there.  To take the data along, use `volume move`.
     """
     slot = qualify_slot(session, args[0])
     query = {"node": args[1]} if args[1:] else {}
     response = session.client.call("POST", path("swarmd", "losses", slot, "return"), query)
     answer = json.loads(response.read())
-    volumes = ", ".join(answer["Volumes"])
-    click.echo(f"{answer['Slot']} returns to {one_line(answer['Hostname'])}.")
-    click.echo(f"Its later writes stay in {volumes} on {one_line(answer['FormerHostname'])}.")
+    click.echo(one_line(f"{answer['Slot']} goes on with its data on {answer['Hostname']}."))
+    former = answer["FormerHostname"]
+    if former and former != answer["Hostname"]:
+        volumes = ", ".join(answer["Volumes"]) or "its folders"
+        click.echo(one_line(f"What it wrote on {former} stays there, in {volumes}."))
 
 
 @command("cancel", "SERVICE|SLOT", count=(1, 1))

@@ -24,8 +24,8 @@ def read_status(site: Site) -> str:
 
 
 def choose(site: Site, status: str) -> None:
-    """Follow the first advice on labels."""
-    run(site, next(command for command in find_commands(status) if "--label" in command))
+    """Follow the first advice that chooses a copy."""
+    run(site, next(command for command in find_commands(status) if " volume return " in command))
 
 
 def forget_homes(site: Site) -> None:

@@ -7,10 +7,11 @@ import re
 import pytest
 
 from swarmd.api.extensions.doctor import doubts
-from swarmd.errors import PreconditionError
+from swarmd.errors import NotPermittedError, PreconditionError
 from swarmd.model.node import NodeState, Role
 from swarmd.model.settings import home_label
 from swarmd.model.storage.per_slot import PER, expand_per_slot
+from swarmd.model.user import Caller, Rights, UserRole
 from swarmd.sim.workloads.client import Client, at
 from swarmd.sim.world import Machine
 from tests.unit.daemon.asking import ask
@@ -94,11 +95,11 @@ class Database:
     async def waits(self, why: str) -> None:
         assert await self.swarm.world.until(lambda: why in self.error(), WITHIN_S), self.error()
 
-    async def obey(self, flag: str) -> None:
-        """Do what the command with this flag in the task's error says."""
-        found = re.search(rf"`swarmd node update {flag} {HOME}(?:=(\w+))? (\w+)`", self.error())
+    async def obey(self) -> None:
+        """Do what the command in the task's error says."""
+        found = re.search(r"`swarmd volume return db\.1 (\w+)`", self.error())
         assert found, self.error()
-        await self.label(found[2], found[1])
+        await self.client.write("loss_return", "POST", "db.1", node=found[1])
 
     async def restore_after_a_move(self) -> None:
         """The backup has the slot on the second host.  It has moved to the third since."""
@@ -139,10 +140,10 @@ def test_a_slot_that_moved_to_a_host_which_the_backup_lacks_waits_until_that_joi
 ) -> None:
     async def story() -> None:
         await db.restore_after_a_move()
-        await db.waits(f"the data of replica 1 on {swarm.second.name} is old")
+        await db.waits(f"the data of db.1 on {swarm.second.name} is old")
         assert swarm.first.daemon is not None
         ((_, finding),) = doubts(swarm.first.daemon.view())
-        assert finding.text.startswith("Service db: the data of replica 1")
+        assert finding.text.startswith("Service db: the data of db.1")
         await db.leave(swarm.third)
         assert db.hosts() == []
         await swarm.join(swarm.third, Role.WORKER)
@@ -176,7 +177,12 @@ def test_the_operator_may_choose_the_old_data(swarm: Swarm, db: Database) -> Non
         await db.restore_after_a_move()
         await db.leave(swarm.third)
         await db.waits("is old")
-        await db.obey("--label-add")
+        deployer = Caller(name="ann", rights=Rights(role=UserRole.DEPLOY))
+        with pytest.raises(NotPermittedError, match="administer"):
+            await db.client.write_as(
+                deployer, "loss_return", "POST", "db.1", node=swarm.second.name
+            )
+        await db.obey()
         await db.runs_on(swarm.second)
         await swarm.join(swarm.third, Role.WORKER)
         await db.scale(0)
@@ -203,18 +209,20 @@ def test_a_slot_that_was_moved_back_by_hand_stays_there(swarm: Swarm, db: Databa
     swarm.loop.run_until_complete(story())
 
 
-@pytest.mark.parametrize("way", ["label", "removal"])
+@pytest.mark.parametrize("way", ["return", "removal"])
 def test_a_slot_returns_to_a_host_that_joined_again(swarm: Swarm, db: Database, way: str) -> None:
     async def story() -> None:
         old = swarm.node(swarm.second).id
         await db.leave(swarm.second)
         assert swarm.node(swarm.second).status.state is NodeState.DOWN
-        with pytest.raises(PreconditionError, match=r"has the data of db\.1, which would start"):
+        with pytest.raises(
+            PreconditionError, match=r"has the data of db\.1.*starts elsewhere with empty"
+        ):
             await db.client.write("node_remove", "DELETE", old)
         await swarm.join(swarm.second, Role.WORKER)
-        await db.waits(f"{swarm.second.name} has joined again with the data of replica 1")
-        if way == "label":
-            await db.obey("--label-rm")
+        await db.waits(f"{swarm.second.name} has joined again with the data of db.1")
+        if way == "return":
+            await db.obey()
         else:
             await db.client.write("node_remove", "DELETE", old)
         await db.runs_on(swarm.second)

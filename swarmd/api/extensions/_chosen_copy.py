@@ -1,0 +1,158 @@
+"""`volume return` for a sticky slot: one write makes a node its only home, with the copy there.
+
+It changes the labels of homes as a user could, so it needs the same role.
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
+
+from msgspec.structs import replace
+
+from swarmd.api import respond
+from swarmd.api.cluster import Call
+from swarmd.api.extensions.volumes import VolumeHandlers
+from swarmd.api.message import Response
+from swarmd.api.writes.node import put_spec
+from swarmd.api.writes.transaction import Transaction
+from swarmd.dispatcher.control.homes import evict_slots
+from swarmd.dispatcher.scheduler.constraints import matches
+from swarmd.dispatcher.scheduler.data_steps import advise_choosing, advise_readying
+from swarmd.dispatcher.scheduler.lost_data import advise_recovering
+from swarmd.dispatcher.scheduler.misplaced_data import advise_on_data_wait, advise_on_doubt
+from swarmd.errors import InvalidArgumentError, PreconditionError, UnavailableError
+from swarmd.lib.advice import NextStep, merge_steps
+from swarmd.model.ids import NodeID
+from swarmd.model.node import Node
+from swarmd.model.service import Service
+from swarmd.model.settings import home_label
+from swarmd.ports import Timestamp
+from swarmd.ports.engine import Volume
+from swarmd.store.data_location import whereabouts
+from swarmd.store.entry import Change
+from swarmd.store.find import find_node
+from swarmd.store.homes import homes_of
+from swarmd.store.view import View
+from swarmd.store.volume_records import list_home_volumes
+from swarmd.store.volume_requests import unmark_named_copies
+from swarmd.volumes.lookups import name_of, sharers
+from swarmd.volumes.slots import find_slot, list_placed_members
+
+_LIST_COPIES = NextStep("see where its copies are", ("swarmd", "volume", "ls"))
+
+
+async def choose_copy(volumes: VolumeHandlers | None, call: Call) -> Response:
+    """Let a sticky slot go on with a node's copy, and respond with the nodes that it goes between."""
+    reference = call.request.params["id"]
+    node_reference = call.request.query.get("node", "")
+
+    def decide(view: View, now: Timestamp) -> Sequence[Change]:
+        service, slot, node = _find_choice(view, reference, node_reference)
+        label = home_label(service.name, slot)
+        if homes_of(view, label) == [node] and not any(_list_advised_steps(view, service, slot)):
+            return ()
+        _check_volumes(view, service, slot, node, inventory)
+        return _make_only_home(view, label, node, now)
+
+    view = call.view
+    service, slot, node = _find_choice(view, reference, node_reference)
+    homes = homes_of(view, home_label(service.name, slot))
+    answer = {
+        "Slot": f"{service.name}.{slot}",
+        "NodeID": node.id,
+        "Hostname": node.hostname,
+        "FormerHostname": " and ".join(home.hostname for home in homes if home.id != node.id),
+        "Volumes": [kept.name for kept in list_home_volumes(view, view.spec(service), slot, node)],
+    }
+    inventory = await volumes.collect() if volumes else {}
+    await call.write(decide)
+    return respond.json(answer)
+
+
+def _find_choice(view: View, reference: str, node_reference: str) -> tuple[Service, int, Node]:
+    """The slot, and the node on which it can go on now.  Raises SwarmError."""
+    service, slot = find_slot(view, reference)
+    subject = f"{service.name}.{slot}"
+    advised = merge_steps(_list_advised_steps(view, service, slot))
+    if not node_reference:
+        cause = f"{reference} is sticky, so name the node whose copy it goes on with"
+        raise InvalidArgumentError(cause).with_steps(*(advised or [_LIST_COPIES]))
+    node = find_node(view, node_reference)
+    for operation in view.open_operations().values():
+        if operation.subject == subject and operation.is_under_way:
+            raise PreconditionError(f"the {operation.title} has not ended yet").with_steps(
+                NextStep("wait until it has ended"),
+                NextStep("end it now", ("swarmd", "volume", "cancel", subject)),
+            )
+    staying = advise_choosing(view, subject, node, "stay")
+    if homes_of(view, home_label(service.name, slot)) != [node]:
+        _check_node(view, service, slot, node)
+    elif advised and all(step.args != staying.args for step in advised):
+        # A confirmation could only pass an empty volume off as the data.
+        raise PreconditionError(f"{subject} is on {name_of(node)} already").with_steps(*advised)
+    return service, slot, node
+
+
+def _list_advised_steps(view: View, service: Service, slot: int) -> Iterator[NextStep]:
+    """What `status` advises on the slot's data."""
+    if loss := view.losses().get(home_label(service.name, slot)):
+        yield from advise_recovering(view, loss, None).steps
+    for spec in map(view.spec, sharers(view, service, slot)):
+        if advice := advise_on_doubt(view, spec, slot) or advise_on_data_wait(view, spec, slot):
+            yield from advice.steps
+
+
+def _check_node(view: View, service: Service, slot: int, node: Node) -> None:
+    """Raise PreconditionError if the slot would stop, only to wait for that node."""
+    cause = f"{service.name}.{slot} cannot run on {name_of(node)}"
+    if not node.is_ready:
+        raise PreconditionError(f"{cause} yet").with_steps(advise_readying(view, node))
+    for member in list_placed_members(view, service, slot):
+        for constraint in view.spec(member).constraints:
+            if not matches([constraint], node):
+                args = ("swarmd", "service", "update", "--constraint-rm", constraint, member.name)
+                raise PreconditionError(f"{cause}, which does not meet {constraint}").with_steps(
+                    NextStep("drop that constraint", args)
+                )
+
+
+def _check_volumes(
+    view: View,
+    service: Service,
+    slot: int,
+    node: Node,
+    inventory: Mapping[NodeID, Sequence[Volume]],
+) -> None:
+    """Raise SwarmError unless the node has the slot's volumes: a prune may have removed them.
+
+    A home keeps what it has, and a claimant has to show its stamps before a task starts.
+    """
+    label = home_label(service.name, slot)
+    location = whereabouts(view, label)
+    if location.homes == [node] or node is location.claimant:
+        return
+    if node.id not in inventory:
+        raise UnavailableError(f"{name_of(node)} has not listed its volumes: try again")
+    present = {volume.name for volume in inventory[node.id]}
+    kept = list_home_volumes(view, view.spec(service), slot, node)
+    # Beside volumes with a record, one without has never been written to.
+    needed = [volume for volume in kept if volume.record] or kept
+    if missing := [volume.name for volume in needed if volume.name not in present]:
+        raise PreconditionError(
+            f"{name_of(node)} has no volume {missing[0]}, so {service.name}.{slot} would start "
+            "empty there"
+        ).with_steps(_LIST_COPIES)
+
+
+def _make_only_home(view: View, label: str, node: Node, now: Timestamp) -> list[Change]:
+    """A claimant gets no label: the leader follows its claim, and so admits only the right stamp."""
+    write = Transaction(view, now)
+    location = whereabouts(view, label)
+    if node is not location.claimant:
+        text = "anyway" if node.homes.get(label) == "yes" else "yes"  # a new text is a request
+        labels = unmark_named_copies(view, node, {**node.spec.labels, label: text})
+        write.add(put_spec(view, node, replace(node.spec, labels=labels), now))
+    for home in location.homes:
+        if home.id != node.id:
+            labels = {key: text for key, text in home.spec.labels.items() if key != label}
+            write.add(put_spec(write.view, home, replace(home.spec, labels=labels), now))
+            write.add(evict_slots(write.view, home, [label], now))
+    return write.changes

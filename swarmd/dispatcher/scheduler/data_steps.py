@@ -1,0 +1,75 @@
+"""The steps by which a person chooses a copy of a slot's data, or gives one up.  Pure.
+
+A `subject` is a slot's name, such as db.1.
+"""
+
+from collections.abc import Iterator, Sequence
+
+from swarmd.lib.advice import NextStep
+from swarmd.model.node import Availability, Node, NodeState
+from swarmd.model.storage.slot_volumes import LeftCopy, SlotVolumes
+from swarmd.store.find import refer_to_node
+from swarmd.store.view import View
+
+
+def advise_accepting(
+    subject: str, purpose: str, cost: str = "it gives that data up, but deletes nothing"
+) -> NextStep:
+    """The step that accepts the loss of a slot's data."""
+    return NextStep(purpose, ("swarmd", "volume", "accept-loss", subject), cost, loses_data=True)
+
+
+def advise_taking_mirror(subject: str, cost: str) -> NextStep:
+    """The step that prefers the mirror's copy to what the slot's home has."""
+    args = ("swarmd", "volume", "restore", "--mirror", subject)
+    return NextStep("go on from the mirror", args, cost, loses_data=True)
+
+
+def advise_former_name(service: str) -> NextStep:
+    """The step for data whose backups are those of a service that is gone."""
+    return NextStep(f"deploy it as {service} again, so that you can restore it")
+
+
+def advise_choosing(view: View, subject: str, node: Node, purpose: str, loss: str = "") -> NextStep:
+    """The step that lets a slot go on with the node's copy.  `loss` says what that gives up."""
+    args = ("swarmd", "volume", "return", subject, refer_to_node(view, node))
+    return NextStep(purpose, args, loss, loses_data=bool(loss))
+
+
+def list_ways_to(
+    view: View, subject: str, node: Node, purpose: str, loss: str = ""
+) -> tuple[NextStep, ...]:
+    """`advise_choosing` for another node than the slot's own, which may have to get ready first."""
+    if node.is_ready:
+        return (advise_choosing(view, subject, node, purpose, loss),)
+    choice = advise_choosing(view, subject, node, f"{purpose}, once that is ready", loss)
+    return advise_readying(view, node), choice
+
+
+def list_returns(view: View, record: SlotVolumes, copies: Sequence[LeftCopy]) -> Iterator[NextStep]:
+    """The steps to each of these copies that a slot has left on a node which is still in the swarm."""
+    for copy in copies:
+        if node := view.node(copy.node_id):
+            purpose = f"return to the data on {copy.hostname}"
+            loss = "what was written since stays behind"
+            yield from list_ways_to(view, record.subject, node, purpose, loss)
+
+
+def advise_readying(view: View, node: Node) -> NextStep:
+    """The step for a node that takes no tasks."""
+    if node.status.state is NodeState.DOWN or node.spec.availability is Availability.ACTIVE:
+        return advise_reaching(node)
+    args = ("swarmd", "node", "update", "--availability", "active", refer_to_node(view, node))
+    return NextStep(f"let {node.hostname or node.id} take tasks again", args)
+
+
+def advise_reaching(node: Node) -> NextStep:
+    """The step for a node that does not answer, or whose engine does not."""
+    name = node.hostname or node.id
+    if node.status.has_left:
+        return NextStep(f"join {name} to the swarm again")
+    if node.status.state is NodeState.DOWN:
+        return NextStep(f"start {name} again, or mend its network")
+    if not node.status.engine_reachable:
+        return NextStep(f"start Docker on {name} again")
+    return NextStep(f"wait until {name} is ready")
