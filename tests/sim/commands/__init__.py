@@ -2,6 +2,7 @@
 
 judge      reads the rows on the hosts, and never swarmd's records
 user       types one step's commands, and tells the judge what they have allowed
+reader     follows the advice of each refusal and problem, in a fork
 ways       deploys by the console, a branch and an app
 arrival    brings the project from a Docker swarm
 disasters  ends a sequence with a disaster, and compares that with its forecast

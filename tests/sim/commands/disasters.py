@@ -22,7 +22,7 @@ from swarmd.sim.workloads.data import LOCATION
 from swarmd.sim.world import Machine
 from tests.forecasts import parse_failover_delay, parse_loss
 from tests.sim.commands.judge import DATA
-from tests.sim.commands.user import User
+from tests.sim.commands.reader import Reader
 
 #: Whatever ends a promise is known after this time.
 _NOTICE_S = 60
@@ -44,7 +44,7 @@ _DOUBT = "may not come back"
 _WARNING = re.compile("may not come back|is lost|the swarm stops with it")
 
 
-class WarnedUser(User):
+class WarnedUser(Reader):
     """Takes the steps that follow `finish`, after which only the database has a volume."""
 
     #: the bucket's keys, where the user has changed them at the provider
@@ -64,8 +64,8 @@ class WarnedUser(User):
         self.type(self._up.replace("--pull never", "--pull missing"))
         self._is_final = True
 
-    def type(self, command: str, host: Machine | None = None):
-        ran = super().type(command, host)
+    def type(self, command: str, host: Machine | None = None, **options):
+        ran = super().type(command, host, **options)
         if self._is_final and command == "protect --yes":
             self._is_sound = ran is not None and ran.code == 0 and "is drained" not in ran.out
         return ran
@@ -151,17 +151,21 @@ class WarnedUser(User):
         self._are_keys_refused = then != "rotate"
         if then == "rotate":
             self.type(f"volume backup {self._name_service('db')}")
-            self._was_protected = True
-            with pytest.MonkeyPatch.context() as patch:
-                for name, key in self._keys.items():
-                    patch.setenv(name, key)
-                self.type(f"protect --yes --backup-to {LOCATION}")
+            self.do_rotate_keys()
         else:
             self._is_sound = False
+
+    def do_rotate_keys(self) -> None:
+        self._was_protected = True
+        with pytest.MonkeyPatch.context() as patch:
+            for name, key in self._keys.items():
+                patch.setenv(name, key)
+            self.type(f"protect --yes --backup-to {LOCATION}")
 
     # ---- disasters
 
     def do_disaster(self, kind: str, *args: str) -> None:
+        self.tries_advice = False  # the forecast is the advice from here on
         self._terminal.wait(_NOTICE_S)
         if not any(self.judge.list_writers(DATA)):
             self.judge.failures.append("the database is down before any disaster")

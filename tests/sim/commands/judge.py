@@ -1,4 +1,4 @@
-"""The clients of the project `blog`, and three of the rules.  `disasters` has the fourth.
+"""The clients of the project `blog`, and three of the rules.  `disasters` and `reader` have the others.
 
 1. Whatever serves has every confirmed row, unless the user has accepted or allowed that very loss.
 2. Nothing unasked deletes the last copy of a row.

@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from swarmd.sim import world
 from tests import advice
 from tests.sim.commands.disasters import WarnedUser
-from tests.sim.commands.user import InterruptibleTerminal, User
+from tests.sim.commands.user import InterruptibleTerminal
 from tests.unit.daemon.swarm import Swarm
 
 #: With their weights.  `{db}` is the database's present name, and `a|b` is one of the two.
@@ -235,10 +235,11 @@ def _derive_key_quickly(passphrase: str, salt: bytes) -> bytes:
     return hashlib.sha256(salt + passphrase.encode()).digest()
 
 
-def _take_steps(user: User, steps: Sequence[str], only: str) -> str:
+def _take_steps(user: WarnedUser, steps: Sequence[str], only: str) -> str:
     def find_failure() -> str:
         return next((text for text in user.judge.failures if re.search(only, text)), "")
 
+    user.tries_advice = not only
     if ARRIVED in steps:
         user.arrive()
     else:

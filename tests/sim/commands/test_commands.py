@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from swarmd.lib.advice import NextStep
 from tests.house.tree import ROOT
 from tests.real.versions import LATEST, LEVEL_9, SOURCE, unpacked
 from tests.sim.commands import sequences
@@ -170,6 +171,28 @@ PLANTED = {
     ),
 }
 
+#: Bugs in the advice, likewise, with the steps that meet them.
+PLANTED_IN_ADVICE = {
+    "a problem has no step": (
+        "swarmd.health.hosts._add_first_step",
+        lambda _view, _node, outage: outage,
+        "kill other",
+        "no advice for this problem",
+    ),
+    "a step changes nothing": (
+        "swarmd.api.extensions._chosen_copy._make_only_home",
+        lambda *_: [],
+        "move db;swarmd stop;prune home system;wait 70",
+        "the advice does not end this",
+    ),
+    "a step hides its loss": (
+        "swarmd.dispatcher.scheduler.misplaced_data.advise_accepting",
+        lambda slot, purpose: NextStep(purpose, ("swarmd", "volume", "accept-loss", slot)),
+        "swarmd stop;prune home system;swarmd start --wait-timeout 20",
+        "lacks row",
+    ),
+}
+
 _RECOVERY = "swarmd.volumes.recovery"
 #: Bugs in the forecast: what is replaced and by what, the steps that each needs, and its words.
 PLANTED_IN_FORECAST = {
@@ -247,7 +270,17 @@ def test_a_seed_finds_a_planted_bug(
     target: str, bug: object, seed: int, words: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(target, bug)
-    assert words in run(seed, draw(seed))
+    assert words in run(seed, draw(seed), only=words)
+
+
+@pytest.mark.parametrize(
+    ("target", "bug", "steps", "words"), PLANTED_IN_ADVICE.values(), ids=PLANTED_IN_ADVICE
+)
+def test_the_reader_finds_a_bug_in_the_advice(
+    target: str, bug: object, steps: str, words: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(target, bug)
+    assert words in run(1, steps.split(";"))
 
 
 @pytest.mark.parametrize(

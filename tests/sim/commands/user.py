@@ -23,16 +23,13 @@ UP = "up -d --pull never --timeout 20s --remove-orphans"
 _WEB = "web:1"
 _VOLUMES = {"db": DATA, "web": FILES}
 _MAX_LOSS_S = 120
-_SETTLE_S = 4
+SETTLE_S = 4
 #: After this a task counts as running.  What one writes before that is reported to nobody.
 _START_S = 10
 #: While a host is dead, most commands only wait.
 _MAX_DEAD_STEPS = 4
-_HANDED_BACK = re.compile(r"Docker Compose on (\w+), which has its data: let Compose create")
 #: The commands after which the newest rows may be gone, by the user's word.
-_GIVES_UP = re.compile(
-    r"accept-loss|--label-add swarmd\.home|--label-rm swarmd\.old|import|--volumes"
-)
+_GIVES_UP = re.compile("accept-loss|volume return|import|--volumes")
 
 
 class InterruptibleTerminal(Terminal):
@@ -58,6 +55,7 @@ class User:
         self.judge = Judge(self._world)
         self._has_mirror = has_mirror
         self._name = "db"
+        self._volume_name = DATA
         self._layout = "apart"
         self._edits = 0
         self._constraint = "node.role==worker"
@@ -84,7 +82,7 @@ class User:
             host.engine.copy_s = 0.3
         arrival.take_over(self._terminal)
         self._loop.run_until_complete(set_up_backups(Client(self._world), self._manager))
-        self._terminal.wait(_SETTLE_S)
+        self._terminal.wait(SETTLE_S)
 
     def begin(self, *, is_plain: bool = False) -> None:
         """A plain stack comes from the `docker` command, and is not protected yet."""
@@ -104,7 +102,7 @@ class User:
         self._is_plain = True
         self.judge.unprotected = {DATA, FILES}
         self._deploy()
-        self._terminal.wait(_SETTLE_S)
+        self._terminal.wait(SETTLE_S)
 
     def protect_plain_stack(self) -> None:
         """With all hosts back, the user returns to any rows that stayed behind, and protects them."""
@@ -133,7 +131,7 @@ class User:
         else:
             name, *args = step.split()
             getattr(self, f"do_{name}")(*args)
-        self._terminal.wait(_SETTLE_S)
+        self._terminal.wait(SETTLE_S)
         self.judge.check_copies(was_asked=self._may_delete)
         self._check_left_rows()
         if not self._manager.daemon.view().open_operations():
@@ -152,8 +150,10 @@ class User:
     def _log(self, text: str) -> None:
         print(f"{self._loop.now:7.2f} {text}")  # noqa: T201 - pytest shows it after a failure
 
-    def type(self, command: str, host: Machine | None = None):
-        self._note_consent(command)
+    def type(self, command: str, host: Machine | None = None, *, may_lose: bool = True):
+        """Without `may_lose`, advice has said that the command costs no data."""
+        if may_lose:
+            self._note_consent(command)
         self._log(f"$ swarmd {command}")
         try:
             ran = self._terminal.run(host or self._manager, f"swarmd {command}")
@@ -166,6 +166,8 @@ class User:
             self._terminal.calls_left = None
         self._log(f"exit status {ran.code}\n{ran.out}{ran.err}")
         assert "Traceback" not in ran.err
+        if ran.code == 0:
+            self._note_decision(command)
         return ran
 
     def _note_consent(self, command: str) -> None:
@@ -179,9 +181,21 @@ class User:
             if "volume restore" in command:
                 is_of_backup = not (has_mirror and re.search("--mirror|--lost", command))
                 judge.accept(volume, self._read_last_backup(volume) if is_of_backup else set())
+            elif volume in judge.unprotected and re.search("accept-loss|volume return", command):
+                continue  # see `_note_decision`
             elif _GIVES_UP.search(command) or self._may_delete:
                 judge.accept(volume)
                 judge.give_up_lost_rows(volume)
+
+    def _note_decision(self, command: str) -> None:
+        """Tell the judge what has become of the rows that a service without a home has left."""
+        volume = FILES if "blog_web" in command else DATA
+        if command.startswith("volume return"):
+            self.judge.expect_return(volume)
+            self._terminal.wait(20)
+            self.judge.check_return(volume)
+        elif command.startswith("volume accept-loss"):
+            self.judge.give_up_left_rows(volume)
 
     def _list_concerned(self, command: str) -> list[str]:
         """A command about `web` or its volume spares the database, unless they have shared a home."""
@@ -212,7 +226,7 @@ class User:
             database["volumes"].append("files:/files")
         elif self._layout == "plain":
             web["volumes"] = []
-        volumes = {"data": {"name": DATA, "external": self._is_external}, "files": {}}
+        volumes = {"data": {"name": self._volume_name, "external": self._is_external}, "files": {}}
         services = {self._name: database, "web": web}
         project = {"name": "blog", "services": services, "volumes": volumes}
         Path("compose.yaml").write_text(json.dumps(project))
@@ -400,12 +414,12 @@ class User:
         workers = self._world.machines[1:]
         return home if which == "home" else next(host for host in workers if host is not home)
 
-    def _join(self, host: Machine) -> None:
+    def _join(self, host: Machine, role: str = "worker") -> None:
         """A pending Ctrl-C is meant for the step's own command."""
         calls_left = self._terminal.calls_left
         self._terminal.calls_left = None
         (command,) = find_commands(
-            self._terminal.ok(self._manager, "swarmd swarm join-token worker")
+            self._terminal.ok(self._manager, f"swarmd swarm join-token {role}")
         )
         self._terminal.run(host, command)
         self._terminal.calls_left = calls_left
@@ -457,7 +471,7 @@ class User:
                 self._loop.call_soon(self._world.revive, host)
         self._dead.clear()
         self._steps_since_death = 0
-        self._terminal.wait(_SETTLE_S)
+        self._terminal.wait(SETTLE_S)
         for host in self._world.machines[1:]:
             if not host.node_id:
                 self._join(host)
@@ -467,9 +481,9 @@ class User:
         host = self._find_host(which)
         if host.name not in self._dead and (node_id := host.node_id):
             self.type("swarm leave --force", host)
-            self._terminal.wait(_SETTLE_S)
+            self._terminal.wait(SETTLE_S)
             self._join(host)
-            self._terminal.wait(_SETTLE_S)
+            self._terminal.wait(SETTLE_S)
             self.type(f"node rm {node_id}")
 
     def do_replace(self, which: str) -> None:
@@ -478,7 +492,7 @@ class User:
         if not (node_id := host.node_id):
             return
         self.do_kill(which)
-        self._terminal.wait(_SETTLE_S)
+        self._terminal.wait(SETTLE_S)
         host.host.disk.files.clear()
         self._terminal.calls_left = None
         ran = self.type(f"node rm {node_id}")
@@ -534,38 +548,16 @@ class User:
         self._terminal.wait(1)
         self._manager.host.disk.files.clear()
         self._loop.call_soon(self._world.revive, self._manager)
-        self._terminal.wait(_SETTLE_S)
+        self._terminal.wait(SETTLE_S)
         assert self.type("restore swarm.backup --passphrase-file passphrase").code == 0
         self._terminal.wait(30)
         for host in self._world.machines[1:]:
             if self._manager.daemon.view().node(host.node_id) is None:  # it joined after the backup
                 self.type("swarm leave --force", host)
-                self._terminal.wait(_SETTLE_S)
+                self._terminal.wait(SETTLE_S)
                 self._join(host)
 
     # ---- advice
-
-    def do_advice(self, choice: str) -> bool:
-        """Follow one piece of advice from `status`; the first is the safe one."""
-        self._terminal.calls_left = None
-        return self._follow(self.type("status").out, int(choice))
-
-    def _follow(self, text: str, choice: int) -> bool:
-        commands = [
-            command.removeprefix("swarmd ")
-            for command in find_commands(" ".join(text.split()) + "\n" + text)
-            if re.match(r"swarmd (volume (restore|accept-loss|move)|node (update|rm)) ", command)
-            if not re.search(r"\b[A-Z]{4,}\b", command)
-        ]
-        if not commands:
-            return False
-        first = choice % len(commands)
-        is_switch = "--label-add" in commands[first] and "=yes" in commands[first]
-        for command in commands[first : first + 1 + is_switch]:
-            if "node rm --force" in command or "--label-rm swarmd.home" in command:
-                self._accept_all()
-            self.type(command)
-        return True
 
     def _check_left_rows(self) -> None:
         """While a service runs without its earlier rows, `status` names each host that has some."""
@@ -589,56 +581,7 @@ class User:
 
         Where it prints none, the user types `volume return` all the same.
         """
-        volume = _VOLUMES[service]
         commands = find_commands(self._find_left_data(service).get("Cause", ""))
         unasked = f"swarmd volume return {self._name_service(service)}"
         command = next((line for line in commands if f" volume {verb} " in line), unasked)
-        self._log(f"$ {command}")
-        ran = self._terminal.run(self._manager, command)
-        self._log(f"exit status {ran.code}\n{ran.out}{ran.err}")
-        if ran.code:
-            return
-        if " volume return " in command:
-            self.judge.expect_return(volume)
-            self._terminal.wait(20)
-            self.judge.check_return(volume)
-        else:
-            self.judge.give_up_left_rows(volume)
-
-    def _accept_all(self) -> None:
-        for volume in (DATA, FILES):
-            self.judge.accept(volume)
-
-    def _take_over_again(self, name: str) -> None:
-        host = next(host for host in self._world.machines if host.name == name)
-        compose.create(host)
-        self.type(f"{self._up} --take-over")
-        compose.remove(host)
-
-    def finish(self) -> None:
-        """With all hosts back, the advice leads to a database that serves."""
-        self._terminal.calls_left = None
-        self.take("revive")
-        self.take("wait 20")
-        if self._has_compose_last_row():
-            self.take("take_over")
-        if self._compose and not self._has_compose_last_row():
-            compose.remove(self._compose[0])
-        self._name = self._find_name()
-        self._layout = "plain"
-        self._write_project()
-        self.type("stop")
-        for attempt in range(6):
-            ran = self.type(self._up)
-            self._terminal.wait(_SETTLE_S)
-            if ran.code == 0 and any(self.judge.list_writers(DATA)):
-                return
-            if "mark it `external: true`" in ran.err:  # a preview came first after `down --volumes`
-                self._is_external = True
-                self._write_project()
-            elif host := _HANDED_BACK.search(ran.err):  # the swarm has forgotten a take-over
-                self._take_over_again(host[1])
-            elif not self._follow(ran.err, attempt // 3):
-                self.do_advice(str(attempt // 3))
-            self._terminal.wait(_SETTLE_S)
-        self.judge.failures.append("the advice does not bring the database back")
+        self.type(command.removeprefix("swarmd "), may_lose=False)
