@@ -19,6 +19,7 @@ from swarmd.health.guards import find_guard_gaps
 from swarmd.health.left_data import find_left_data
 from swarmd.health.losses import (
     find_doubts,
+    find_homes_without_data,
     find_losses,
     find_lost_owners,
     find_mirror_conflicts,
@@ -123,6 +124,7 @@ def examine(view: View, facts: Facts, crypto: Crypto, now: Timestamp) -> Iterato
     yield from examine_failovers(view, now)
     yield from find_wrong_clocks(view, facts)
     yield from find_doubts(view)
+    yield from find_homes_without_data(view)
     yield None
     yield from find_mirror_conflicts(view)  # it has the key of a doubt, and wins
     yield from find_unusable_volumes(view, now)

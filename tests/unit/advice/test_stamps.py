@@ -247,17 +247,38 @@ def test_two_copies_that_both_took_writes_need_a_person(site: Site) -> None:
     assert list_hosts(site) == []
     assert "Would remove" not in run(site, "swarmd volume rm --old-copies --dry-run", 1)
     status = read_status(site)
-    assert "h3 says that it has newer data of replica 1 than h2" in status
+    assert "h3 says that it has newer data of blog_db.1 than h2" in status
     choose(site, status)
     assert list_hosts(site) == ["h3"]
 
 
-def test_a_removed_home_leaves_the_choice_between_two_rivals_to_a_person(site: Site) -> None:
+@pytest.mark.parametrize("is_swapped", [False, True])
+def test_status_names_a_home_label_that_leads_to_an_old_copy(site: Site, is_swapped: bool) -> None:
+    """A tool writes the labels from before a move again."""
+    move_and_write(site, "blog_db")
+    label = "swarmd.home.blog_db.1"
+    run(site, f"swarmd node update --label-add {label}=yes h2")
+    if is_swapped:
+        run(site, f"swarmd node update --label-rm {label} h3")
+    status = read_status(site)
+    assert "blog_db.1 may start on h2, without its current data" in status
+    choose(site, status)
+    assert "Nothing is wrong" in read_status(site)
+    run(site, "swarmd restart")
+    assert list_hosts(site) == ["h3"]
+    assert NEW_ROW in read(site.swarm.third)
+
+
+@pytest.mark.parametrize("chosen", ["h2", "h3"])
+def test_a_removed_home_leaves_the_choice_between_two_rivals_to_a_person(
+    site: Site, chosen: str
+) -> None:
     """The home joins again as a new node, and h3 has a clone of its disk that was written to."""
     first, second, third = site.world.machines
     former = second.node_id
     stamp = parse_stamp("blog_data", second.engine.stamps[PATH]).stamp
     third.engine.volume("blog_data", {})
+    third.engine.directories[PATH] = second.engine.directories[PATH]
     third.engine.stamps[PATH] = encode_stamp(replace(stamp, generation=stamp.generation + 1))
     site.stop(second, power=True)
     site.erase_state(second)
@@ -267,9 +288,9 @@ def test_a_removed_home_leaves_the_choice_between_two_rivals_to_a_person(site: S
     site.user.wait(30)
     assert list_hosts(site) == []
     status = read_status(site)
-    assert "h2 and h3 each have a copy of replica 1" in status
-    choose(site, status)
-    assert list_hosts(site) == ["h2"]
+    assert "h2 and h3 each have a copy of blog_db.1" in status
+    run(site, next(command for command in find_commands(status) if command.endswith(chosen)))
+    assert list_hosts(site) == [chosen]
     assert ROW in read(second)
 
 
@@ -327,9 +348,11 @@ def test_old_facts_that_contradict_each_other_make_neither_copy_old(
         run(site, ROLLBACK)
     run(site, "swarmd swarm update --task-history-limit 4")
     assert list_hosts(site) == ["h2"]
-    assert "h3 says that it has newer data of replica 1 than h2" in read_status(site)
+    assert "h3 says that it has newer data of blog_db.1 than h2" in read_status(site)
     run(site, "swarmd volume rm --old-copies")
     assert NEW_ROW in read(site.swarm.third)
+    choose(site, read_status(site))
+    assert list_hosts(site) == ["h3"]
 
 
 def test_another_stack_needs_external_to_write_to_a_volume(site: Site) -> None:
@@ -398,7 +421,7 @@ def test_a_new_swarm_prefers_no_copy_of_a_host_that_was_off_in_a_failover(site: 
     run(site, f"{CREATE} --name blog_db --sticky busybox")
     assert list_hosts(site) == []
     status = read_status(site)
-    assert "h2 has an earlier copy of replica 1" in status
+    assert "h2 has an earlier copy of blog_db.1" in status
     choose(site, status)
     assert list_hosts(site) == ["h3"]
 
