@@ -26,7 +26,7 @@ from swarmd.model.storage.volumes import VOLUME_NAME
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, PutNode
 from swarmd.store.homes import homes_of
-from swarmd.store.node_data import mark_old
+from swarmd.store.node_data import mark_old, unmark_old
 from swarmd.store.view import View
 from swarmd.store.volume_records import (
     find_record_on,
@@ -153,12 +153,17 @@ def _store_other(
 ) -> Iterator[Change]:
     """Record a copy that is not the current one, and mark it if it turns out to be old.
 
-    The host of a lost slot gets no mark: the slot may be asked to return to it.
+    The host of a lost slot gets no mark: the slot may be asked to return to it.  An old copy that
+    has become a rival loses its mark, which is from a backup that predates that copy's last use.
     """
     changed = volume_record.observe_other(record, node_id, stamp)
     yield from store_record(view, changed)
+    node = view.nodes()[node_id]
     before = record.find_copy(node_id)
     copy = changed.find_copy(node_id)
     is_new = copy is not None and not copy.is_rival and before is None
     if is_new and view.node(changed.node_id) and not has_open_loss(view, record):
-        yield PutNode(record=mark_old(view.nodes()[node_id], [record.name]))
+        yield PutNode(record=mark_old(node, [record.name]))
+    has_become_rival = before is not None and not before.is_rival and copy and copy.is_rival
+    if has_become_rival and record.name in node.old_copies:
+        yield PutNode(record=unmark_old(node, [record.name]))

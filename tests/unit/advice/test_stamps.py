@@ -294,6 +294,24 @@ def test_a_removed_home_leaves_the_choice_between_two_rivals_to_a_person(
     assert ROW in read(second)
 
 
+def test_a_restored_mark_does_not_hide_the_copy_that_has_become_current_since(site: Site) -> None:
+    """The backup is of a removed project, and has the copy on h2 as an old one."""
+    first, second, _ = site.world.machines
+    move_and_write(site, "blog_db")
+    run(site, "swarmd down")
+    file = site.back_up_swarm(first)
+    run(site, UP)
+    run(site, "swarmd volume move blog_db h2")
+    site.erase_state(first)
+    run(site, f"swarmd restore {file}")
+    site.user.wait(70)
+    assert "old-copy" not in run(site, "swarmd node inspect h2")
+    run(site, UP)
+    site.user.wait(20)
+    assert list_hosts(site) == ["h2"]
+    assert NEW_ROW in read(second)
+
+
 def test_a_host_without_its_state_directory_gets_its_slot_back(site: Site) -> None:
     first, second, _ = site.world.machines
     former = second.node_id
