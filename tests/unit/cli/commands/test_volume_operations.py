@@ -87,10 +87,10 @@ def test_a_lost_slot_without_a_backup_is_named_and_the_others_are_restored(cli: 
     cli.answers({LIST: [listing(*homes)], "GET /swarmd/backups": backups, QUEUE: [PLAN]})
     ran = cli("volume", "restore", "--lost", "--detach")
     assert ran.code == 1
-    warning, error = ran.err.splitlines()
+    warning, error, step = ran.err.splitlines()
     assert warning.startswith("WARNING: db.9 is left out")
     assert error.startswith("queue.1 keeps waiting for its node: queue.1 has no backup")
-    assert "`swarmd service explain queue`" in ran.err
+    assert step == "  To see what is left to do: swarmd status"
     assert {(one["Slot"], one["IfLost"]) for one in cli.canned.bodies(QUEUE)} == {("db.1", True)}
 
 
