@@ -1,5 +1,11 @@
 """Deploys a stack from Compose files, as a client of the daemon's API.
 
+The invariant is that a deployment changes the services all at once or not at all, even if it is
+refused or interrupted.  To keep it, the planner decides everything first, and the leader checks the
+writes in a dry run.  Images and files then go to the nodes without touching a task, and the leader
+commits all specs in one write.  The objects are written one by one only if the daemon cannot commit
+a whole deployment, or if the deployment is too large.
+
     files     loads the Compose files, with the .env and env_files beside them
     steps     makes the specs, and sends what `compose` has planned
     remove    removes objects of a stack
@@ -9,12 +15,12 @@
     project   finds the files, variables and name of a project, and reads what it mounts
     sources   what the swarm knows of a deployed project
     inputs    the variables and mounts that a revision keeps of it
-    stored    plans it from those, without its folder
+    stored    plans a project from the stored inputs, without its folder
     request   what a caller asks for
     planner   decides all that such a request will do
-    facts     answers its queries through the API
+    facts     answers the planner's queries through the API
     pipeline  the one sequence by which a project is deployed, whoever asks
-    _execution  takes the steps of its plan
+    _execution  carries out the steps of a plan
     up down   what `swarmd up` and `down` add to a deployment and a removal
     pulls     fetches images before anything changes
     _migrations  lets a running migration finish first
@@ -31,7 +37,7 @@
     git       fetches one commit of a repository
     checkout  confines the project of such a commit
     follower  the process that deploys a followed branch for the leader
-    followed_commit  its deployment of one commit
+    followed_commit  deploys one commit for that process
 
     volume_copies   imports and exports a volume of any node
     volume_targets  finds the volume that a project's short name means

@@ -43,26 +43,26 @@ _ARRIVAL_TIMEOUT_S = 30.0
 
 @dataclass(kw_only=True)
 class Execution:
-    """One deployment of a plan.  What the steps bring about is kept here, and changes no plan."""
+    """One deployment of a plan.  It keeps the results of the steps, and never modifies a plan."""
 
     client: Client
-    #: the plan that the user may have seen
+    #: The plan as the user may have seen and accepted it.
     accepted: Plan
     messages: Messages
     terms: Sequence[str] = ()
     is_build_quiet: bool = False
     copies: PendingCopies | None = None
-    #: returns when the deployment has succeeded
+    #: A function that blocks until the deployment has succeeded.
     wait: Callable[[Deployment], None] | None = None
-    #: those that the steps have given
+    #: The warnings that the steps have given so far.
     warnings: list[str] = field(default_factory=list, init=False)
     sent: Deployment | None = field(default=None, init=False)
 
     def __post_init__(self) -> None:
-        #: the accepted plan, until `plan_again` replaces it
+        #: The current plan.  It is the accepted one until `plan_again` replaces it.
         self.plan = self.accepted
         self.uploader = FolderUploader(self.client, self.plan.folders)
-        self._recorded = record_warnings(self.messages, self.warnings.append)
+        self._recording_messages = record_warnings(self.messages, self.warnings.append)
         self._loaded = self.plan.data.files.loaded
         self._built: dict[str, Json] = {}
 
@@ -88,16 +88,16 @@ class Execution:
             case steps.BuildImages():
                 self._build()
             case steps.PullImage():
-                pull_image(client, stack, step, self.plan.request.logins, self._recorded)
+                pull_image(client, stack, step, self.plan.request.logins, self._recording_messages)
 
     def _change(self, step: steps.Change) -> None:
         client = self.client
         stack = self.plan.project.name
         match step:
             case steps.AdoptVolume():
-                adopt_volume(client, step, self._recorded)
+                adopt_volume(client, step, self._recording_messages)
             case steps.SendFolder():
-                self.uploader.upload(step, self._recorded)
+                self.uploader.upload(step, self._recording_messages)
             case steps.AwaitMigration():
                 await_migration(client, stack, step.service, self._list_changed, self.messages)
             case steps.CommitWrites():
@@ -107,7 +107,7 @@ class Execution:
 
     @functools.cached_property
     def _arrival_deadline(self) -> Deadline:
-        """It begins with the check of the first folder."""
+        """The deadline for the files of all folders, which starts when the first one is checked."""
         return Deadline(0 if self.wait else _ARRIVAL_TIMEOUT_S)
 
     def _build(self) -> None:
@@ -117,11 +117,12 @@ class Execution:
             plan.project.name,
             self._loaded,
             plan.project.folder,
-            self._recorded,
+            self._recording_messages,
             is_quiet=self.is_build_quiet,
             nodes=plan.data.swarm.nodes.values(),
             on_built=self._built.__setitem__,
-            copies=None if plan.take_over else self.copies,  # its downtime must not include them
+            # Copying images must not lengthen the downtime of a take-over.
+            copies=None if plan.take_over else self.copies,
         )
 
     def plan_again(
@@ -129,7 +130,9 @@ class Execution:
     ) -> list[steps.Change]:
         """Replace the plan now that the images are there, and return the steps that remain."""
         accepted = self.accepted
-        planned = accepted.plan_again(self._loaded, self._fetch_declared(), self._recorded)
+        planned = accepted.plan_again(
+            self._loaded, self._fetch_declared(), self._recording_messages
+        )
         self.plan = replace(planned, specs=adapt(planned.specs))
         options = make_options(self.plan)
         dry_run = functools.cache(lambda: simulate(self.client, planned, options))
@@ -146,12 +149,12 @@ class Execution:
         return [step for step in listed if isinstance(step, steps.Change)]
 
     def _fetch_declared(self) -> Paths:
-        """The paths that the built and pulled images declare, by the short names of their services."""
+        """Return the volume paths that built and pulled images declare, by short service name."""
         plan = self.accepted
         pulled: Paths = {}
         if plan.volumes and plan.rollout.images:
             puller = Puller(self.client, plan.rollout.images, plan.request.logins)
-            pulled = puller.fetch_volumes(plan.volumes.unknown, self._recorded)
+            pulled = puller.fetch_volumes(plan.volumes.unknown, self._recording_messages)
         built = cast("dict[str, answers.Image]", self._built)
         return {**pulled, **read_built_volumes(self._loaded, built)}
 
@@ -224,7 +227,9 @@ def simulate(
     """Dry-run the plan's writes, and return the client that has the outcome.  Raises SwarmError."""
     planned = PlannedClient(client.host, plan.take_over.networks if plan.take_over else ())
     specs = plan.shared.assume_created(plan.specs) if plan.shared else plan.specs
-    writes = [w for w in plan_commit(plan).writes if not isinstance(w, steps.StartServer)]
+    writes = [
+        write for write in plan_commit(plan).writes if not isinstance(write, steps.StartServer)
+    ]
     with name_missing_grants(client, lambda: specs, builds=plan.needs_build):
         if plan.shared:
             for overlay in list_overlays(plan.shared):

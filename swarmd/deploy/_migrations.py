@@ -20,20 +20,21 @@ def await_migration(
     list_changed: Callable[[], Collection[str]],
     messages: Messages,
 ) -> None:
-    """Wait for the present attempt of this service, if the deployment changes it.
+    """Wait for the service's running tasks to end, if the deployment changes the service.
 
     Raises UnavailableError if that takes too long.
     """
-    if not (task_ids := _list_running(client, name)) or name not in list_changed():
+    task_ids = _list_running(client, name)
+    if not task_ids or name not in list_changed():
         return
-    stop = f"swarmd -p {stack} stop {name.removeprefix(f'{stack}_')}"
+    stop_command = f"swarmd -p {stack} stop {name.removeprefix(f'{stack}_')}"
     messages.progress(f"Waiting for {name}, which is still running")
-    ask = partial(_list_running, client, name)
-    rounds = poll(ask, interval_s=_POLL_INTERVAL_S, timeout_s=_TIMEOUT_S)
-    if not any(map(task_ids.isdisjoint, rounds)):
+    list_running = partial(_list_running, client, name)
+    rounds = poll(list_running, interval_s=_POLL_INTERVAL_S, timeout_s=_TIMEOUT_S)
+    if not any(task_ids.isdisjoint(running_ids) for running_ids in rounds):
         raise UnavailableError(
             f"nothing was deployed, because that would stop {name} half way: deploy again "
-            f"when it has ended. If it hangs, first run `{stop}`"
+            f"when it has ended. If it hangs, first run `{stop_command}`"
         )
 
 

@@ -18,9 +18,10 @@ def create_overlay(client: Client, step: CreateOverlay) -> None:
 
 
 def await_overlay(client: Client, step: AwaitOverlay) -> None:
-    """Wait until the project's running containers are in the overlay.
+    """Wait until one of the project's running containers has joined the overlay.
 
-    That shows that it works on this host, which then also knows the addresses to forward.
+    This proves that the overlay works on the host, which by then also knows which addresses to
+    forward.
     """
     answers = poll(partial(_list_members, client, step.name), timeout_s=_JOIN_TIMEOUT_S)
     if not any(step.containers & members for members in answers):

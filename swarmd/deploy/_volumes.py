@@ -34,7 +34,7 @@ class FolderUploader:
     """Carries out the steps for the folders of a plan.
 
     Attributes:
-        node_ids: by a folder's volume, the node that has received it.
+        node_ids: maps the volume of each uploaded folder to the node that has received it.
     """
 
     def __init__(self, client: Client, planner: FolderPlanner) -> None:
@@ -45,7 +45,10 @@ class FolderUploader:
         self.node_ids: dict[str, str] = {}
 
     def upload(self, step: SendFolder, messages: Messages) -> None:
-        """Upload the files.  All folders of a slot go to the node that has received its first."""
+        """Upload a folder's files.
+
+        All folders of a slot go to the node that received the first one.
+        """
         item = self._items[step.volume]
         target = Target(
             slot=step.slot,
@@ -79,9 +82,11 @@ class FolderUploader:
             ) from error
 
     def check_version(self, step: CheckArrival, deadline: Deadline) -> None:
-        """Raises PreconditionError if the application has changed a file since it was planned.
+        """Check that the volume has the files of the new version.
 
-        It waits until the deadline for a task to start with the new version of an existing folder.
+        For a folder that existed before, wait until the deadline for a task to start with that
+        version.  Raises PreconditionError if the application has changed a file since the plan was
+        made.
         """
         item = self._items[step.volume]
         node_id = self.node_ids.get(step.volume, step.node_id)
@@ -101,7 +106,7 @@ class FolderUploader:
 
 
 def update_stores(client: Client, step: UpdateStores) -> list[str]:
-    """Return the id of the updated service, or none for an orphan that is removed by now."""
+    """Update a service's store mounts.  Return its id in a list, or [] if it has been removed."""
     service = cast("api.Service | None", client.find(path("services", step.service)))
     if not service:
         return []
@@ -115,7 +120,7 @@ def update_stores(client: Client, step: UpdateStores) -> list[str]:
 
 
 def adopt_volume(client: Client, step: AdoptVolume, messages: Messages) -> None:
-    """Name an anonymous volume.  Its task goes on writing to it until it is replaced."""
+    """Give an anonymous volume a name.  Its task keeps writing to it until the task is replaced."""
     body = {"Volume": step.volume, "Name": step.name, "IsSetAside": step.is_set_aside}
     response = client.post(path("swarmd", "tasks", step.task_id, "volumes"), body)
     given = cast("api.Volume", response)["Name"]
@@ -123,7 +128,7 @@ def adopt_volume(client: Client, step: AdoptVolume, messages: Messages) -> None:
 
 
 def forecast_of(rehearse: Callable[[], PlannedClient]) -> Callable[[], answers.Outcome]:
-    """A function that returns the outcome of the dry run, and asks for it once."""
+    """Return a function that fetches the outcome of the dry run once, and caches it."""
     return functools.cache(lambda: cast("answers.Outcome", rehearse().outcome()))
 
 

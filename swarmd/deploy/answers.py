@@ -9,7 +9,7 @@ from swarmd.compose import api
 
 
 class Verdict(TypedDict):
-    """How far a service has got, by the leader."""
+    """The leader's verdict on the progress of one service."""
 
     ID: str
     Name: str
@@ -28,7 +28,7 @@ class NodeImage(TypedDict, total=False):
     """What one node has under an image reference."""
 
     Hostname: str
-    #: only if it has the image
+    #: Present only if the node has the image.
     ImageID: str
     Digests: list[str]
     Volumes: list[str]
@@ -47,7 +47,7 @@ class RunningImage(TypedDict):
 
     Image: str
     Digest: str
-    #: node id → the id of the image that it has run
+    #: Maps the id of each node to the id of the image that the node has run.
     LocalImages: dict[str, str]
 
 
@@ -82,7 +82,7 @@ class Image(TypedDict, total=False):
 class TaskChange(TypedDict):
     """A task that a plan starts, moves or stops."""
 
-    #: the host name; empty if it stops
+    #: The hostname of the task's node after the change, or empty if the task stops.
     After: str
 
 
@@ -106,9 +106,9 @@ class Member(TypedDict):
 
     Kind: str
     Name: str
-    #: empty if it was removed
+    #: Empty if the revision removed the object.
     ID: str
-    #: only with `specs=1`
+    #: Present only if the request had `specs=1`.
     Spec: NotRequired[api.ServiceSpec]
 
 
@@ -127,7 +127,7 @@ class Installations(TypedDict):
     #: see `Installation`
     Installations: dict[str, object]
     Removed: NotRequired[dict[str, object]]
-    #: why it was not searched
+    #: For each node that was not searched, the reason.
     Missing: dict[str, str]
 
 
@@ -139,7 +139,7 @@ class Operation(TypedDict):
     Phase: str
     Text: str
     Node: str
-    #: only if other nodes have that hostname too
+    #: The node's id, which is present only if other nodes have the same hostname.
     TargetID: NotRequired[str]
 
 

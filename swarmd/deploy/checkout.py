@@ -1,4 +1,7 @@
-"""A project in a fetched commit.  It gets no file, variable or engine of the fetching machine."""
+"""Opens the project in a fetched commit.
+
+The project has no access to the files, the variables or the engine of the machine that fetched it.
+"""
 
 import contextlib
 import re
@@ -65,8 +68,11 @@ def open_checkout(root: Path, asked: Asked, variables: str) -> Project:
 
 
 def mask_variables(message: str, variables: str) -> str:
-    """Refusals and warnings are stored and sent to receivers, so they must not quote these values."""
-    parts = re.split(_ADVICE, message)  # prose and advice in turn
+    """Replace the values of the variables in a message by their names.
+
+    Refusals and warnings are stored and sent to receivers, so they must not quote these values.
+    """
+    parts = re.split(_ADVICE, message)  # the even parts are prose, the odd ones advice
     with contextlib.suppress(InvalidArgumentError):  # then no value was used
         values = parse_as_compose(variables, {}, name=".env", warn=lambda _: None)
         for name, value in sorted(values.items(), key=lambda item: -len(item[1])):
@@ -81,7 +87,7 @@ def _refuse(warning: str) -> None:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Checkout(Project):
-    #: the `.env`, if variables were added to it
+    #: The path of the `.env` if variables were added to it, and otherwise None.
     private_file: Path | None
     private_variables: str = field(default="", repr=False)
 
@@ -92,7 +98,10 @@ class _Checkout(Project):
     def load(
         self, profiles: Sequence[str] = (), named: Sequence[str] = ()
     ) -> tuple[compose.Loaded, list[Json]]:
-        """As `Project.load`, without builds.  Refuses unset variables and unsafe mounts."""
+        """Load as `Project.load` does, but without builds.
+
+        Refuse unset variables and unsafe mounts.
+        """
         loaded, files = Project.load(self, profiles, named)
         _check_variables(loaded)
         for path, uses in find_uses(mount_devices(loaded)).items():
@@ -103,7 +112,7 @@ class _Checkout(Project):
         return _drop_builds(loaded), files
 
     def is_private(self, path: str, /) -> bool:
-        """Whether it is the `.env` with the given variables, or a link to that."""
+        """Return whether the path is the `.env` with the given variables, or a link to it."""
         return self.private_file is not None and (self.folder / path).resolve() == self.private_file
 
     def _check_mount(self, source: Path) -> None:
@@ -124,7 +133,7 @@ class _Checkout(Project):
 
 
 def _check_variables(loaded: compose.Loaded) -> None:
-    """A warning would come too late: an empty password must not go live."""
+    """Refuse unset variables.  A warning would come too late: an empty password must not go live."""
     for note in loaded.notes:
         if note.text.endswith(EMPTIED_NOTE):
             _refuse(note.text)

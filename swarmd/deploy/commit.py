@@ -1,6 +1,7 @@
 """Commits a deployment in one write, so that a client that dies leaves all of it or nothing.
 
-Docker, a leader of swarmd 0.4 and a deployment that fits no log entry get one write for each object.
+The objects are written one by one only to Docker, to a leader of swarmd 0.4, or if the deployment
+is too large for one log entry.
 """
 
 import functools
@@ -27,18 +28,19 @@ TOO_LARGE_WARNING = (
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Commit:
-    """What a deployment's revision gets besides its objects."""
+    """Sends a deployment, with the data that its revision records besides the objects."""
 
     host: str
     stack: str
-    #: see `terms_of`
+    #: The parameters of the deployment header; see `terms_of`.
     terms: Sequence[str] = ()
     files: Sequence[Json] = ()
-    #: those that the user has seen already
+    #: The warnings that the user has already seen.
     warnings: Sequence[str] = ()
-    #: hides what a warning must not store
+    #: Removes private values from a warning before the warning is stored.
     mask: Callable[[str], str] = str
-    #: see `DeployedProject.premises`; None if the writes rest only on what they read themselves
+    #: The state that the plan assumes; see `DeployedProject.premises`.  It is None if the writes
+    #: depend only on what they read themselves.
     premises: Mapping[str, str] | None = None
 
     def send(self, write: Write, messages: Messages) -> Deployment:
@@ -84,7 +86,7 @@ class Commit:
         return Deployment(stack=self.stack, service_ids=service_ids, revision=sender.revision)
 
     def build_body(self, planned: PlannedClient, warnings: Sequence[str]) -> Json:
-        """The request that commits a dry run's writes."""
+        """Return the request that commits a dry run's writes."""
         return {
             **planned.describe_writes(),
             "Files": self.files,
@@ -109,12 +111,15 @@ class Commit:
 
 
 def _is_unknown_route(error: ApiError) -> bool:
-    """Before 0.4, swarmd passes such a request to its engine, whose 404 has no code."""
+    """Return whether the error means that the daemon lacks the route.
+
+    Before 0.4, swarmd passes such a request to its engine, whose 404 has no error code.
+    """
     return error.is_too_old or (error.is_not_found and error.code is not ErrorCode.NOT_FOUND)
 
 
 class _HeldMessages:
-    """The messages of a dry run, which become true when it is committed."""
+    """Holds back the messages of a dry run, because they are true only once it is committed."""
 
     def __init__(self, target: Messages) -> None:
         self.warnings: list[str] = []
@@ -131,7 +136,7 @@ class _HeldMessages:
 
 
 def repeat_while_outdated(attempt: Callable[[], _T], warn: Callable[[str], None]) -> _T:
-    """Call a function that plans and deploys, and again if the stack has changed in between."""
+    """Call a function that plans and deploys, and retry it if the stack changed after the plan."""
     remaining = _MAX_ATTEMPTS
     while True:
         try:
@@ -139,7 +144,8 @@ def repeat_while_outdated(attempt: Callable[[], _T], warn: Callable[[str], None]
         except SwarmError as error:
             if error.code is not ErrorCode.PLAN_OUTDATED:
                 raise
-            if not (remaining := remaining - 1):
+            remaining -= 1
+            if not remaining:
                 advice = "Nothing was deployed: run the command again when others have finished"
                 raise PreconditionError(f"{error}. {advice}").with_code(error.code) from error
             warn(one_line(f"Planning again, because {error}"))

@@ -52,7 +52,11 @@ _STALE_FOLDERS = (
 def describe_stale_folders(
     client: Client, stack: str, loaded: compose.Loaded | None, staying: Container[str] = ()
 ) -> list[str]:
-    """Lines on the folders and anonymous volumes that lack what the deployed services have written."""
+    """Return lines that list the folders and anonymous volumes whose data is out of date.
+
+    They lack what the deployed services have written.  Each line has the command that exports the
+    current data.
+    """
     paths = {}
     if loaded:
         for source in find_uses(loaded):
@@ -64,7 +68,7 @@ def describe_stale_folders(
         if spec["Name"] in staying:
             continue
         name = spec["Name"].removeprefix(f"{stack}_")
-        # The anonymous volumes of a project that Compose has never run are nobody's concern.
+        # Anonymous volumes matter only if the project was taken over from Compose.
         infixes = (DATA_DIRECTORY, UNNAMED) if is_taken_over(spec) else (DATA_DIRECTORY,)
         for mount in volumes_of(spec):
             volume = expand_slot(mount.name, 1)
@@ -76,7 +80,10 @@ def describe_stale_folders(
 
 
 def external_objects(loaded: compose.Loaded | None) -> set[tuple[str, str]]:
-    """The kind and name of each external object in the files.  It may have the stack's label."""
+    """Return the kind and name of each external object in the files.
+
+    Such an object may carry the stack's label all the same.
+    """
     if loaded is None:
         return set()
     sections: dict[str, Mapping[str, model.FileObject | model.Network | model.Volume]] = {
@@ -96,11 +103,15 @@ def external_objects(loaded: compose.Loaded | None) -> set[tuple[str, str]]:
 def own_volumes(
     stack: str, swarm: Swarm, loaded: compose.Loaded | None, *, are_its_files: bool
 ) -> Callable[[str], bool]:
-    """Return a predicate for the volumes that belong to the project, which excludes external ones.
+    """Return a predicate that tells whether a volume belongs to the project.
 
-    With its files, these are the ones that they declare, and the anonymous ones of their services
-    and of those in `swarm`.  With only its name, they are all that its services mount.  Files that
-    may be another project's then count only for names that begin with the stack's.
+    External volumes never do.  If the files are the project's own (`are_its_files`), it owns the
+    volumes that they declare, and the anonymous volumes of the services in the files and in
+    `swarm`.
+
+    If only the project's name was given, it owns all volumes that its services mount.  The files
+    may then be those of another project, so they count only for names that begin with the stack's
+    name.
     """
     patterns = [re.escape(f"{stack}_{DATA_DIRECTORY}") + ".+"]
     names = set(_list_declared(stack, loaded)) if loaded else set()
@@ -136,7 +147,9 @@ def own_volumes(
 def _list_declared(stack: str, loaded: compose.Loaded) -> Iterator[str]:
     """Yield the names of the files' volumes, with a template for those that each slot has."""
     mounts = (
-        m for service in loaded.model["services"].values() for m in service.get("volumes", ())
+        mount
+        for service in loaded.model["services"].values()
+        for mount in service.get("volumes", ())
     )
     numbered = {mount.get("source") for mount in mounts if mount.get("per")}
     for key, definition in loaded.model["volumes"].items():
@@ -168,28 +181,31 @@ def _is_mounted(name: str, specs: Iterable[api.ServiceSpec]) -> bool:
 
 
 class Doubt(NamedTuple):
-    """Why data that the files name may be another project's."""
+    """A reason to suspect that data which the files name belongs to another project."""
 
     text: str
-    #: The other folder has services that the files lack.  Otherwise it may be another checkout of
-    #: this project, as each run of a pipeline has.
+    #: Whether the other folder has deployed services that the files lack.  If not, it may just be
+    #: another checkout of this project, such as each run of a CI pipeline makes.
     is_likely: bool
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Scope:
-    """What `down` may remove of a stack, which all folders of one name share."""
+    """The part of a stack that `down` may remove.  All project folders of one name share a stack."""
 
     stack: str
     loaded: compose.Loaded | None
-    #: false if only the name was given, which then means the whole stack
+    #: Whether `loaded` holds the project's own files.  It is false if only the project's name was
+    #: given, which selects the whole stack.
     are_its_files: bool
-    #: the deployed services, by name
+    #: The deployed services that will be removed, by name.
     leaving: Mapping[str, api.ServiceSpec]
+    #: The deployed services that will be kept, by name.
     staying: Mapping[str, api.ServiceSpec]
-    #: the services that the files lack, and that this folder has not deployed; they may be leaving
+    #: The services that the files lack and that this folder has not deployed.  They are among
+    #: `leaving` if the user asked to remove orphans.
     foreign: frozenset[str]
-    #: service → the folder that has deployed it, unless that is this one or unknown
+    #: For each service that another folder is known to have deployed, that folder.
     folders: Mapping[str, str]
 
     @property
@@ -212,7 +228,8 @@ class Scope:
     def list_kept_objects(self, client: Client) -> set[tuple[str, str]]:
         """Return the kind and name of each object that stays.
 
-        Beside a service that stays, only that goes which the leaving services alone have used.
+        If any service stays, only the objects that the leaving services alone have used are
+        removed.
         """
         kept = external_objects(self.loaded)
         if not self.staying:
@@ -249,7 +266,9 @@ class Scope:
         rivals = {self.folders[name] for name in self.foreign if name in self.folders}
         doubts = []
         for name, folder in sorted(self.folders.items()):
-            if used := sorted({v["Name"] for v in volumes if self._may_use(name, v["Name"])}):
+            if used := sorted(
+                {volume["Name"] for volume in volumes if self._may_use(name, volume["Name"])}
+            ):
                 further = ", beside services that the files do not have" if folder in rivals else ""
                 text = (
                     f"the files name {', '.join(used)}, but {folder} has deployed {name} with that "
@@ -259,7 +278,10 @@ class Scope:
         return max(doubts, key=lambda doubt: doubt.is_likely, default=None)
 
     def _may_use(self, service: str, volume: str) -> bool:
-        """Of a service that has been removed, only the files tell which volumes it had."""
+        """Return whether a service uses the volume, or may have used it.
+
+        For a service that has been removed, only the files tell which volumes it had.
+        """
         if spec := self.leaving.get(service):
             return _is_mounted(volume, [spec])
         if self.loaded is None or service in self.staying:
@@ -296,7 +318,7 @@ class Scope:
         return [name for name in names if name in declared or ("secret", name) in used]
 
     def list_kept_homes(self, spared: Sequence[api.Volume]) -> set[str]:
-        """Return the services whose homes go on, because a service or its data stays there."""
+        """Return the services that keep their homes, because a service or its data stays there."""
         specs = [
             spec
             for name, spec in {**self.leaving, **self.staying}.items()
@@ -313,8 +335,10 @@ def find_scope(
     are_its_files: bool,
     removes_orphans: bool,
 ) -> Scope:
-    """Tell the project's services from those that another folder of its name has deployed."""
-    specs = {s["Spec"]["Name"]: s["Spec"] for s in stack_services(client, project.name)}
+    """Separate the project's services from those that another folder of the same name deployed."""
+    specs = {
+        service["Spec"]["Name"]: service["Spec"] for service in stack_services(client, project.name)
+    }
     foreign: set[str] = set()
     folders: Mapping[str, str] = {}
     if loaded and are_its_files:
@@ -322,7 +346,7 @@ def find_scope(
         own_folder = str(project.folder)
         folders = {name: other for name, other in deployed.folders.items() if other != own_folder}
         lasting = [name for name, spec in specs.items() if not is_one_off(spec["Labels"])]
-        # Of a stack that is down, the history tells what it had.
+        # If the stack is down, its history tells which services it had.
         orphans = _list_orphans(project.name, loaded, lasting or folders)
         foreign = deployed.select_foreign(orphans, own_folder)
     kept = set() if removes_orphans else foreign
@@ -363,9 +387,13 @@ def _list_references(specs: Iterable[api.ServiceSpec]) -> set[tuple[str, str]]:
 def skip_foreign_volumes(
     stack: str, volumes: Sequence[api.Volume], messages: Messages
 ) -> Iterator[api.Volume]:
-    """Leave out, with a message, the volumes that the files name and another stack owns."""
-    owners = {v["Name"]: v["Stack"] for v in volumes if v.get("Stack") not in (None, "", stack)}
-    own = {(v["Name"], v["NodeID"]) for v in volumes if v.get("Stack") == stack}
+    """Yield the volumes, but skip and report those that belong to another stack."""
+    owners = {
+        entry["Name"]: entry["Stack"]
+        for entry in volumes
+        if entry.get("Stack") not in (None, "", stack)
+    }
+    own = {(entry["Name"], entry["NodeID"]) for entry in volumes if entry.get("Stack") == stack}
     for volume in volumes:
         name = volume["Name"]
         if name in owners and (name, volume["NodeID"]) not in own:
@@ -391,9 +419,9 @@ def check_may_remove(
 def remove_volumes(
     client: Client, stack: str, volumes: Sequence[api.Volume], messages: Messages
 ) -> tuple[set[str], list[str]]:
-    """Remove these volumes of the nodes' list, but no data directory and no data that was set aside.
+    """Remove these volumes from their nodes, except data directories and data that was set aside.
 
-    Returns the nodes that keep one, and the problems.
+    Return the ids of the nodes that keep a volume, and a message for each problem.
     """
     kept = set()
     problems = []
@@ -452,9 +480,10 @@ def forget_homes(
     kept: Iterable[str],
     kept_homes: Iterable[str] = (),
 ) -> None:
-    """Remove the labels of homes and of `removed` old copies, but not where a volume is `kept`.
+    """Remove the node labels that mark the project's homes and the old copies of `removed` volumes.
 
-    `names` are those of the files' services, in full.  The services in `kept_homes` keep theirs.
+    `kept` has the ids of the nodes that keep a volume, whose labels all stay.  `names` has the full
+    names of the services in the files.  The services in `kept_homes` keep their homes.
     """
     services = {*swarm.services, *names}.difference(kept_homes)
     places = swarm.places

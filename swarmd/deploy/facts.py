@@ -32,7 +32,7 @@ _POLL_INTERVAL_S = 1.0
 
 
 class ClientFacts:
-    """The `Facts` of the client's swarm.  `logins` go with the queries about images."""
+    """Implements `Facts` for the client's swarm.  Queries about images are sent with `logins`."""
 
     def __init__(self, client: Client, logins: Logins | None = None) -> None:
         self.client = client
@@ -118,7 +118,7 @@ class ClientFacts:
 
 
 def fetch_project(client: Client, stack: str) -> DeployedProject:
-    """Ask the leader.  One that is older than 0.5 knows of no source."""
+    """Fetch what the leader knows of a project.  A leader older than 0.5 reports no source."""
     try:
         found = client.find(path("swarmd", "stacks", stack, "project"))
     except ApiError as error:
@@ -129,7 +129,7 @@ def fetch_project(client: Client, stack: str) -> DeployedProject:
 
 
 def stack_services(client: Client, stack: str) -> list[api.Service]:
-    """The services that the stack has now."""
+    """Return the services that the stack has now."""
     query = filters({"label": [f"{NAMESPACE_LABEL}={stack}"]})
     return cast("list[api.Service]", client.list("/services", query))
 
@@ -152,7 +152,7 @@ def look_at(client: Client, stack: str, ignored_nodes: Collection[str] = ()) -> 
         if name.startswith(f"{stack}_") or not client.is_limited():
             return ""
         caller = cast("answers.Caller", client.get("/swarmd/caller"))
-        owners = (name[:at] for at, letter in enumerate(name) if letter == "_")
+        owners = (name[:index] for index, letter in enumerate(name) if letter == "_")
         if not caller["Stacks"] or any(match_stack(caller["Stacks"], owner) for owner in owners):
             return ""
         if not any(fnmatchcase(f"volume={name}", grant) for grant in caller["Grants"]):
@@ -170,7 +170,7 @@ def look_at(client: Client, stack: str, ignored_nodes: Collection[str] = ()) -> 
         return all(level.get("FeatureLevel", 0) >= FOLDERS_LEVEL for level in (versions, *levels))
 
     fetch_places = functools.cache(lambda: fetch_project(client, stack).places)
-    # With its answers kept, a plan that is made again after the build has the same homes.
+    # The answers are cached, so that planning again after the build chooses the same homes.
     ask_leader = functools.cache(functools.partial(_ask_leader, client, stack, fetch_versions))
     specs = (service["Spec"] for service in stack_services(client, stack))
     services = {spec["Name"]: spec for spec in specs if not is_one_off(spec["Labels"])}
@@ -202,7 +202,7 @@ def _fetch_versions(client: Client) -> api.Versions:
 
 
 def look_up_digest(client: Client, logins: Logins | None, image: str) -> str:
-    """The image's digest in its registry; empty if the lookup fails."""
+    """Return the image's digest in its registry, or an empty string if the lookup fails."""
     try:
         headers = logins(image) if logins else None
         answer = client.call("GET", path("distribution", image, "json"), headers=headers)
@@ -223,7 +223,7 @@ class ImageQuery(TypedDict):
 def query_image(
     client: Client, stack: str, query: ImageQuery, logins: Logins | None
 ) -> list[answers.NodeImage]:
-    """Each node's result.  The nodes pull the image, unless the query's policy is never."""
+    """Have the nodes pull an image, unless the query's policy is never, and return their results."""
     headers = logins(query["Image"]) if logins else None
     answer = post_with_retry(
         client, path("swarmd", "stacks", stack, "pull"), query, headers=headers

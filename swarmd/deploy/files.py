@@ -23,17 +23,18 @@ def load_files(  # noqa: PLR0913 - all that the outcome depends on
 ) -> tuple[compose.Loaded, list[dict[str, str]]]:
     """Load Compose files, each of which overrides those before it.
 
-    Also returns the Compose files as written, with those that they include or extend.  Files of
-    variables are not among them, because they hold passwords.
-    `profiles` are enabled, and so are those of the `named` services.
-    `folder` is the first file's, absolute.
-    `read_text` gets each of `names` as it is, and every other file by its absolute path.
-    With `is_compose` they have Compose's meaning, and `variables` include those of the `.env`.
-    Without it, notes say where that meaning would differ.  For `with_env_files`, see `compose.load`.
+    Return the result, and the Compose files as written, including those that they include or
+    extend.  Env files are not among them, because they hold passwords.
 
-    Raises:
-        InvalidArgumentError: a file is wrong.
-        OSError: one cannot be read.
+    The `profiles` are enabled, and so are those of the `named` services.  `folder` is the absolute
+    path of the first file's folder.  `read_text` is called with each of `names` as given, and with
+    the absolute path of every other file.
+
+    With `is_compose`, the files mean what they mean to Docker Compose, and `variables` must include
+    those of the `.env`.  Without it, notes say where Compose's meaning would differ.  For
+    `with_env_files`, see `compose.load`.
+
+    Raises InvalidArgumentError if a file is invalid, and OSError if a file cannot be read.
     """
     texts = {name: read_text(name) for name in names}
 
@@ -66,7 +67,7 @@ def load_files(  # noqa: PLR0913 - all that the outcome depends on
 def _read_dotenv(
     folder: Path, variables: Mapping[str, str], read_text: Callable[[str], str]
 ) -> dict[str, str]:
-    """The variables of the `.env` in a folder, if there is one."""
+    """Return the variables of the `.env` in a folder, if there is one."""
     file = folder / ".env"
     if not file.is_file():
         return {}

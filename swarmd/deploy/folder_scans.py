@@ -33,25 +33,27 @@ from swarmd.ports.trees import ROOT, Entry, EntryKind
 _CHUNK_BYTES = 256 << 10
 #: A file takes whole blocks of a disk.
 _BLOCK_BYTES = 4096
+_MAX_MTIME_NS = 1 << 62
 
 
 def scan_folder(
     project: Path, folder: Folder, owner: tuple[int, int] | None = None, parts: Collection[str] = ()
 ) -> Scan:
-    """List a folder's entries with their digests.  Follows no link in it, and reads no database.
+    """List a folder's entries with their digests, without following links or reading databases.
 
-    `owner` is the uid and gid for files that have none of their own, as those of a commit.
-    `parts` are relative paths that are listed even inside a covered folder.
+    `owner` is the uid and gid for files that have no owner of their own, such as those of a commit.
+    `parts` are relative paths that are listed even if they are inside a folder that another mount
+    covers.
     """
     root = Path(os.path.realpath(folder.path))
     root_name = folder.file_name or ROOT
     origin = name_checkout(platform.node(), str(root))
-    covered, skipped = _open_covered(root, folder.covered, parts)
+    covered, skipped = _uncover_parts(root, folder.covered, parts)
     scan = Scan(origin=origin, covered=covered | skipped, has_owners=owner != (0, 0))
     if not os.path.lexists(root):
         return scan
     is_inside = Path(folder.path).is_relative_to(project)
-    if is_inside and not root.is_relative_to(project.resolve()):  # the file does not reveal that
+    if is_inside and not root.is_relative_to(project.resolve()):  # a link hides this
         return Scan(problems={root_name: "it leads out of the project by a link"})
     if not (root.is_file() if folder.file_name else root.is_dir()):
         return Scan(problems={root_name: f"it is no {'file' if folder.file_name else 'folder'}"})
@@ -72,25 +74,36 @@ def scan_folder(
     _drop_placeholders(scan, folder)
     if owner:
         uid, gid = owner
-        scan.entries.update({n: replace(e, uid=uid, gid=gid) for n, e in scan.entries.items()})
+        scan.entries.update(
+            {key: replace(entry, uid=uid, gid=gid) for key, entry in scan.entries.items()}
+        )
     return scan
 
 
-def _open_covered(
+def _uncover_parts(
     root: Path, covered: Collection[str], parts: Collection[str]
 ) -> tuple[set[str], set[str]]:
-    """The paths that stay covered, and those beside the way through the others to a part."""
-    ways = {way for part in parts for way in (ROOT, *list_parents(part))} - set(parts)
-    wanted = ways.union(parts)
+    """Uncover the folders that lead to one of the `parts`.
+
+    Return the paths that stay covered, and the entries of the uncovered folders that the scan must
+    skip because they lead to no part.
+    """
+    ancestors = {ancestor for part in parts for ancestor in (ROOT, *list_parents(part))} - set(
+        parts
+    )
+    wanted = ancestors.union(parts)
     skipped = set[str]()
-    pending = sorted(ways.intersection(covered))
+    pending = sorted(ancestors.intersection(covered))
     while pending:
-        way = pending.pop()
+        ancestor = pending.pop()
         with contextlib.suppress(OSError):  # the scan reports it
-            names = {f"{way}/{child.name}".removeprefix("./") for child in (root / way).iterdir()}
+            names = {
+                f"{ancestor}/{child.name}".removeprefix("./")
+                for child in (root / ancestor).iterdir()
+            }
             skipped |= names - wanted
-            pending += names & ways
-    return set(covered) - ways, skipped
+            pending += names & ancestors
+    return set(covered) - ancestors, skipped
 
 
 def _drop_placeholders(scan: Scan, folder: Folder) -> None:
@@ -132,12 +145,12 @@ def _add_entry(
             size = file.tell()
     else:
         return names  # a socket or a pipe belongs to a process of this machine
-    (name + content).encode()
+    (name + content).encode()  # raises UnicodeError if the name or a link's target is not UTF-8
     if is_database:
         scan.databases.append(name)
         return frozenset()
     mode = 0o777 if kind is EntryKind.LINK else stat.S_IMODE(info.st_mode)
-    modified_at = min(max(info.st_mtime_ns, 0), 1 << 62)
+    modified_at = min(max(info.st_mtime_ns, 0), _MAX_MTIME_NS)
     scan.entries[name] = Entry(
         kind, content, mode, info.st_uid, info.st_gid, modified_at, size, scan.origin
     )

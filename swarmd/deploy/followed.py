@@ -12,9 +12,11 @@ from swarmd.model.names import short_image, tag_of
 def keep_followed_image(
     client: Client, service_id: str, spec: api.ServiceSpec
 ) -> tuple[api.ServiceSpec, str] | None:
-    """The spec with the service's present image, and a warning; None if its own image is fine.
+    """Keep the service's current image if deploying the spec's image would be a step back.
 
-    It is not if it was taken back.  Nor is a bare tag: nodes may have an old image under it.
+    That is so if the spec's image was rolled back, or if it is a tag without a digest, under which
+    nodes may have an old image.  Return the spec with the current image and a warning, or None if
+    the spec's own image is fine.
     """
     template = spec["TaskTemplate"]
     name = spec["Name"]

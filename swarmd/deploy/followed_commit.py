@@ -1,4 +1,8 @@
-"""Deploys the commit that the follower has fetched, and tells its faults from passing ones."""
+"""Deploys the commit that the follower has fetched.
+
+A fault of the commit is returned as a refusal.  A transient error is raised, so that the leader
+tries again.
+"""
 
 import hashlib
 import json
@@ -42,7 +46,7 @@ _TRANSIENT = (
 
 
 def deploy_commit(host: str, root: Path, job: FollowerJob, spec: BranchSpec) -> str:
-    """`send_commit`, and return only its refusal."""
+    """Call `send_commit`, and return only its refusal."""
     return send_commit(host, root, job, spec).refusal
 
 
@@ -102,7 +106,7 @@ def _compute_fingerprint(plan: ProjectPlan) -> str:
 
 
 def _has_new_images(plan: ProjectPlan) -> bool:
-    """Whether a tag stands for another image now, as with `pull_policy: always`."""
+    """Return whether a tag now points to another image, as can happen with `pull_policy: always`."""
     deployed = plan.data.swarm.services
     for name, image in plan.rollout.lookups.items():
         digest = image.partition("@")[2] or look_up_digest(plan.client, None, image)

@@ -42,7 +42,7 @@ _LOGIN_ADVICE = (
 
 
 def main(socket_path: Path) -> None:
-    """Do one job.  The API's socket is in a folder of its own.  Raises SwarmError or OSError."""
+    """Run one job.  The API's socket must be in a folder of its own.  Raises SwarmError or OSError."""
     job = msgspec.json.decode(sys.stdin.buffer.read(), type=FollowerJob)
     spec = msgspec.json.decode(job.spec, type=BranchSpec)
     files = {name: Path(name).read_bytes() for name in _RESOLVER_FILES if Path(name).exists()}
@@ -52,7 +52,7 @@ def main(socket_path: Path) -> None:
     os.environ.clear()
     enter_sandbox(socket_path.with_name("root"), {FOLLOWER_SOCKET: socket_path})
     try:
-        with _provide(files):
+        with _provide_files(files):
             if job.commit:
                 commit = git.fetch(spec.url, job.commit, _CHECKOUT, environ=environ)
             else:
@@ -87,7 +87,7 @@ def _make_credential_files(url: str, secret: bytes) -> dict[str, bytes]:
 
 
 @contextlib.contextmanager
-def _provide(files: Mapping[str, bytes]) -> Iterator[None]:
+def _provide_files(files: Mapping[str, bytes]) -> Iterator[None]:
     """Write the files that git needs, and remove them before the commit's own files are read."""
     for name, data in files.items():
         Path(name).touch(0o600)

@@ -43,7 +43,7 @@ def list_generated(client: Client, stack: str, external: Container[tuple[str, st
 def may_leave_data(
     stack: str, swarm: Swarm, loaded: compose.Loaded | None, removed: Sequence[api.Volume]
 ) -> bool:
-    """Whether data of the project may outlast the volumes that `down --volumes` removes."""
+    """Return whether the project may still have data after `down --volumes` removes these volumes."""
     own = {volume["Name"] for volume in removed}
     gone = {name for name in own if not KEPT_SUFFIX.search(name)}
     staying = {volume["Name"] for volume in retry(swarm.volumes)["Volumes"]} - gone

@@ -26,7 +26,8 @@ _DENIED = re.compile(
 )
 _SHORT_COMMIT = re.compile(r"couldn't find remote ref [0-9a-f]{7,39}\b")
 
-#: Of git's variables, those that say how to connect.  Others, as in a hook, name another repository.
+#: The prefixes of git's variables that say how to connect.  Other variables are dropped, because
+#: they may name another repository, as they do inside a hook.
 _CONNECTION_VARIABLES = ("GIT_SSH", "GIT_SSL_", "GIT_CONFIG_", "GIT_ASKPASS", "GIT_EXEC_PATH")
 _VARIABLES = {
     "GIT_TERMINAL_PROMPT": "0",
@@ -72,7 +73,7 @@ def fetch(
     empty, and the folder gets no `.git`.  Symbolic links are kept, and may point anywhere.
     Raises InvalidArgumentError or ProgramError.
     """
-    _check(url, ref)
+    _check_url_and_ref(url, ref)
     folder.mkdir(parents=True, exist_ok=True)
     online = _make_environment(environ)
     # Without the user's configuration, .gitattributes can name no filter program.
@@ -109,7 +110,7 @@ def fetch(
 
 def find_head(url: str, branch: str, *, environ: Mapping[str, str] | None = None) -> str:
     """Return a branch's newest commit without fetching it.  Raises as `fetch` does."""
-    _check(url, branch)
+    _check_url_and_ref(url, branch)
     ref = f"refs/heads/{branch}"
     source = f"{branch} of {url}"
     args = ("ls-remote", "--heads", "--", url, ref)
@@ -119,7 +120,7 @@ def find_head(url: str, branch: str, *, environ: Mapping[str, str] | None = None
     raise ProgramError(f"{redact(url)} has no branch {branch}: push it, or name another")
 
 
-def _check(url: str, ref: str) -> None:
+def _check_url_and_ref(url: str, ref: str) -> None:
     if not url or url.startswith("-") or not url.isprintable():
         raise InvalidArgumentError(f"{redact(url)!r} is not the URL of a git repository")
     if not re.fullmatch(REF_PATTERN, ref):

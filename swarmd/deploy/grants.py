@@ -17,7 +17,7 @@ _BUILD_REFUSAL = "  building an image needs the grant build"
 
 
 def find_missing_grants(error: BaseException | None) -> set[str]:
-    """The grants that the daemon's refusal names, even if other errors wrap that refusal."""
+    """Return the grants that the daemon's refusal names, even if other errors wrap that refusal."""
     while error is not None and not isinstance(error, ApiError):
         error = error.__cause__
     return set(error.missing_grants if error else ())

@@ -1,6 +1,7 @@
-"""Decides what a revision keeps of a project besides its Compose files, for `stored`.
+"""Decides which inputs of a project a revision keeps besides its Compose files, for `stored`.
 
-It keeps no data of a secret, and no variable that only a secret or a build uses, or nothing at all.
+A revision keeps no data of a secret.  Nor does it keep a variable that is unused, or that only a
+secret or a build uses.
 """
 
 import os
@@ -25,7 +26,7 @@ _RAW_FORMAT = re.compile(r"format\W+raw")
 _SURROGATE = re.compile("[\ud800-\udfff]")
 
 
-def _parse(text: str, known: Mapping[str, str]) -> dict[str, str]:
+def _parse_env_file(text: str, known: Mapping[str, str]) -> dict[str, str]:
     try:
         return parse_as_compose(text, known, name="", warn=lambda _: None)
     except InvalidArgumentError:  # it has the format raw
@@ -52,7 +53,10 @@ def _list_extended(loaded: compose.Loaded) -> Iterator[Json]:
 
 
 def _list_deployed_parts(loaded: compose.Loaded) -> Iterator[Json]:
-    """The files as written, without builds and other profiles.  An anchor counts where it is used."""
+    """Yield the sections of the files as written, without builds and services of other profiles.
+
+    Extension sections are skipped, because a YAML anchor counts only where it is used.
+    """
     unused = set(loaded.left_out) - set(_list_extended(loaded))
     for document in loaded.documents:
         for key, section in document.values.items():
@@ -65,7 +69,7 @@ def _list_deployed_parts(loaded: compose.Loaded) -> Iterator[Json]:
 
 
 def find_used_variables(loaded: compose.Loaded, env_files: Iterable[str] = ()) -> set[str]:
-    """The names of the variables that go into the files' services, networks, volumes and configs."""
+    """Return the names of the variables that the services, networks, volumes and configs use."""
     names = {profiles.VARIABLE, *_list_mentioned([*_list_deployed_parts(loaded), *env_files])}
     for service in loaded.written["services"].values():
         own = service.get("environment", {})
@@ -73,14 +77,18 @@ def find_used_variables(loaded: compose.Loaded, env_files: Iterable[str] = ()) -
     return names | {config.get("environment", "") for config in loaded.written["configs"].values()}
 
 
-def _trim(text: str, wanted: Collection[str], variables: Mapping[str, str], *, is_raw: bool) -> str:
-    """A file of variables without unused ones and comments, where old passwords tend to stay."""
-    values = _parse(text, variables)
-    bare = _COMMENT.sub("", text)
+def _trim_env_file(
+    text: str, wanted: Collection[str], variables: Mapping[str, str], *, is_raw: bool
+) -> str:
+    """Return an env file without unused variables and comments, where old passwords tend to linger."""
+    values = _parse_env_file(text, variables)
+    uncommented = _COMMENT.sub("", text)
     used = {name: value for name, value in values.items() if name in wanted}
-    if not is_raw and ("#" in bare or len(_ASSIGNMENT.findall(bare)) > len(used)):
+    if not is_raw and ("#" in uncommented or len(_ASSIGNMENT.findall(uncommented)) > len(used)):
         return format_variables(used)
-    return bare if _parse(bare, variables) == used else format_variables(used)
+    return (
+        uncommented if _parse_env_file(uncommented, variables) == used else format_variables(used)
+    )
 
 
 def _collect_inputs(plan: Plan, loaded: compose.Loaded) -> ProjectInputs:
@@ -97,14 +105,14 @@ def _collect_inputs(plan: Plan, loaded: compose.Loaded) -> ProjectInputs:
     read = {os.path.relpath(path, project.folder): text for path, text in project.read.items()}
     has_raw = any(map(_RAW_FORMAT.search, parsed))
     env_files = {
-        name: _trim(text, wanted, variables, is_raw=has_raw and name != ".env")
+        name: _trim_env_file(text, wanted, variables, is_raw=has_raw and name != ".env")
         for name, text in read.items()
         if text not in parsed
     }
     used = find_used_variables(loaded, env_files.values())
     mentioned = {*_list_mentioned([dict(document.values) for document in loaded.documents])}
     mentioned |= {secret.get("environment", "") for secret in loaded.written["secrets"].values()}
-    implied = {**_parse(env_files.get(".env", ""), variables), NAME_VARIABLE: project.name}
+    implied = {**_parse_env_file(env_files.get(".env", ""), variables), NAME_VARIABLE: project.name}
     kept = sorted(name for name in used & variables.keys() if implied.get(name) != variables[name])
     return ProjectInputs(
         folder=str(project.folder),
@@ -125,7 +133,10 @@ def _collect_inputs(plan: Plan, loaded: compose.Loaded) -> ProjectInputs:
 
 
 def list_files(plan: Plan) -> list[StackFile]:
-    """The plan's Compose files.  The first has the inputs, unless a branch or an app keeps those."""
+    """Return the plan's Compose files, as a revision stores them.
+
+    The first file carries the project's inputs, unless a branch or an app keeps those.
+    """
     first, *others = (StackFile(name=file["Name"], text=file["Text"]) for file in plan.files)
     if plan.loaded and plan.request.source is Source.FILES and not plan.project.is_private(".env"):
         inputs = _collect_inputs(plan, plan.loaded)
@@ -140,12 +151,15 @@ def _list_texts(inputs: ProjectInputs) -> Iterator[str]:
 
 
 def index_values(files: Sequence[StackFile]) -> dict[str, set[str]]:
-    """The text of each Compose file and the values of each variable, by the names of `edited`."""
+    """Map each Compose file to its text, and each variable to its values.
+
+    The keys are the names that `ProjectInputs.edited` uses.
+    """
     found: dict[str, set[str]] = {}
     for file in files:
         found.setdefault(Path(file.name).name, set()).add("\n".join(file.text.strip().splitlines()))
     if inputs := files[0].inputs:
-        of_files = (_parse(text, inputs.variables) for text in inputs.env_files.values())
+        of_files = (_parse_env_file(text, inputs.variables) for text in inputs.env_files.values())
         for variables in (inputs.variables, *of_files):
             for name, value in variables.items():
                 found.setdefault(name, set()).add(value)
@@ -153,7 +167,7 @@ def index_values(files: Sequence[StackFile]) -> dict[str, set[str]]:
 
 
 def describe_undone_edits(plan: Plan) -> str:
-    """A clause on the edits in the console that the plan's files lack; empty if there are none."""
+    """Return a clause that names the console's edits which the plan would undo, or "" if none."""
     if (inputs := plan.deployed.inputs) is None:
         return ""
     old = index_values(plan.deployed.files)

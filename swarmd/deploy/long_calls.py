@@ -20,7 +20,8 @@ def post_with_retry(
     """
 
     def post_again() -> object:
-        # A manager answers from its own records, which it lacks after a restart until it has a leader.
+        # Wait for a leader first.  A manager answers the POST from its own records, and after a
+        # restart it lacks them until it has a leader.
         client.list("/nodes", filters({"role": ["manager"]}))
         return client.post(target, body, query, headers)
 

@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 
 class Messages(NamedTuple):
-    """Each callback gets one message, without a final line break."""
+    """The callbacks for progress and warnings.  Each gets one message, without a final line break."""
 
     progress: Callable[[str], None]
     warn: Callable[[str], None]
@@ -16,7 +16,7 @@ SILENT = Messages(lambda _: None, lambda _: None)
 
 
 def record_warnings(messages: Messages, record: Callable[[str], None]) -> Messages:
-    """Messages whose warnings also go to `record`."""
+    """Return messages whose warnings also go to `record`."""
 
     def warn(text: str) -> None:
         record(text)

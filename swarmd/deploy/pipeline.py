@@ -1,8 +1,9 @@
 """The one sequence by which a project is deployed, whoever asks.
 
-`plan_project` gives the planner the swarm's facts.  `ProjectPlan.apply` has the leader rehearse
-the plan, and takes its steps until the images are on their nodes.  Then it plans again with what those
-declare, and takes the new plan's other steps, which commit it in one write.
+`plan_project` gives the planner the facts about the swarm.  `ProjectPlan.apply` has the leader
+check the plan in a dry run, and carries out its steps until the images are on their nodes.  It then
+plans again with the volumes that those images declare, and carries out the remaining steps of the
+new plan, which commit the deployment in one write.
 """
 
 import contextlib
@@ -50,12 +51,12 @@ class ProjectPlan(planner.Plan):
     adapt: Callable[[compose.StackSpecs], compose.StackSpecs] = lambda specs: specs
 
     def with_specs(self, adapt: Callable[[compose.StackSpecs], compose.StackSpecs]) -> Self:
-        """The plan whose specs pass through a function, now and after the builds."""
+        """Return a plan whose specs pass through `adapt`, both now and after the builds."""
         return replace(self, specs=adapt(self.specs), adapt=adapt)
 
     @property
     def puller(self) -> Puller | None:
-        """What pulls the plan's images; None if the managers are too old for that."""
+        """The `Puller` for the plan's images, or None if the managers are too old to pull them."""
         images = self.rollout.images
         return Puller(self.client, images, self.request.logins) if images else None
 
@@ -77,8 +78,8 @@ class ProjectPlan(planner.Plan):
     ) -> list[str]:
         """Dry-run the specs and raise any refusal, so that no deployment stops half way.
 
-        Returns the leader's warnings about the protections that they would end, and about former
-        images on newer data.  Only the images of services with data are looked up for that.
+        Return the leader's warnings that the specs would end a protection, or would run an earlier
+        image on newer data.  For the latter, only the images of services with data are looked up.
         """
         lookups = {
             name: image
@@ -104,7 +105,7 @@ class ProjectPlan(planner.Plan):
         `on_accepted` runs before the first change, if the leader has no objection.  `wait` returns
         when the deployment has succeeded.
         """
-        if not is_rehearsed or self.take_over:  # that may have waited for the user's answer
+        if not is_rehearsed or self.take_over:  # a take-over may have waited for the user's answer
             self.rehearse(self.specs)
         if on_accepted:
             on_accepted()
@@ -161,7 +162,7 @@ def plan_project(
 
 
 def plan_pull(client: Client, project: Project, request: Request) -> ImagePlanner:
-    """Find the images and their nodes.  What only forbids a start does not stop a pull."""
+    """Find the images and their nodes.  A problem that only prevents a start does not stop a pull."""
     return planner.plan_pull(ClientFacts(client, request.logins), project, request)
 
 

@@ -1,4 +1,4 @@
-"""Waits for the one stop that a new mirror causes: that of its volumes' move into the pool."""
+"""Waits while the volumes of a newly mirrored service move into the pool, which stops it once."""
 
 import functools
 from collections.abc import Collection, Mapping
@@ -12,15 +12,17 @@ from swarmd.errors import PreconditionError
 from swarmd.lib.printable import one_line
 from swarmd.model.storage.volumes import MIRROR
 
-#: A mirror's first round finds at once that a move is needed.  A longer one is copying.
-_VERDICT_S = 15.0
-#: The leader begins a move when the tasks have been ready for a minute.
-_BEGIN_S = 180.0
-_GOES_ON = "The move into the pool goes on without this command: see `swarmd volume ps`"
+#: How long to wait for a new mirror to report that it needs a move.  Its first round finds that out
+#: at once, so a round that takes longer is already copying.
+_VERDICT_TIMEOUT_S = 15.0
+#: How long to wait for a move to begin.  The leader begins it once the tasks have been ready for a
+#: minute.
+_BEGIN_TIMEOUT_S = 180.0
+_OUTAGE_ADVICE = "The move into the pool goes on without this command: see `swarmd volume ps`"
 
 
 class PoolMoves:
-    """The moves that one deployment causes.  Make it before that is sent."""
+    """Tracks the moves that one deployment causes.  Create it before the deployment is sent."""
 
     def __init__(
         self,
@@ -34,41 +36,47 @@ class PoolMoves:
         self._earlier_ids = {operation["ID"] for operation in earlier}
 
     def wait(self, messages: Messages, deadline: Deadline) -> bool:
-        """Return whether anything has moved.  Raises PreconditionError."""
+        """Wait for the moves, and return whether there were any.  Raises PreconditionError."""
         if not self._services:
             return False
-        verdict = Deadline(_VERDICT_S)
-        begin = Deadline(_BEGIN_S)
+        verdict_deadline = Deadline(_VERDICT_TIMEOUT_S)
+        begin_deadline = Deadline(_BEGIN_TIMEOUT_S)
         show_once = functools.cache(messages.progress)
-        for listed in poll(self._fetch, interval_s=0.5, advice=_GOES_ON):
+        for listed in poll(self._fetch, interval_s=0.5, advice=_OUTAGE_ADVICE):
             moves = self._read_moves(listed)
             moving = [name for name, move in moves.items() if move["Phase"] != "done"]
-            mirrors = self._select(listed.get("Mirrors", ()))
-            new = {
-                n: m for n, m in mirrors.items() if m["Node"] and not m["Time"] and n not in moves
+            mirrors = self._index_by_slot(listed.get("Mirrors", ()))
+            unsynced = {
+                name: mirror
+                for name, mirror in mirrors.items()
+                if mirror["Node"] and not mirror["Time"] and name not in moves
             }
-            due = [name for name, mirror in new.items() if mirror.get("NeedsMove")]
+            due = [name for name, mirror in unsynced.items() if mirror.get("NeedsMove")]
             for name in due:
                 show_once(f"The data of {name} moves into the pool once it has run for a minute")
             for name in moving:
                 show_once(f"Moving the data of {name} into the pool, with one short stop")
-                begin = Deadline(_BEGIN_S)
-            is_open = new or self._select(listed["Homes"]).keys() - mirrors.keys()
-            if not (moving or due or (is_open and not verdict.has_passed)):
+                begin_deadline = Deadline(_BEGIN_TIMEOUT_S)
+            undecided = unsynced or self._index_by_slot(listed["Homes"]).keys() - mirrors.keys()
+            if not (moving or due or (undecided and not verdict_deadline.has_passed)):
                 break
-            if (moving or due) and (deadline.has_passed or begin.has_passed):
+            if (moving or due) and (deadline.has_passed or begin_deadline.has_passed):
                 raise PreconditionError(
                     f"the services are deployed, but {', '.join(moving or due)} has yet to stop for "
                     "the move into the pool: see `swarmd status`"
                 )
         return bool(moves)
 
-    def _select(self, entries: Collection[Json]) -> dict[str, Json]:
-        return {e["Slot"]: e for e in entries if e["Slot"].rpartition(".")[0] in self._services}
+    def _index_by_slot(self, entries: Collection[Json]) -> dict[str, Json]:
+        return {
+            entry["Slot"]: entry
+            for entry in entries
+            if entry["Slot"].rpartition(".")[0] in self._services
+        }
 
     def _read_moves(self, listed: Json) -> dict[str, Json]:
         new = (entry for entry in listed["Operations"] if entry["ID"] not in self._earlier_ids)
-        moves = self._select([entry for entry in new if entry["Action"] == "move"])
+        moves = self._index_by_slot([entry for entry in new if entry["Action"] == "move"])
         for name, move in moves.items():
             if move["Phase"] == "failed":
                 raise PreconditionError(

@@ -68,20 +68,21 @@ class Asked:
 class Project:
     """A project, before its files are checked."""
 
-    #: also the name of its stack
+    #: The project's name, which is also the name of its stack.
     name: str
-    #: absolute
+    #: The absolute path of the project's folder.
     folder: Path
-    #: file → its text, in the order in which they override each other
+    #: The text of each Compose file by its name, in the order in which they override each other.
     texts: Mapping[str, str] = field(repr=False)
     variables: Mapping[str, str] = field(repr=False)
-    #: the repository or upload outside of which it may read no file; None for the user's own project
+    #: The repository or upload that all of the project's files must be in.  It is None for the
+    #: user's own project, which may read any file.
     root: Path | None = None
     #: see `ProjectInputs.edited`
     edited: Sequence[str] = ()
-    #: absolute path → text of the other files that `load` has read
+    #: The text of each other file that `load` has read, by its absolute path.
     read: dict[str, str] = field(default_factory=dict, repr=False, compare=False)
-    #: what `find` has said of the `.env`, which may be a service's `env_file` too
+    #: The warnings that `find` gave about the `.env`, which may also be a service's `env_file`.
     warnings: Collection[str] = field(default=(), compare=False)
 
     @property
@@ -98,11 +99,14 @@ class Project:
         return message
 
     def read_text(self, path: str) -> str:
-        """A file that the Compose files name.  The planner reads the disk only by these methods."""
+        """Read a file that the Compose files name.
+
+        The planner reads the disk only through this method and the following ones.
+        """
         return text(confine(self.root, path))
 
     def read_payload(self, path: str, kind: str, /) -> bytes:
-        """The data of a secret or config."""
+        """Return the data of a secret or config."""
         return read_payload(self.root, path, kind)
 
     def read_mount(self, path: str, covered: Collection[str], /) -> list[LocalFile] | None:
@@ -111,10 +115,10 @@ class Project:
 
     def is_file(self, path: str) -> bool:
         """Whether a mounted path is a single file."""
-        return os.path.isfile(path)  # noqa: PTH113 - a Path raises if it may not look
+        return os.path.isfile(path)  # noqa: PTH113 - Path.is_file raises if access is denied
 
     def leads_out(self, folder: str, path: str, /) -> bool:
-        """Whether a link on the way from a folder to a path in it would not work in a copy of that."""
+        """Return whether `path` is reached through a link that would break in a copy of `folder`."""
         inner = Path(path)
         for step in (inner, *inner.parents[: len(inner.parts) - len(Path(folder).parts) - 1]):
             if os.path.islink(step) and step.readlink().is_absolute():  # noqa: PTH114 - as above
@@ -122,10 +126,11 @@ class Project:
         return not Path(os.path.realpath(path)).is_relative_to(os.path.realpath(folder))
 
     def read_folder_mode(self, path: str, /) -> int | None:
-        """The mode for the upload of a folder; None if it has none of its own, as in a commit.
+        """Return the mode that the upload of a folder gets.
 
-        An upload belongs to root and is read-only.  So only root's folder can lock others out, and
-        the bits in which the usual umasks differ are dropped.
+        Return None if the folder has no mode of its own, as in a commit.  An upload belongs to root
+        and is read-only.  Therefore only a folder that root owns may lock other users out, and the
+        write bits in which the usual umasks differ are dropped.
         """
         if self.root is None:
             with contextlib.suppress(OSError):
@@ -136,7 +141,7 @@ class Project:
     def scan(
         self, folder: Folder, owner: tuple[int, int] | None, parts: Collection[str] = (), /
     ) -> "Scan | None":
-        """See `scan_folder`; None keeps the version that is deployed."""
+        """Scan a folder with `scan_folder`.  A subclass returns None to keep the deployed version."""
         from swarmd.deploy.folder_scans import scan_folder  # noqa: PLC0415 - slow to import
 
         return scan_folder(self.folder, folder, owner, parts)
@@ -176,7 +181,11 @@ class Project:
 
 
 def confine(root: Path | None, path: str) -> str:
-    """Return the path.  Raises InvalidArgumentError unless its content is in the repository `root`."""
+    """Return the path unchanged, after checking that its content is inside the repository `root`.
+
+    Raises InvalidArgumentError if the path leads out of it, or if the file is in Git LFS.  Without
+    a root, nothing is checked.
+    """
     if root is None:
         return path
     # Unless it is strict, realpath skips the links of an overlong path, which the kernel follows.
@@ -195,7 +204,7 @@ def confine(root: Path | None, path: str) -> str:
 
 
 def read_payload(root: Path | None, path: str, kind: str) -> bytes:
-    """The data of a secret or config (`kind`).  Raises InvalidArgumentError; see `confine`."""
+    """Read the data of a secret or config (`kind`).  Raises InvalidArgumentError; see `confine`."""
     return payload_data(confine(root, path), kind)
 
 
@@ -244,7 +253,7 @@ def find(
 
 
 def may_be_pinned(environ: Mapping[str, str]) -> bool:
-    """Whether the files here mention a pin.  This works for a project on which `find` fails."""
+    """Return whether the Compose files here mention a pin.  This works even if `find` would fail."""
     with contextlib.suppress(OSError):
         files = _list_named_files(environ) or _find_compose_files(Path.cwd())
         return any(PIN_KEY.encode() in Path(file).read_bytes() for file in files)
@@ -262,12 +271,10 @@ def _project_directory(options: Asked, files: Sequence[str]) -> Path:
 
 
 def _find_compose_files(start: Path) -> list[str]:
-    """The nearest default Compose file in `start` or above it, with its override file."""
+    """Return the nearest default Compose file in `start` or above it, with its override file."""
     for folder in (start, *start.parents):
-        main, override = (
-            [n for n in names if (folder / n).is_file()]
-            for names in (_DEFAULT_FILES, _OVERRIDE_FILES)
-        )
+        main = [name for name in _DEFAULT_FILES if (folder / name).is_file()]
+        override = [name for name in _OVERRIDE_FILES if (folder / name).is_file()]
         if main:
             return [os.path.relpath(folder / name) for name in (main[0], *override[:1])]
     return []
@@ -299,7 +306,7 @@ def _load_variables(
 
 
 def normalize_name(name: str) -> str:
-    """Drop from a text what a project's name cannot have."""
+    """Lowercase a name, and drop the characters that a project's name may not contain."""
     return re.sub(r"[^a-z0-9_-]", "", name.lower()).lstrip("_-")
 
 
@@ -313,7 +320,7 @@ def _validate_name(name: str) -> str:
 
 
 def _default_name(texts: Mapping[str, str], variables: Mapping[str, str], folder: Path) -> str:
-    """The last `name` of the files, or that of the folder."""
+    """Return the last `name` of the files, or that of the folder."""
     names = [
         str(interpolate(document.values["name"], Place(document, ("name",)), variables))
         for file, content in texts.items()
@@ -372,7 +379,10 @@ def _walk(
     ancestors: Sequence[Path] = (),
     mask: int = 0,
 ) -> Iterator[tuple[Path, int]]:
-    """Yield each regular file, with the mode bits that its folders deny.  No link may lead out."""
+    """Yield each regular file, with the mode bits that its folders deny.
+
+    Raises InvalidArgumentError for a link that forms a loop or leads out of the `allowed` folders.
+    """
     real = path.resolve() if path.exists() else path
     if ancestors and (real in ancestors or not any(map(real.is_relative_to, allowed))):
         raise InvalidArgumentError(

@@ -19,21 +19,21 @@ _Progress = Callable[[str], None]
 _STALL_TIMEOUT_S = 300.0
 _DEPLOYMENT_WAIT_S = 120.0
 _POLL_INTERVAL_S = 1.0
-_GOES_ON = "The settings stay: see `swarmd status`, and then run `swarmd protect {}` again"
+_RETRY_ADVICE = "The settings stay: see `swarmd status`, and then run `swarmd protect {}` again"
 
 
-def _locate(stack: str, *parts: str) -> str:
+def _make_path(stack: str, *parts: str) -> str:
     return path("swarmd", "stacks", stack, "protection", *parts)
 
 
 def fetch_status(client: Client, stack: str) -> Status:
-    """How well the stack or service is protected now."""
-    return msgspec.convert(client.get(_locate(stack)), Status)
+    """Fetch how well the stack or service is protected now."""
+    return msgspec.convert(client.get(_make_path(stack)), Status)
 
 
 def plan_protection(client: Client, stack: str, options: Options) -> Plan:
     """Check the nodes and the repository, and change nothing.  Raises SwarmError with the remedy."""
-    return msgspec.convert(client.post(_locate(stack, "plan"), _encode(options)), Plan)
+    return msgspec.convert(client.post(_make_path(stack, "plan"), _encode(options)), Plan)
 
 
 def _encode(options: Options) -> object:
@@ -41,9 +41,10 @@ def _encode(options: Options) -> object:
 
 
 def await_deployment(client: Client, stack: str, progress: _Progress) -> None:
-    """Give a deployment some time to end, and promoted nodes to get their votes, before a plan.
+    """Before planning, wait a while for a deployment to end and for promoted nodes to become voters.
 
-    A first plan refuses if the deployment still matters.  Without those votes, it sets no fail-over.
+    The first plan for a stack is refused while a deployment still affects it.  Without the votes of
+    the new managers, a plan sets up no fail-over.
     """
     statuses = poll(
         lambda: fetch_status(client, stack),
@@ -72,20 +73,20 @@ def apply_protection(
         progress("Creating the repository")
         _create_repository(client, stack, options)
     if plan.new_homes:
-        _give_homes(client, stack, plan.new_homes)
+        _assign_homes(client, stack, plan.new_homes)
     for pool in plan.pools:
         progress(f"Making the pool of {pool.hostname}")
         client.post("/swarmd/pools", msgspec.to_builtins(pool))
     for home in fetch_status(client, stack).homes:
         if (node := plan.moves.get(home.slot, home.node)) != home.node:
             progress(f"Moving {home.title}")
-            _check(home, _run_operation(client, home, Action="move", Node=node))
-    client.post(_locate(stack), msgspec.to_builtins(plan.settings))
+            _check_succeeded(home, _run_operation(client, home, Action="move", Node=node))
+    client.post(_make_path(stack), msgspec.to_builtins(plan.settings))
     requested = set[tuple[str, str]]()
     for home in _await_copies(client, stack, progress, requested).homes:
         if home.slot in plan.backups and (home.slot, "backup") not in requested:
             progress(f"{home.title}: making a backup")
-            _check(home, _run_operation(client, home, Action="backup"))
+            _check_succeeded(home, _run_operation(client, home, Action="backup"))
     return _await_copies(client, stack, progress, requested)
 
 
@@ -101,18 +102,18 @@ def check_copies(stack: str, status: Status) -> None:
 
 def end_protection(client: Client, stack: str) -> Status:
     """Remove the settings that the protection has added.  All data stays."""
-    return msgspec.convert(client.post(_locate(stack), msgspec.to_builtins(Settings())), Status)
+    return msgspec.convert(client.post(_make_path(stack), msgspec.to_builtins(Settings())), Status)
 
 
-def _give_homes(client: Client, stack: str, homes: Sequence[NewHome]) -> None:
+def _assign_homes(client: Client, stack: str, homes: Sequence[NewHome]) -> None:
     for volume in (volume for home in homes for volume in home.named_volumes if volume.task):
         naming = {"Volume": volume.anonymous_name, "Name": volume.name}
         client.post(path("swarmd", "tasks", volume.task, "volumes"), naming)
-    client.post(_locate(stack, "homes"), msgspec.to_builtins(homes))
+    client.post(_make_path(stack, "homes"), msgspec.to_builtins(homes))
 
 
 def _create_repository(client: Client, stack: str, options: Options) -> None:
-    client.post(_locate(stack, "repository"), _encode(options))
+    client.post(_make_path(stack, "repository"), _encode(options))
     data = options.credentials.encode()
     name = f"swarmd-backups-{hashlib.sha256(data).hexdigest()[:12]}"
     if client.find(path("secrets", name)) is None:
@@ -128,38 +129,49 @@ def _create_repository(client: Client, stack: str, options: Options) -> None:
 def _await_copies(
     client: Client, stack: str, progress: _Progress, requested: set[tuple[str, str]]
 ) -> Status:
-    """Each operation is requested once, and added to `requested` by its slot and action."""
+    """Wait until no home waits for a copy, and request the operations that the homes need.
+
+    Each operation is requested only once: its slot and action are added to `requested`.
+    """
     deadline = Deadline(_STALL_TIMEOUT_S)
     shown = set[str]()
     statuses = poll(
         lambda: fetch_status(client, stack),
         interval_s=_POLL_INTERVAL_S,
-        advice=_GOES_ON.format(stack),
+        advice=_RETRY_ADVICE.format(stack),
     )
     while True:
         status = next(statuses)
-        if not (waiting := [home for home in status.homes if home.waits_for]):
+        waiting = [home for home in status.homes if home.waits_for]
+        if not waiting:
             return status
         for home in waiting:
-            is_new = (line := f"{home.title}: {home.waits_for}") not in shown
+            line = f"{home.title}: {home.waits_for}"
+            is_new = line not in shown
             if is_new:
                 shown.add(line)
                 progress(line)
             if home.next_action and (home.slot, home.next_action) not in requested:
                 requested.add((home.slot, home.next_action))
                 node = home.node if home.next_action == "move" else ""
-                _check(home, _run_operation(client, home, Action=home.next_action, Node=node))
+                _check_succeeded(
+                    home, _run_operation(client, home, Action=home.next_action, Node=node)
+                )
             if is_new or home.is_busy:
                 deadline = Deadline(_STALL_TIMEOUT_S)
         if deadline.has_passed:
             raise PreconditionError(
                 f"the protection of {waiting[0].title} is not complete ({waiting[0].waits_for}). "
-                + _GOES_ON.format(stack)
+                + _RETRY_ADVICE.format(stack)
             )
 
 
 def _run_operation(client: Client, home: HomeStatus, **request: object) -> Json:
-    """A schedule or an interrupted run may have begun one of the same kind, which ends first."""
+    """Run an operation on a home, and return it once it has ended.
+
+    A schedule or an interrupted run may already have begun one of the same kind.  Wait for that one
+    first, and return it instead if it succeeds, unless it is a trial.
+    """
     earlier = [
         operation
         for operation in client.get(OPERATIONS)["Operations"]
@@ -173,18 +185,18 @@ def _run_operation(client: Client, home: HomeStatus, **request: object) -> Json:
     return next(followed(client, [{**request, **begun}], lambda _: None))
 
 
-def _check(home: HomeStatus, operation: Json) -> None:
+def _check_succeeded(home: HomeStatus, operation: Json) -> None:
     if operation["Phase"] != "done":
         raise PreconditionError(f"the {operation['Action']} of {home.title} {operation['Text']}")
 
 
 def try_copies(client: Client, stack: str, progress: _Progress) -> Iterator[tuple[str, Json]]:
-    """Start each copy in isolation.  Yields what it is, and the operation when that has ended."""
+    """Start each copy in isolation, and yield its description with the finished operation."""
     homes = retry(lambda: fetch_status(client, stack)).homes
-    bare = [home.title for home in homes if not (home.has_mirror or home.has_backup)]
-    if bare or not homes:
+    without_copy = [home.title for home in homes if not (home.has_mirror or home.has_backup)]
+    if without_copy or not homes:
         raise PreconditionError(
-            f"there is no current copy of {', '.join(bare) or stack}: run `swarmd protect {stack}`"
+            f"there is no current copy of {', '.join(without_copy) or stack}: run `swarmd protect {stack}`"
         )
     for home in homes:
         for kind, exists in (("mirror", home.has_mirror), ("backup", home.has_backup)):

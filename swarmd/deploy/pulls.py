@@ -16,7 +16,7 @@ from swarmd.lib.printable import one_line
 from swarmd.model.deployment.rollout import PullPolicy
 from swarmd.model.settings import shares_image
 
-#: As the engine's two image stores say it.
+#: The errors with which the engine's two image stores report an image for another platform.
 _OTHER_PLATFORM = re.compile("no matching manifest for|no match for platform")
 
 
@@ -82,7 +82,10 @@ class Puller:
             _check_pulled(self._images.short_name(name), self._images.tags[name], answers)
 
     def fetch_volumes(self, unknown: Collection[str], messages: Messages) -> dict[str, list[str]]:
-        """The paths that the new images declare, by short names.  One node pulls each, if need be."""
+        """Return the volume paths that the new images declare, by short service name.
+
+        If no node has an image yet, one node pulls it.
+        """
         paths = {}
         for name, tag in self._images.tags.items():
             is_new = name in unknown and self._images.has_new_image(name)
@@ -91,7 +94,7 @@ class Puller:
             image = self._images.lookups.get(name, tag)
             is_id = image.startswith("sha256:")
             image = tag if is_id else image  # nodes are not asked by id
-            nodes = [n for n in self._images.inspect(name, image) if "IsSilent" not in n]
+            nodes = [node for node in self._images.inspect(name, image) if "IsSilent" not in node]
             may_pull = self._images.policies[name] is not PullPolicy.NEVER and not is_id
             if nodes and may_pull and not any("ImageID" in node for node in nodes):
                 messages.progress(one_line(f"Pulling {tag} for {self._images.short_name(name)}"))

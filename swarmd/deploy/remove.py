@@ -9,7 +9,7 @@ from swarmd.model.names import APP_RECORD_LABEL, NAMESPACE_LABEL
 
 
 def name_of(found: Json) -> str:
-    """The name of a network, or of an object with a spec."""
+    """Return the name of a network, or of an object with a spec."""
     return str(found.get("Name") or found["Spec"]["Name"])
 
 

@@ -6,9 +6,9 @@ from dataclasses import dataclass
 from swarmd.deploy.sources import DeployedProject
 from swarmd.model.deployment.project import Source
 
-#: image → the headers with the login for its registry
+#: Takes an image, and returns the headers with the login for its registry.
 Logins = Callable[[str], dict[str, str]]
-#: Always, but for the services whose file says never, as `swarmd pull` does.
+#: Pull always, except for services whose pull policy is never.  `swarmd pull` does this.
 PULL_IF_ALLOWED = "if-allowed"
 
 
@@ -16,28 +16,29 @@ PULL_IF_ALLOWED = "if-allowed"
 class Request:
     """What a command's arguments and flags ask for."""
 
-    #: short names of services; empty for all
+    #: The short names of the selected services.  If it is empty, all are selected.
     names: Sequence[str] = ()
     with_dependencies: bool = True
     profiles: Sequence[str] = ()
     ignored_nodes: Sequence[str] = ()
     node: str | None = None
     scales: Sequence[str] = ()
-    #: a `PullPolicy`, `PULL_IF_ALLOWED`, or empty for that of the files
+    #: A `PullPolicy`, or `PULL_IF_ALLOWED`.  If it is empty, the policy in the files applies.
     pull: str = ""
     build: bool = False
     no_build: bool = False
     remove_orphans: bool = False
-    #: paths of mounted folders at which the volume's files win, or the project's
+    #: The paths in mounted folders where the volume's files win a conflict.
     keep_files: Sequence[str] = ()
+    #: The paths in mounted folders where the project's files win a conflict.
     overwrite_files: Sequence[str] = ()
-    #: generated secrets, by their full names, whose data the caller adds to the specs
+    #: The full names of the generated secrets whose data the caller adds to the specs itself.
     supplied_secrets: Sequence[str] = ()
     force_recreate: bool = False
     logins: Logins | None = None
-    #: `swarmd run`: the one named service stays as it is, and a copy of it runs a command
+    #: True for `swarmd run`: the one named service stays as it is, and a copy of it runs a command.
     is_one_off: bool = False
     take_over: bool = False
     source: Source = Source.FILES
-    #: what the swarm knows of the project, if the caller has asked already
+    #: What the swarm knows of the project, if the caller has already fetched that.
     deployed: DeployedProject | None = None

@@ -20,18 +20,22 @@ class Deployment:
     """The result of sending a stack to the daemon."""
 
     stack: str
-    #: all services that it wrote, changed or not
+    #: The ids of all services that were written, whether or not they changed.
     service_ids: Sequence[str]
-    #: as the API shows it; None if nothing changed, or if the daemon keeps no revisions
+    #: The revision as the API shows it, or None if nothing changed or the daemon keeps no
+    #: revisions.
     revision: Json | None
-    #: whether it has started services that had stopped
+    #: Whether the deployment started services that were stopped.
     has_starts: bool = False
-    #: the services of a project whose images no node has shown, and so may declare any volume
+    #: The services whose images no node could inspect.  Such an image may declare any volume.
     unknown_images: frozenset[str] = frozenset()
 
 
 def has_progress(client: Client, stack: str) -> bool:
-    """Whether the swarm can judge a deployment.  Docker and earlier versions of swarmd cannot."""
+    """Return whether the swarm can judge a deployment.
+
+    Docker and earlier versions of swarmd cannot.
+    """
     return fetch_progress(client, stack) is not None
 
 
@@ -46,7 +50,7 @@ def fetch_progress(client: Client, stack: str) -> Json | None:
 
 
 def has_safeguards(client: Client) -> bool:
-    """Whether the swarm knows guarded deployments and pull policies."""
+    """Return whether the swarm knows guarded deployments and pull policies."""
     return bool((client.find("/swarmd/versions") or {}).get("FeatureLevel", 0) >= ROLLOUT_LEVEL)
 
 
@@ -59,10 +63,11 @@ class DeploymentClient(Client):
         super().__init__(host)
         self._warn = warn
         self._header = "; ".join((os.urandom(12).hex(), *terms))
-        #: the revision that the writes have made, once it is reported; None if there is none
+        #: The revision that the writes have made.  It is None until they are reported, or if they
+        #: made none.
         self.revision: Json | None = None
         self._has_written = False
-        #: what the revision keeps
+        #: The warnings to store with the revision.
         self.warnings: list[str] = []
 
     def call(
@@ -73,7 +78,7 @@ class DeploymentClient(Client):
         headers: Mapping[str, str] | None = None,
         body: object = None,
     ) -> Response:
-        """As `Client.call`, with the id of the deployment."""
+        """Send a request as `Client.call` does, and add the header that identifies the deployment."""
         headers = {**(headers or {}), DEPLOYMENT_HEADER: self._header}
         response = super().call(method, path, query, headers, body)
         self._has_written |= method != "GET"
@@ -111,7 +116,7 @@ class DeploymentClient(Client):
 
 
 def terms_of(message: str, *, is_atomic: bool, timeout: int) -> list[str]:
-    """The parameters of the deployment header, which each request carries (docs/reference/api.md)."""
+    """Return the parameters of the deployment header (docs/reference/api.md)."""
     if len(message) > MESSAGE_CHARS:
         raise InvalidArgumentError(
             f"the message has more than {MESSAGE_CHARS} characters: shorten it"

@@ -14,7 +14,7 @@ from swarmd.model.storage.places import Places
 from swarmd.model.storage.protection import Protection
 
 #: A URL's protocol and credentials.
-_ACCESS = re.compile(r"^(\w+://)?([^/@]*@)?")
+_SCHEME_AND_LOGIN = re.compile(r"^(\w+://)?([^/@]*@)?")
 
 
 class DeployedProject(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
@@ -24,23 +24,24 @@ class DeployedProject(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"
     was_deployed: bool = False
     source: Source = Source.FILES
     branch: BranchSpec | None = None
-    #: service → the labels that a deployment keeps
+    #: For each service, the manually set labels that a deployment keeps.
     manual_settings: Mapping[str, Sequence[str]] = {}
-    #: the state that a plan starts from, to be sent with it; None if the leader takes no whole plan
+    #: The state that a plan starts from, which the client sends back with the plan.  It is None if
+    #: the leader cannot commit a plan in one write.
     premises: Mapping[str, str] | None = None
     handover: Report | None = None
     protection: Protection = {}
     undone_images: frozenset[str] = frozenset()
-    #: only on request, or if they were edited in the console
+    #: The stored files.  They are present only on request, or if they were edited in the console.
     files: tuple[StackFile, ...] = ()
-    #: service → the folder that has deployed it, where the leader knows that
+    #: For each service, the folder that deployed it, if the leader knows that.
     folders: Mapping[str, str] = {}
     #: None if the leader is older than 0.6
     places: Places | None = None
 
     @property
     def inputs(self) -> ProjectInputs | None:
-        """Those of its `files`."""
+        """The inputs that are stored with `files`, if any."""
         return self.files[0].inputs if self.files else None
 
     def select_foreign(self, orphans: Iterable[str], folder: str) -> set[str]:
@@ -51,13 +52,16 @@ class DeployedProject(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"
         return {name for name in orphans if self.folders.get(name) != folder}
 
     def describe_source(self) -> str:
-        """Continues a sentence that begins with the project's name."""
+        """Describe the source, in words that continue a sentence after the project's name."""
         if self.source is Source.BRANCH and self.branch:
             return f"follows branch {self.branch.branch} of {self.branch.url}"
         return "is an app" if self.source is Source.APP else "is deployed from files"
 
     def is_replaced_by(self, source: Source, branch: BranchSpec | None) -> bool:
-        """Whether a deployment from there needs the user's word.  `branch` is that of a commit."""
+        """Return whether deploying from `source` replaces the current source, and so needs consent.
+
+        `branch` tells where the commit comes from, if a commit is deployed.
+        """
         if self.source is Source.BRANCH and self.branch and branch:
             if source is Source.BRANCH and not self.was_deployed:
                 return False  # it corrects a mistyped address
@@ -66,7 +70,12 @@ class DeployedProject(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"
 
 
 def _identify(branch: BranchSpec) -> tuple[str, str, bool]:
-    """A project is a folder of a repository, whatever the protocol and the branch, with variables or without."""
+    """Return what identifies a followed project: its repository, folder, and use of variables.
+
+    The protocol and the branch make no difference.
+    """
     folder = branch.directory or (posixpath.dirname(branch.files[0]) if branch.files else "")
-    address = _ACCESS.sub("", branch.url).replace(":", "/").rstrip("/").removesuffix(".git")
+    address = (
+        _SCHEME_AND_LOGIN.sub("", branch.url).replace(":", "/").rstrip("/").removesuffix(".git")
+    )
     return address, posixpath.normpath(folder), bool(branch.env_secret)

@@ -1,4 +1,4 @@
-"""The steps of a deployment: `compose` decides them, and the calls are here."""
+"""Makes the API calls for the steps of a deployment, which `compose` has decided."""
 
 import contextlib
 import json
@@ -44,7 +44,7 @@ class Options:
     prune: bool = False
     #: "always", "changed" or "never"
     resolve_image: str = "always"
-    #: image → the headers with the login for its registry; None sends no login
+    #: Returns the headers with the login for an image's registry.  If it is None, no login is sent.
     logins: Callable[[str], dict[str, str]] | None = None
     #: whether the caller waits afterwards, and shows the services' progress itself
     is_awaited: bool = False
@@ -52,16 +52,16 @@ class Options:
     is_manager_checked: bool = False
     #: services that get new tasks even if nothing else changes
     restarted: frozenset[str] = frozenset()
-    #: service → the reference whose digest it gets, whatever `resolve_image` says
+    #: For some services, the image reference to resolve to a digest, regardless of `resolve_image`.
     lookups: Mapping[str, str] = field(default_factory=dict)
-    #: a `Source`, if the caller has made sure that it may deploy from there
+    #: The `Source` of the deployment, if the caller has checked that it may deploy from there.
     source: str = ""
 
 
 def prepare(
     client: Client, stack: str, loaded: compose.Loaded, read_data: ReadData, messages: Messages
 ) -> compose.StackSpecs:
-    """The stack's specs for this swarm.  Each key without effect, or unsafe volume, gets a warning."""
+    """Return the stack's specs for this swarm.  Warn of keys without effect, and of unsafe volumes."""
     loaded = compose.within_grants(loaded, lambda: _fetch_grants(client))
     for note in merge_notes((*loaded.notes, *start_notes(loaded))):
         messages.warn(in_lines(str(note)))
@@ -93,7 +93,7 @@ def send(
     existing = _fetch_existing(client, specs)
     operations = plan(existing)
     _check_fixed_options(specs, existing, messages)
-    # The wait shows the services that really change.
+    # If the caller waits, it shows the services that really change, so they are not named here.
     is_shown = options.is_awaited and (
         options.is_manager_checked or has_progress(client, specs.stack)
     )
@@ -115,7 +115,10 @@ def send(
 def _check_fixed_options(
     specs: compose.StackSpecs, existing: compose.Existing, messages: Messages
 ) -> None:
-    """Refuse a project's change that would be ignored.  A stack gets a warning, and goes on as in Docker."""
+    """Check for changes to network and volume options that would be ignored.
+
+    A project is refused.  A plain stack only gets a warning, and is deployed as in Docker.
+    """
     for error in find_changed_networks(specs, existing.networks):
         if specs.is_compose:
             raise error
@@ -180,8 +183,8 @@ def _is_for_service(operation: compose.Operation) -> bool:
     return isinstance(operation, compose.CreateService | compose.UpdateService)
 
 
-def _list_noted(spec: api.ServiceSpec) -> tuple[str, ...]:
-    """The warnings that the files' notes have given by line, and that a dry run gets again."""
+def _list_noted_warnings(spec: api.ServiceSpec) -> tuple[str, ...]:
+    """Return the daemon's warnings that the user has already seen as notes on the files."""
     mounts = spec["TaskTemplate"]["ContainerSpec"].get("Mounts", ())
     return tuple(filter(None, (socket_warning(mount.get("Source", "")) for mount in mounts)))
 
@@ -204,14 +207,14 @@ def _fetch_existing(client: Client, specs: compose.StackSpecs) -> compose.Existi
 
 
 def _fetch_payloads(client: Client, wanted: compose.StackPayloads) -> dict[str, api.Payload]:
-    """The secrets or configs that the stack names, as they are now: name → object."""
+    """Fetch the current secrets or configs that the stack names, by name."""
     return cast(
         "dict[str, api.Payload]", named(client, wanted.kind, [*wanted.specs, *wanted.external])
     )
 
 
 def _check_manager(client: Client) -> None:
-    """Raises ApiError that says why this node cannot deploy, before files are read."""
+    """Raise the ApiError that says why this node cannot deploy, unless it is a manager."""
     if not client.get("/info")["Swarm"].get("ControlAvailable"):
         client.get("/swarm")
 
@@ -236,8 +239,8 @@ class _Deployer:
         self._source = options.source
         self._messages = messages
         self._digests = Digests(client)
-        self._names_services = names_services
-        #: `id` of an operation → what `_build_request` has returned for `foresee`
+        self._should_name_services = names_services
+        #: The requests that `foresee` has built, by the `id()` of their operations.
         self._prepared: dict[int, tuple[Write, str]] = {}
 
     def foresee(self, operations: Sequence[compose.Operation]) -> None:
@@ -270,7 +273,7 @@ class _Deployer:
             case compose.CreateService(name=name):
                 return self._announce_and_create("service", name, lambda: self._create(operation))
             case compose.UpdateService(name=name, id=service_id):
-                if self._names_services:
+                if self._should_name_services:
                     self._messages.progress(f"Updating service {name} (id: {service_id})")
                 return self._call_with_context(
                     "update", f"service {name}", lambda: self._update(operation)
@@ -285,7 +288,7 @@ class _Deployer:
                     self._messages.progress(f"Updating {operation.kind} {operation.name}")
 
     def _announce_and_create(self, kind: str, name: str, call: Callable[[], str]) -> str:
-        if kind != "service" or self._names_services:
+        if kind != "service" or self._should_name_services:
             self._messages.progress(in_lines(f"Creating {kind} {name}"))
         return self._call_with_context("create", f"{kind} {name}", call)
 
@@ -305,7 +308,7 @@ class _Deployer:
         write, warning = prepared or self._build_request(operation)
         response = self._client.post(write.path, write.body, write.query, write.headers)
         if isinstance(operation, compose.CreateService | compose.UpdateService):
-            noted = _list_noted(operation.spec)
+            noted = _list_noted_warnings(operation.spec)
             for text in warnings_of(response, warning, about=operation.name):
                 if not text.endswith(noted):
                     self._messages.warn(text)
@@ -321,7 +324,7 @@ class _Deployer:
         return operation.id
 
     def _build_request(self, operation: compose.Operation) -> tuple[Write, str]:
-        """The request for an operation, and a warning or ""."""
+        """Return the request for an operation, and a warning that may be empty."""
         match operation:
             case compose.RemoveService():
                 return Write("DELETE", path("services", operation.id)), ""
@@ -405,7 +408,7 @@ class _Deployer:
         return spec, warning
 
     def _with_payloads(self, spec: api.ServiceSpec) -> api.ServiceSpec:
-        """The spec with the ids of the newest secrets and configs."""
+        """Return the spec with the ids of the newest secrets and configs."""
         template = spec["TaskTemplate"]
         container: Json = dict(template["ContainerSpec"])
         for key, (kind, by_name) in self._newest_payloads.items():
@@ -418,7 +421,10 @@ class _Deployer:
 
     @cached_property
     def _newest_payloads(self) -> dict[str, tuple[str, dict[str, api.Payload]]]:
-        """ContainerSpec key → (kind, objects by name), fetched once all payloads are written."""
+        """The kind and the objects by name, for the ContainerSpec keys "Secrets" and "Configs".
+
+        They are fetched on first use, which is after all secrets and configs are written.
+        """
         return {
             f"{wanted.kind.capitalize()}s": (wanted.kind, _fetch_payloads(self._client, wanted))
             for wanted in (self._specs.secrets, self._specs.configs)

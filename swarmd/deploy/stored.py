@@ -34,16 +34,16 @@ from swarmd.model.deployment.files import ProjectInputs, StackFile
 from swarmd.model.deployment.project import Source
 
 _PLACEHOLDER = "swarmd-keeps-the-deployed-value"
-_LINE = re.compile(r":\d+:")
-_USE_UP = "run `swarmd up` in the project's folder"
+_LINE_NUMBER = re.compile(r":\d+:")
+_UP_ADVICE = "run `swarmd up` in the project's folder"
 
 
 class Edit(msgspec.Struct, frozen=True, kw_only=True):
     """New texts for some of a stored project's files."""
 
-    #: of Compose files and files of variables, by name
+    #: The new texts of Compose files and env files, by name.
     texts: Mapping[str, str] = {}
-    #: all of `ProjectInputs.variables`, as a `.env`
+    #: A replacement for all of `ProjectInputs.variables`, in the format of a `.env`.
     variables: str | None = None
 
 
@@ -95,7 +95,7 @@ class _StoredProject(Project):
 
 def _refuse_mount(name: str) -> NoReturn:
     raise PreconditionError(
-        f"this mount of {name} needs files that the swarm lacks: mount a named volume, or {_USE_UP}"
+        f"this mount of {name} needs files that the swarm lacks: mount a named volume, or {_UP_ADVICE}"
     )
 
 
@@ -103,12 +103,14 @@ def _refuse(warning: str) -> NoReturn:
     raise InvalidArgumentError(warning)
 
 
-def _open(stack: str, files: Sequence[StackFile], edited: Collection[str] = ()) -> _StoredProject:
+def _open_project(
+    stack: str, files: Sequence[StackFile], edited: Collection[str] = ()
+) -> _StoredProject:
     inputs = files[0].inputs
     texts = {file.name: file.text for file in files}
     assert inputs is not None
     if not inputs.main_files or not texts.keys() >= set(inputs.main_files):
-        raise PreconditionError(f"the swarm lacks some files of {stack}: {_USE_UP}")
+        raise PreconditionError(f"the swarm lacks some files of {stack}: {_UP_ADVICE}")
     own = {**inputs.variables, NAME_VARIABLE: stack}
     dotenv = parse_as_compose(
         inputs.env_files.get(".env", ""), own, name=".env", warn=lambda _: None
@@ -125,17 +127,17 @@ def _open(stack: str, files: Sequence[StackFile], edited: Collection[str] = ()) 
 
 
 def load_stored(stack: str, deployed: DeployedProject) -> compose.Loaded | None:
-    """The deployed files, if the swarm has their inputs.  Raises SwarmError."""
+    """Load the deployed files, or return None if the swarm lacks their inputs.  Raises SwarmError."""
     if (inputs := deployed.inputs) is None:
         return None
-    return _open(stack, deployed.files).load(inputs.profiles)[0]
+    return _open_project(stack, deployed.files).load(inputs.profiles)[0]
 
 
 def _apply_edit(stack: str, files: Sequence[StackFile], edit: Edit) -> _StoredProject:
     inputs = files[0].inputs
     assert inputs is not None
     if unknown := edit.texts.keys() - inputs.env_files.keys() - {file.name for file in files}:
-        raise InvalidArgumentError(f"{stack} has no file {min(unknown)}: to add one, {_USE_UP}")
+        raise InvalidArgumentError(f"{stack} has no file {min(unknown)}: to add one, {_UP_ADVICE}")
     variables = inputs.variables
     if edit.variables is not None:
         variables = parse_as_compose(edit.variables, {}, name="variables", warn=_refuse)
@@ -147,14 +149,23 @@ def _apply_edit(stack: str, files: Sequence[StackFile], edit: Edit) -> _StoredPr
     ]
     old = index_values(files)
     new = index_values(edited)
-    return _open(stack, edited, {name for name in {*old, *new} if old.get(name) != new.get(name)})
+    return _open_project(
+        stack, edited, {name for name in {*old, *new} if old.get(name) != new.get(name)}
+    )
 
 
 def _check_variables(project: _StoredProject, old: compose.Loaded, new: compose.Loaded) -> None:
-    """An empty password must not go live, and a value that is not kept must not seem to be."""
-    known = {_LINE.sub("", note.text) for note in old.notes}
+    """Refuse an edit that leaves a variable without a value, or sets one that nothing uses.
+
+    An empty password must not go live, and a value that would not be stored must not seem to be
+    accepted.
+    """
+    known = {_LINE_NUMBER.sub("", note.text) for note in old.notes}
     for note in new.notes:
-        if note.text.endswith((UNSET_NOTE, EMPTIED_NOTE)) and _LINE.sub("", note.text) not in known:
+        if (
+            note.text.endswith((UNSET_NOTE, EMPTIED_NOTE))
+            and _LINE_NUMBER.sub("", note.text) not in known
+        ):
             _refuse(note.text.replace(UNSET_NOTE, "is not set: add it to the variables"))
     used = find_used_variables(new, project.inputs.env_files.values())
     for name in sorted(used):
@@ -177,7 +188,10 @@ def _list_sources(stack: str, loaded: compose.Loaded) -> dict[tuple[str, str], s
 def _keep_data(
     client: Client, changed: Collection[tuple[str, str]], specs: compose.StackSpecs
 ) -> compose.StackSpecs:
-    """An update without data keeps the deployed data.  Those that are `changed` have another source."""
+    """Replace the placeholders of secrets and configs by empty data, which keeps the deployed data.
+
+    Refuse those that are not deployed, and those in `changed`, whose source has been edited.
+    """
 
     def keep(payloads: StackPayloads) -> StackPayloads:
         encoded = base64.b64encode(_PLACEHOLDER.encode()).decode()
@@ -187,7 +201,7 @@ def _keep_data(
         for name in names:
             if name not in existing or (payloads.kind, name) in changed:
                 raise PreconditionError(
-                    f"the swarm lacks the data for {payloads.kind} {name}: {_USE_UP}"
+                    f"the swarm lacks the data for {payloads.kind} {name}: {_UP_ADVICE}"
                 )
             kept[name] = {**kept[name], "Data": ""}
         return replace(payloads, specs=kept)
@@ -204,7 +218,7 @@ def plan_stored(
     if deployed.source is not Source.FILES:
         raise PreconditionError(f"{stack} {deployed.describe_source()}: change it there")
     if (old := load_stored(stack, deployed)) is None:
-        raise PreconditionError(f"the swarm lacks the variables of {stack}: {_USE_UP} once")
+        raise PreconditionError(f"the swarm lacks the variables of {stack}: {_UP_ADVICE} once")
     project = _apply_edit(stack, deployed.files, edit)
     new = project.load(project.inputs.profiles)[0]
     _check_variables(project, old, new)

@@ -27,16 +27,17 @@ _DECOMPRESSORS: Mapping[bytes, Callable[[BufferedReader], BufferedIOBase]] = {
     b"BZh": bz2.BZ2File,
     b"\xfd7zXZ": lzma.LZMAFile,
 }
-#: As GNU tar writes the name of an attribute.
+#: GNU tar escapes these characters in the name of an extended attribute.
 _KEYWORD_ESCAPES = str.maketrans({"%": "%25", "=": "%3D"})
-#: Only an ACL with a mask says more than the mode.
+#: Maps the attribute of each binary ACL to a pattern for its text form.  An access ACL matters only
+#: if it has a mask, because otherwise the mode says as much.
 _TEXT_ACLS = {
     b"posix_acl_access=": re.compile(rb" SCHILY\.acl\.access=[^=]*mask:"),
     b"posix_acl_default=": re.compile(rb" SCHILY\.acl\.default=\w"),
 }
 _EXTENDED_SIZE = re.compile(rb"^\d+ size=(\d{1,19})$", re.MULTILINE)
 _MAX_HEADER_BYTES = 1 << 20
-#: An archive cannot hold a socket.
+#: The tar type of each file type.  Sockets are missing, because an archive cannot hold them.
 _TYPES = {
     stat.S_IFREG: tarfile.REGTYPE,
     stat.S_IFDIR: tarfile.DIRTYPE,
@@ -50,11 +51,13 @@ _TYPES = {
 class TarStream(NamedTuple):
     """An archive that is read once."""
 
-    #: raises InvalidArgumentError before its end, if it would not be complete
+    #: The archive's bytes.  The iterator raises InvalidArgumentError rather than end an incomplete
+    #: archive.
     chunks: Iterator[bytes]
-    #: an estimate, for the check of free space; 0 if there is none
+    #: The estimated size, for the check of free space, or 0 if it is unknown.
     size_bytes: int = 0
-    #: `.` if it begins with the folder itself, and so has that folder's owner
+    #: The name of the first entry.  It is `.` if the archive begins with the folder itself, and so
+    #: records that folder's owner.
     first_name: str = "."
 
 
@@ -118,7 +121,10 @@ def open_source(name: str) -> Iterator[TarStream]:
 
 
 def _check_acls(chunks: Iterator[bytes]) -> Iterator[bytes]:
-    """Refuse an ACL that is only text.  It names users, whose ids only its own host knows."""
+    """Pass the chunks through, and refuse an ACL that the archive has only in text form.
+
+    That form names users, whose ids are known only to the host that made the archive.
+    """
     buffer = b""
     offset = 0
     extended = b""
@@ -145,7 +151,8 @@ def _check_acls(chunks: Iterator[bytes]) -> Iterator[bytes]:
                     "make it with `tar -C FOLDER --xattrs -cf FILE .`, or import the folder"
                 )
             else:
-                size = int(match[1]) if (match := _EXTENDED_SIZE.search(extended)) else size
+                if match := _EXTENDED_SIZE.search(extended):
+                    size = int(match[1])
                 extended = b""
             offset = start + size + -size % tarfile.BLOCKSIZE
         yield chunk
@@ -170,7 +177,7 @@ def explain_errors(name: str) -> Iterator[None]:
 
 
 def describe_change(path: Path) -> InvalidArgumentError:
-    """The error for a source that was written to."""
+    """Return the error for a source that changed while it was read."""
     return InvalidArgumentError(
         f"{path} changed while it was read: stop what writes to it, and try again"
     )

@@ -49,7 +49,10 @@ def set_home(client: Client, step: SetHome) -> None:
 
 
 def _add_home(step: SetHome, label: str, node: api.Node) -> api.NodeSpec:
-    """The node's spec with the label.  A move changes the node, so none can slip past the check."""
+    """Return the node's spec with the home label, unless a volume has moved away from the node.
+
+    A move changes the node's version, so one that happens after this check makes the update fail.
+    """
     labels = node["Spec"]["Labels"]
     for name in step.volumes:
         if old_copy_label(name) in labels:
@@ -84,7 +87,7 @@ def check_builds(project: Project, plan: DataPlan) -> None:
 
 
 def unnamed_volumes(client: Client, specs: compose.StackSpecs) -> Iterator[str]:
-    """A warning for each service that runs with a volume which only its image declares."""
+    """Yield a warning for each service that runs with a volume which only its image declares."""
     listed = cast("api.VolumeList", client.find("/swarmd/volumes") or {}).get("Volumes", ())
     tasks = (name for volume in listed if volume["IsAnonymous"] for name in volume["UsedBy"])
     for name in sorted({task.rpartition(".")[0] for task in tasks} & specs.services.keys()):
@@ -95,7 +98,7 @@ def unnamed_volumes(client: Client, specs: compose.StackSpecs) -> Iterator[str]:
 
 
 def addresses(client: Client, stack: str) -> Iterator[tuple[str, str]]:
-    """Each route and published port of the stack that can answer, with its service."""
+    """Yield the service's short name and the address for each route and port that can answer."""
     find_hosts = functools.cache(lambda: _find_node_addresses(client))
     for service in sorted(
         _list_serving(client, stack), key=lambda service: service["Spec"]["Name"]
@@ -106,12 +109,13 @@ def addresses(client: Client, stack: str) -> Iterator[tuple[str, str]]:
             yield name, f"https://{route.address}"
         allocated = service.get("Endpoint", {}).get("Ports", ())
         requested = service["Spec"].get("EndpointSpec", {}).get("Ports", ())
-        taken = set(map(key_of, requested))
+        requested_keys = set(map(key_of, requested))
         for port in cast("list[api.Port]", from_label(requested, labels)):
             chosen = (
                 candidate.get("PublishedPort")
                 for candidate in allocated
-                if candidate["TargetPort"] == port["TargetPort"] and key_of(candidate) not in taken
+                if candidate["TargetPort"] == port["TargetPort"]
+                and key_of(candidate) not in requested_keys
             )
             number = port.get("PublishedPort") or next(chosen, None)
             formatted = (_format_address(port, number, host) for host in find_hosts())
@@ -120,7 +124,7 @@ def addresses(client: Client, stack: str) -> Iterator[tuple[str, str]]:
 
 
 def _list_serving(client: Client, stack: str) -> Iterator[api.Service]:
-    """The services that run a task, or that a connection wakes."""
+    """Yield the services that run a task, or that a connection would wake."""
 
     @functools.cache
     def list_stopped() -> set[str]:
@@ -137,7 +141,10 @@ def _list_serving(client: Client, stack: str) -> Iterator[api.Service]:
 
 
 def _find_node_addresses(client: Client) -> list[str]:
-    """Return the floating or the node's address, and the one that ssh uses: on a cloud the first is private."""
+    """Return the floating address or else the node's, followed by the address that ssh uses, if any.
+
+    The second one matters on a cloud, where the first is private.
+    """
     swarm = client.get("/info", {"only": "swarm"})["Swarm"]
     labels = (swarm.get("Cluster") or {}).get("Spec", {}).get("Labels") or {}
     advertised = labels.get(FLOATING_ADDRESS) or swarm.get("NodeAddr") or "NODE"
@@ -149,7 +156,7 @@ def _find_node_addresses(client: Client) -> list[str]:
 def _format_address(port: api.Port, number: int | None, host: str) -> str:
     target = f"{port['TargetPort']}/{port['Protocol']}"
     if port.get("PublishMode") == "host":
-        where = f"{bracketed(port['HostIP'])}:" if "HostIP" in port else "port "
-        return f"{where}{number or 'of the engine'} on the node of each task → {target}"
-    where = " on each node" if "HostIP" in port else ""
-    return f"{bracketed(port.get('HostIP', host))}:{number or '?'}{where} → {target}"
+        location = f"{bracketed(port['HostIP'])}:" if "HostIP" in port else "port "
+        return f"{location}{number or 'of the engine'} on the node of each task → {target}"
+    location = " on each node" if "HostIP" in port else ""
+    return f"{bracketed(port.get('HostIP', host))}:{number or '?'}{location} → {target}"

@@ -24,12 +24,13 @@ OnProgress = Callable[[Operation], None]
 class Target:
     """A volume, as `POST /swarmd/operations` names it (docs/reference/api.md)."""
 
-    #: a slot, a service or a volume
+    #: The name of a slot, a service or a volume.
     slot: str
-    #: a name, or a mount's target; may be empty if the service has one volume
+    #: The volume's name, or its mount's target.  It may be empty if the service has only one
+    #: volume.
     volume: str = ""
     node: str = ""
-    #: no service mounts the volume.  `slot` is the one whose home will have it
+    #: Whether no service mounts the volume yet.  `slot` then names the slot whose home gets it.
     is_undeployed: bool = False
     #: the placement constraints of the services that will mount it
     constraints: Sequence[str] = ()
@@ -45,12 +46,12 @@ def import_volume(
 ) -> Operation:
     """Import an archive into the volume atomically, and return the finished operation.
 
-    With `replace`, a volume that has files is accepted, and they stay in another one.  Tasks that
-    mount it stop for the switch.  Raises SwarmError.
+    With `replace`, the volume may already have files, which are then kept in another volume.
+    Tasks that mount it stop for the switch.  Raises SwarmError.
     """
     request = {"Action": "import", "Replace": replace, "SizeBytes": source.size_bytes}
-    copy = _Transfer(client, target, request, on_progress)
-    return copy.run(lambda url: client.post(url, copy.watch(source.chunks)))
+    transfer = _Transfer(client, target, request, on_progress)
+    return transfer.run(lambda url: client.post(url, transfer.watch(source.chunks)))
 
 
 def export_volume(
@@ -66,13 +67,13 @@ def export_volume(
     Tasks that mount it stop meanwhile, unless `is_live`.  Raises SwarmError, or what `write` raises.
     """
     request = {"Action": "export", "Mode": "live" if is_live else "stopped"}
-    copy = _Transfer(client, target, request, on_progress)
+    transfer = _Transfer(client, target, request, on_progress)
 
     def download(url: str) -> None:
-        for chunk in copy.watch(client.call("GET", url).chunks()):
+        for chunk in transfer.watch(client.call("GET", url).chunks()):
             write(chunk)
 
-    return copy.run(download)
+    return transfer.run(download)
 
 
 class _Transfer:

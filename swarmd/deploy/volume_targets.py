@@ -28,10 +28,11 @@ from swarmd.model.storage.writers import is_system_path
 
 
 def resolve_target(client: Client, project: Project, asked: Target, source: str = "") -> Target:
-    """Translate a target that names a project's service or volume; return any other unchanged.
+    """Translate a target that names a project's service or volume, and return any other unchanged.
 
-    Without a Compose file, every target counts as one of the project's services.
-    Of several mounts, the one of the folder `source` is meant.  Raises SwarmError.
+    Without a Compose file, every target is taken to name one of the project's services.  If the
+    service has several mounts, the one that mounts the folder `source` is chosen.  Raises
+    SwarmError.
     """
     if not project.texts:
         return replace(
@@ -55,7 +56,7 @@ def resolve_target(client: Client, project: Project, asked: Target, source: str 
     if deployed := swarm.services.get(full_name):
         path = mounts[0]["target"] if len(mounts) == 1 else wanted
         if source:
-            _check_whole(deployed, path)
+            _check_whole_volume(deployed, path)
         if len(mounts) != 1 or _find_volume(deployed, path):
             return replace(
                 asked, slot=f"{full_name}.{number}" if number else full_name, volume=path
@@ -80,7 +81,7 @@ def _match_mounts(service: model.Service, wanted: str) -> list[model.Mount]:
 
 
 def _select_mounts(service: model.Service, wanted: str, source: str) -> list[model.Mount]:
-    """The mounts that `wanted` names, else those of `source`, else all that may hold data."""
+    """Return the mounts that `wanted` names, else those of `source`, else all that may hold data."""
     if wanted:
         return _match_mounts(service, wanted)
     if source and (bound := _match_mounts(service, str(Path(source).absolute()))):
@@ -102,7 +103,7 @@ def _may_hold_data(path: str) -> bool:
 
 
 def _find_volume(spec: api.ServiceSpec, path: str) -> str:
-    """The name of the plain local volume at that path; empty if there is none."""
+    """Return the name of the plain local volume at the path, or "" if there is none."""
     for volume in volumes(spec):
         is_at_path = posixpath.normpath(volume.target) == posixpath.normpath(path)
         if is_at_path and volume.is_local and not volume.device:
@@ -110,8 +111,12 @@ def _find_volume(spec: api.ServiceSpec, path: str) -> str:
     return ""
 
 
-def _check_whole(spec: api.ServiceSpec, path: str) -> None:
-    """An import fills a whole volume.  `path` is a target, or empty for the service's only volume."""
+def _check_whole_volume(spec: api.ServiceSpec, path: str) -> None:
+    """Refuse to import into a mount that shows only a part of its volume.
+
+    An import fills a whole volume.  `path` is the mount's target, or empty for the service's only
+    volume.
+    """
     for mount in spec["TaskTemplate"]["ContainerSpec"].get("Mounts", ()):
         volume = mount.get("Source", "")
         subpath = mount.get("VolumeOptions", {}).get("Subpath")
@@ -131,7 +136,10 @@ def _check_whole(spec: api.ServiceSpec, path: str) -> None:
 def _plan_target(
     project: Project, swarm: Swarm, name: str, slot: int, mount: model.Mount, *, is_import: bool
 ) -> Target:
-    """Plan as `up` will once this mount, and the folders that cannot be uploaded, are imported."""
+    """Find the volume and the home that `up` will give this mount.
+
+    The plan assumes that this mount, and the folders that cannot be uploaded, have been imported.
+    """
 
     def read_mount(path: str) -> Sequence[LocalFile] | None:
         if path == posixpath.normpath(mount.get("source", "")):
@@ -149,10 +157,10 @@ def _plan_target(
     root = find_roots(loaded).get(path)
     # A folder that is imported gets a volume of its own, unless a mounted one shows it.
     is_own = is_import and root == path
-    own = f"{project.name}_{name_data_directory(loaded.folder, path)}" if is_own else ""
+    own_volume = f"{project.name}_{name_data_directory(loaded.folder, path)}" if is_own else ""
 
     def has_volume(volume: str) -> bool:
-        return volume == own or swarm.has_volume(volume)
+        return volume == own_volume or swarm.has_volume(volume)
 
     disk = Disk(look=read_mount, is_file=project.is_file, leads_out=project.leads_out)
     layout = decide_layout(loaded, project.name, swarm, disk, has_volume)
@@ -163,9 +171,11 @@ def _plan_target(
     services = specs.services
     labels = services[full_name]["Labels"]
     if is_import:
-        _check_whole(services[full_name], mount["target"])
+        _check_whole_volume(services[full_name], mount["target"])
     volume = _find_volume(services[full_name], mount["target"])
-    group = next((g for g in groups(specs, swarm, services) if full_name in g.services), None)
+    group = next(
+        (found for found in groups(specs, swarm, services) if full_name in found.services), None
+    )
     if not volume or not (group or is_sticky(labels)):
         raise InvalidArgumentError(
             f"{name} does not stay with a local volume at {mount['target']}: mount a named, writable "

@@ -37,19 +37,20 @@ _DEPENDENCY_FIELDS = {
     _LABELS + settings.DEPENDS_ON: "depends_on",
     _LABELS + settings.DEPENDS_ON_OPTIONAL: "depends_on (optional)",
 }
-#: In the scheduler's error, which is Docker's.
-_NO_ROOM = "insufficient resources"
-_LESS_RESERVED = (
+#: These words occur in the scheduler's error, whose text is the same as Docker's.
+_INSUFFICIENT_RESOURCES = "insufficient resources"
+_RESERVATION_ADVICE = (
     "lower `deploy.resources.reservations` or `mem_reservation` in the files, or add a node: "
     "unlike under Compose, a reservation keeps that room free"
 )
-#: A quotation, a command, or else a word that may be the name of a service or of its replica.
+#: Matches a quotation or a command, which stay as they are, or else a word that may be the name of
+#: a service or of one of its replicas.
 _WORD = re.compile(
     r"""`[^`]*`|"[^"]*"|\b(?:swarmd|docker) [a-z-].*"""
     r"|(?<![^\s(,])(?<!volume )(?<!secret )(?<!network )(?P<name>[\w.-]+?)(?=(\.\d+)?\.?([\s,;)']|: |$))"
 )
 _ABOUT_SERVICE = re.compile(r"service (\S+): (.*)", re.DOTALL)
-_LIKEWISE = re.compile(rf"image \S+ {re.escape(SAME_REASON)}")
+_SAME_REASON_WARNING = re.compile(rf"image \S+ {re.escape(SAME_REASON)}")
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,7 +58,7 @@ class FileNames:
     """What a project's file calls the swarm's objects."""
 
     stack: str
-    #: full names
+    #: The full names of the project's services.
     services: Collection[str] = ()
     #: the mounted path that each volume stands for
     paths: Mapping[str, str] = field(default_factory=dict)
@@ -66,7 +67,7 @@ class FileNames:
 
     @classmethod
     def from_plan(cls, plan: "Plan") -> Self:
-        """The names of a plan's files."""
+        """Collect the names from a plan's files."""
         stack = plan.project.name
         files = plan.data.files
         labels = {
@@ -77,34 +78,40 @@ class FileNames:
         return cls(stack, {*plan.specs.services, *plan.specs.left_out}, paths, labels)
 
     def shorten(self, name: str) -> str:
-        """The name of a service, network, secret or config."""
+        """Return the name that the file uses for a service, network, secret or config."""
         return self.find_upload(name) or name.removeprefix(f"{self.stack}_")
 
     def find_upload(self, name: str) -> str:
-        """The name of the mounted file that this secret or config holds; else empty."""
+        """Return the name of the mounted file that this secret or config holds, or "" if none."""
         found = re.fullmatch(rf"{re.escape(self.stack)}_file\.(.+)\.[0-9a-f]{{8}}", name)
         return found[1] if found else ""
 
     def name_volume(self, name: str) -> str:
-        """The source of its mount.  Without the file, only a plain path can be read from the name."""
+        """Return the source that the file gives the volume's mount.
+
+        Without the file, only a simple path can be recovered from the volume's name.
+        """
         short = name.removeprefix(f"{self.stack}_")
         plain = re.fullmatch(rf"{re.escape(DATA_DIRECTORY)}([\w-]+(\.[\w-]+)*)(\.\.file)?", short)
         return self.paths.get(name) or (f"./{plain[1].replace('.', '/')}" if plain else short)
 
     def reword(self, text: str) -> str:
-        """A message with the short names of services."""
+        """Replace the full names of services in a message by their short names."""
         return _WORD.sub(
             lambda word: self.shorten(word[0]) if word["name"] in self.services else word[0],
             text.replace(REPLICA_SUFFIX, ""),
         )
 
     def reword_risk(self, text: str) -> str:
-        """A warning that a service has run on a volume, with the short names of both."""
+        """Shorten both names in a warning that a service has run on a volume."""
         volume = rf"(?<= on ){re.escape(self.stack)}_[\w.-]+(?=,)"
         return self.reword(re.sub(volume, lambda found: self.name_volume(found[0]), text))
 
     def reword_step(self, text: str) -> str:
-        """A line of progress.  Empty for that of an uploaded file, unless the file has changed."""
+        """Reword a line of progress.
+
+        Return "" for a line on an uploaded file that has not changed.
+        """
         step = re.fullmatch(r"(\w+) (service|network|secret|config) (\S+)", text)
         if step is None:
             return self.reword(text)
@@ -127,7 +134,9 @@ def word_plan(plan: "Plan", warnings: Iterable[str], *, is_verbose: bool = False
     """Sort the plan's lines and these warnings, which include those of `plan.list_warnings`."""
     described = list(plan.list_lines())
     warnings = list(warnings)
-    risks = list(dict.fromkeys([*warnings, *(str(t) for t in described if isinstance(t, Risk))]))
+    risks = list(
+        dict.fromkeys([*warnings, *(str(text) for text in described if isinstance(text, Risk))])
+    )
     lines = [line for line in described if not isinstance(line, Risk)]
     if is_verbose:
         return WordedPlan(risks, list(map(str, lines)), [])
@@ -135,7 +144,7 @@ def word_plan(plan: "Plan", warnings: Iterable[str], *, is_verbose: bool = False
     return WordedPlan(
         [reword(risk) for risk in _merge_images(_merge_services(risks))],
         [reword(line) for line in abridge(lines)],
-        [str(t) for t in lines if isinstance(t, Remark) and not t.brief],
+        [str(text) for text in lines if isinstance(text, Remark) and not text.brief],
     )
 
 
@@ -155,7 +164,7 @@ def abridge(lines: Sequence[str]) -> Iterator[str]:
 
 
 def _merge_services(warnings: Iterable[str]) -> Iterator[str]:
-    """The leader repeats a warning for each service that it concerns."""
+    """Merge the copies of a warning that the leader repeats for each service concerned."""
     subjects: dict[str, list[str]] = {}
     for warning in warnings:
         if about := _ABOUT_SERVICE.fullmatch(warning):
@@ -166,47 +175,58 @@ def _merge_services(warnings: Iterable[str]) -> Iterator[str]:
 
 
 def _merge_images(warnings: Iterable[str]) -> Iterator[str]:
-    """A registry that does not answer gets a warning for each further image."""
-    for is_likewise, run in itertools.groupby(
-        warnings, lambda text: bool(_LIKEWISE.fullmatch(text))
+    """Merge the warnings that a registry which does not answer causes for each further image."""
+    for has_same_reason, run in itertools.groupby(
+        warnings, lambda text: bool(_SAME_REASON_WARNING.fullmatch(text))
     ):
         texts = list(run)
-        if is_likewise and texts[1:]:
+        if has_same_reason and len(texts) > 1:
             yield f"images {', '.join(text.split()[1] for text in texts)} {SAME_REASON}"
         else:
             yield from texts
 
 
 def word_differences(names: FileNames, differences: Sequence[Json]) -> list[Json]:
-    """A forecast without what swarmd adds to a file.  A `Summary` stands for an object's fields."""
-    shown = [found for found in differences if not _is_implied(names, found)]
-    if not any(found["Action"] for found in shown):
+    """Return a forecast in the file's words, without the objects and labels that swarmd adds.
+
+    If an object gets a `Summary`, that is shown instead of its fields.
+    """
+    shown = [difference for difference in differences if not _is_implied(names, difference)]
+    if not any(difference["Action"] for difference in shown):
         shown = list(differences)
-    return [_word_object(names, found) for found in shown]
+    return [_word_object(names, difference) for difference in shown]
 
 
-def _is_implied(names: FileNames, found: Json) -> bool:
-    """Whether the plan's lines, or the differences of a service, tell of it."""
-    is_default = (found["Kind"], found["Name"]) == ("network", f"{names.stack}_default")
-    return is_default or found["Kind"] == "node" or bool(names.find_upload(found["Name"]))
+def _is_implied(names: FileNames, difference: Json) -> bool:
+    """Return whether the plan's lines or a service's differences already cover this difference."""
+    is_default = (difference["Kind"], difference["Name"]) == ("network", f"{names.stack}_default")
+    return is_default or difference["Kind"] == "node" or bool(names.find_upload(difference["Name"]))
 
 
-def _word_object(names: FileNames, found: Json) -> Json:
-    written = names.labels.get(found["Name"], ())
-    fields = [_word_field(names, c) for c in found["Fields"] if not _is_internal(c, written)]
+def _word_object(names: FileNames, difference: Json) -> Json:
+    written = names.labels.get(difference["Name"], ())
+    fields = [
+        _word_field(names, change)
+        for change in difference["Fields"]
+        if not _is_internal(change, written)
+    ]
     worded = {
-        **found,
-        "Name": names.shorten(found["Name"]),
+        **difference,
+        "Name": names.shorten(difference["Name"]),
         "Fields": fields,
-        "Tasks": [{**task, "Task": names.shorten(task["Task"])} for task in found["Tasks"]],
-        "Reason": names.reword(found["Reason"]),
-        **({"Remedy": _LESS_RESERVED} if _NO_ROOM in found["Reason"] else {}),
-        "LeftVolumes": list(map(names.name_volume, found["LeftVolumes"])),
+        "Tasks": [{**task, "Task": names.shorten(task["Task"])} for task in difference["Tasks"]],
+        "Reason": names.reword(difference["Reason"]),
+        **(
+            {"Remedy": _RESERVATION_ADVICE}
+            if _INSUFFICIENT_RESOURCES in difference["Reason"]
+            else {}
+        ),
+        "LeftVolumes": list(map(names.name_volume, difference["LeftVolumes"])),
         "IsOfProject": True,
     }
-    if (found["Kind"], found["Action"]) == ("service", "create"):
-        return worded | {"Summary": _summarize(found), "Fields": [], "Capacity": []}
-    if found["Fields"] and not fields:
+    if (difference["Kind"], difference["Action"]) == ("service", "create"):
+        return worded | {"Summary": _summarize(difference), "Fields": [], "Capacity": []}
+    if difference["Fields"] and not fields:
         return worded | {"Summary": "only labels that swarmd manages"}
     return worded
 
@@ -215,7 +235,10 @@ def _summarize(service: Json) -> str:
     def list_values(key: str) -> list[str]:
         return [change["After"] for change in service["Fields"] if change["Field"] == key]
 
-    parts = ["built here" if i.startswith(BUILT) else short_image(i) for i in list_values("image")]
+    parts = [
+        "built here" if image.startswith(BUILT) else short_image(image)
+        for image in list_values("image")
+    ]
     parts += [f"{count} replicas" for count in list_values("deploy.replicas")]
     parts += [f"port {port.removesuffix('/tcp')}" for port in list_values("ports")]
     if hosts := sorted({task["After"] for task in service["Tasks"] if task["After"]}):
@@ -249,10 +272,14 @@ def _word_field(names: FileNames, change: Json) -> Json:
         upload = names.find_upload(name)
         return change | {"Field": f"file {upload}" if upload else f"{key}.{names.shorten(name)}"}
     if field_name := _DEPENDENCY_FIELDS.get(change["Field"]):
-        short = {side: ", ".join(map(names.shorten, t.split(","))) for side, t in values.items()}
+        short = {
+            side: ", ".join(map(names.shorten, value.split(","))) for side, value in values.items()
+        }
         return change | {"Field": field_name} | short
     tags = {side: text.partition("@")[0] for side, text in values.items()}
-    return change | tags if key == "image" and tags.get("Before") != tags.get("After") else change
+    if key == "image" and tags.get("Before") != tags.get("After"):
+        return change | tags
+    return change
 
 
 def _word_mount(names: FileNames, text: str) -> str:

@@ -19,14 +19,18 @@ _MAX_SILENCE_S = 5.0
 
 
 def has_digest_names(start: bytes) -> bool:
-    """Whether an archive that begins so names its files by their digests."""
+    """Return whether an archive that begins with these bytes names its files by their digests."""
     return start.startswith(b"blobs/")
 
 
 def stream_archive(
     config: bytes, saved: Iterator[bytes], known: int
 ) -> Generator[bytes, None, None]:
-    """The config and all but the lowest `known` layers, by zstd.  Raises PreconditionError."""
+    """Yield a zstd archive of the config and all but the lowest `known` layers.
+
+    While skipped layers are read, empty files are sent to keep the upload alive.  Raises
+    PreconditionError.
+    """
     compressor = make_zstd_compressor()
     sent_at = time.perf_counter()
     try:
@@ -46,7 +50,10 @@ def stream_archive(
 def _select_files(
     config: bytes, saved: Iterator[bytes], known: int
 ) -> Iterator[tuple[bytes, bool]]:
-    """The parts of the new tar, and whether each ends a file.  A skipped file has empty ones."""
+    """Yield the parts of the new tar archive, each with whether it ends between two files.
+
+    A skipped file yields empty parts, so that the caller can keep the upload alive.
+    """
     wanted = {f"blobs/{digest.replace(':', '/')}" for digest in layers_of(config)[known:]}
     yield make_tar_header("config", len(config)) + config + _pad(len(config)), True
     with tarfile.open(fileobj=cast("IO[bytes]", _Reader(saved)), mode="r|") as archive:
@@ -66,7 +73,7 @@ def _pad(size: int) -> bytes:
 
 
 class _Reader:
-    """Chunks as a file for `tarfile`, which keeps what it gets beyond the size."""
+    """Presents chunks as a file.  `read` ignores the size, because `tarfile` buffers any excess."""
 
     def __init__(self, chunks: Iterator[bytes]) -> None:
         self._chunks = chunks

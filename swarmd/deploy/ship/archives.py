@@ -23,18 +23,18 @@ if sys.version_info >= (3, 14):
 else:
     from backports import zstd
 
-#: What an image tells its containers.  The other keys describe the build.
+#: The keys of an image's config that affect its containers.  The other keys describe the build.
 _SETTINGS = """
     Cmd Entrypoint Env ExposedPorts Healthcheck Labels OnBuild Shell StopSignal User Volumes WorkingDir
 """.split()  # noqa: SIM905
 _COPY_BYTES = 1 << 20
-#: Level 1 is smaller than gzip's, in a quarter of the time.
+#: The output of level 1 is smaller than that of gzip, and takes a quarter of the time.
 _ZSTD_LEVEL = 1
 _MAX_ZSTD_THREADS = 4
 
 
 def config_of(inspected: Json) -> bytes:
-    """The config of the shipped image, from what `docker image inspect` says of the built one.
+    """Build the config of the shipped image from `docker image inspect` of the built one.
 
     It has no time, no history and no attestation, so equal content has an equal digest.  The id
     of the built image would not do: it depends on the image store, and may change with each build.
@@ -55,7 +55,7 @@ def config_of(inspected: Json) -> bytes:
 def write_archive(
     target: IO[bytes], config: bytes, saved: Path | None, known: int, *, is_zstd: bool = False
 ) -> None:
-    """As `write_layers`, with the layers of `docker save` but for the lowest `known`."""
+    """Call `write_layers` with the layers in the output of `docker save`, except the lowest `known`."""
     layers = _read_saved(saved, layers_of(config), known) if saved else ()
     write_layers(target, config, layers, is_zstd=is_zstd)
 
@@ -70,9 +70,9 @@ def write_layers(
             fileobj=zipped, mode="w", format=tarfile.PAX_FORMAT, copybufsize=_COPY_BYTES
         ) as archive,
     ):
-        _add(archive, "config", io.BytesIO(config))
+        _add_member(archive, "config", io.BytesIO(config))
         for number, layer in enumerate(layers):
-            _add(archive, str(number), layer)
+            _add_member(archive, str(number), layer)
 
 
 def _open_compressor(target: IO[bytes], *, is_zstd: bool) -> gzip.GzipFile | zstd.ZstdFile:
@@ -82,7 +82,7 @@ def _open_compressor(target: IO[bytes], *, is_zstd: bool) -> gzip.GzipFile | zst
 
 
 def make_zstd_compressor() -> zstd.ZstdCompressor:
-    """A compressor for an archive that is not written to a file."""
+    """Return a compressor for an archive that is not written to a file."""
     return zstd.ZstdCompressor(options=_choose_zstd_options())
 
 
@@ -92,7 +92,7 @@ def _choose_zstd_options() -> dict[int, int]:
     return {parameter.compression_level: _ZSTD_LEVEL, parameter.nb_workers: threads}
 
 
-def _add(archive: tarfile.TarFile, name: str, content: IO[bytes]) -> None:
+def _add_member(archive: tarfile.TarFile, name: str, content: IO[bytes]) -> None:
     member = tarfile.TarInfo(name)
     member.size = content.seek(0, io.SEEK_END)
     content.seek(0)
@@ -112,16 +112,16 @@ def decompress(layer: IO[bytes]) -> IO[bytes]:
 def _read_saved(saved: Path, digests: tuple[str, ...], known: int) -> Iterator[IO[bytes]]:
     """Yield each missing layer uncompressed."""
     with tarfile.open(saved) as archive:
-        images = json.load(_member(archive, "manifest.json"))
-        fits = (
+        images = json.load(_open_member(archive, "manifest.json"))
+        matching = (
             image
             for image in images
-            if layers_of(_member(archive, image["Config"]).read()) == digests
+            if layers_of(_open_member(archive, image["Config"]).read()) == digests
         )
-        if (image := next(fits, None)) is None:
+        if (image := next(matching, None)) is None:
             raise PreconditionError("`docker save` wrote another image than the one that was built")
         for name in dict.fromkeys(image["Layers"][known:]):
-            layer = _member(archive, name)
+            layer = _open_member(archive, name)
             if (unpacked := decompress(layer)) is layer:
                 yield layer
                 continue
@@ -130,7 +130,7 @@ def _read_saved(saved: Path, digests: tuple[str, ...], known: int) -> Iterator[I
                 yield plain
 
 
-def _member(archive: tarfile.TarFile, name: str) -> IO[bytes]:
+def _open_member(archive: tarfile.TarFile, name: str) -> IO[bytes]:
     try:
         found = archive.extractfile(name)
     except KeyError:

@@ -14,25 +14,30 @@ from swarmd.lib.printable import one_line
 class PendingCopies:
     """The images of a stack that only one manager has so far.
 
-    Copies would compete with the tasks for the manager's link, so they begin when the caller says.
-    If a rollout is long, or the command ends without `wait`, the leader makes them.
+    Copying them would compete with the starting tasks for the manager's bandwidth, so it begins
+    only when the caller ends the tasks' head start.  If a rollout takes long, or the command ends
+    without calling `wait`, the leader makes the copies.
     """
 
     def __init__(self, client: Client, stack: str) -> None:
         self._client = client
         self._stack = stack
-        #: both by service
+        #: The name of each service's image.
         self._images: dict[str, str] = {}
+        #: The manager's answer to the request to copy each service's image.
         self._answers: dict[str, Json] = {}
         self._may_copy = threading.Event()
         self._thread = threading.Thread(target=self._copy_all, daemon=True)
 
     def add(self, service: str, image: str) -> None:
-        """Add an image, before `start`."""
+        """Add an image.  Call this before `start`."""
         self._images[service] = image
 
     def start(self) -> None:
-        """Have the copies follow the tasks' head start.  Images take turns, to share layers."""
+        """Start the thread that copies the images once the tasks' head start has ended.
+
+        It copies one image at a time, so that shared layers are sent only once.
+        """
         if self._images:
             self._thread.start()
 

@@ -26,16 +26,18 @@ _T = TypeVar("_T")
 _STDERR = 2
 _CHUNK_BYTES = 256 << 10
 _SOCKET_TIMEOUT_S = 10.0
-#: The time for a byte of a push, against one of `docker save`.
+#: Pushing a byte takes this many times as long as reading it from `docker save`.
 _PUSH_COST = 3
-#: Lines of the builder without buildx.
+#: These three patterns match the output of the classic builder, which runs without buildx.
 _STEP = re.compile(r"Step \d+/\d+ : ")
 _CACHED = " ---> Using cache"
 _NOISE = re.compile(r" ---> |Removing intermediate container |Successfully (built|tagged) ")
 
 
 class Docker:
-    """Raises PreconditionError if there is no `docker`, or no engine behind it.
+    """The client's `docker` command and its engine.
+
+    The constructor raises PreconditionError if there is no `docker`, or no engine behind it.
 
     Attributes:
         host: the engine's address, such as `unix:///var/run/docker.sock`; empty if it is unknown.
@@ -47,13 +49,15 @@ class Docker:
                 "a build needs the docker command on this machine: install Docker"
             )
         with contextlib.ExitStack() as running:
-            is_off = os.environ.get("DOCKER_BUILDKIT", "").lower() in ("0", "false")
-            probe = None if is_off else running.enter_context(_start_buildx_probe())
+            is_buildkit_off = os.environ.get("DOCKER_BUILDKIT", "").lower() in ("0", "false")
+            probe = None if is_buildkit_off else running.enter_context(_start_buildx_probe())
             self.host = _find_host()
-            self._ask(lambda engine: engine.call("GET", "/_ping").read(), lambda: self.architecture)
+            self._call_engine(
+                lambda engine: engine.call("GET", "/_ping").read(), lambda: self.architecture
+            )
         self._has_buildx = probe is not None and probe.returncode == 0
 
-    def _ask(self, by_socket: Callable[[Client], _T], by_command: Callable[[], _T]) -> _T:
+    def _call_engine(self, by_socket: Callable[[Client], _T], by_command: Callable[[], _T]) -> _T:
         """Ask a local engine directly, which is much faster than starting `docker`.
 
         If that fails, ask `docker`, which reaches every engine and explains a failure.
@@ -64,7 +68,10 @@ class Docker:
         return by_command()
 
     def seems_native(self, architecture: str) -> bool:
-        """Whether the engine has this architecture.  A local one is taken to have this machine's."""
+        """Return whether the engine has this architecture.
+
+        A local one is assumed to match this machine.
+        """
         is_local = self.host.startswith("unix://")
         if is_local and architecture == architecture_of(f"linux/{platform.machine()}"):
             return True
@@ -72,16 +79,19 @@ class Docker:
 
     @functools.cached_property
     def architecture(self) -> str:
-        """The engine's, as Go names it.  An engine runs several programs to answer."""
-        return self._ask(
+        """The engine's architecture, as Go names it.
+
+        It is slow to fetch: the engine runs programs.
+        """
+        return self._call_engine(
             lambda engine: str(engine.get("/version")["Arch"]),
-            lambda: _output("version", "--format={{.Server.Arch}}").strip(),
+            lambda: _run_checked("version", "--format={{.Server.Arch}}").strip(),
         )
 
     def _inspect(self, tag: str) -> Json:
-        return self._ask(
+        return self._call_engine(
             lambda engine: engine.get(f"/images/{tag}/json"),
-            lambda: dict(json.loads(_output("image", "inspect", tag))[0]),
+            lambda: dict(json.loads(_run_checked("image", "inspect", tag))[0]),
         )
 
     def check(self, recipe: Recipe) -> None:
@@ -93,9 +103,9 @@ class Docker:
             )
 
     def build(self, recipe: Recipe, tag: str, *, is_quiet: bool) -> Json | None:
-        """What `docker image inspect` says of the new image; None if the build fails.
+        """Build an image, and return its `docker image inspect`, or None if the build fails.
 
-        The builder prints to the standard error.
+        The builder prints to standard error.
         """
         verb = ("buildx", "build", "--load") if self._has_buildx else ("build", "--force-rm")
         quiet = ("--quiet",) if is_quiet else ()
@@ -107,7 +117,7 @@ class Docker:
             env={**os.environ, **recipe.variables},
         ) as builder:
             assert builder.stdin is not None
-            with contextlib.suppress(BrokenPipeError), builder.stdin:  # its exit status tells
+            with contextlib.suppress(BrokenPipeError), builder.stdin:  # the exit status reports it
                 builder.stdin.write(recipe.dockerfile.encode())
             if builder.stdout:
                 # A carriage return ends a line too, so that progress bars move.
@@ -119,9 +129,9 @@ class Docker:
 
     def tag(self, image_id: str, name: str) -> None:
         """Give an image another name."""
-        self._ask(
+        self._call_engine(
             lambda engine: engine.post(f"/images/{image_id}/tag", query={"repo": name}),
-            lambda: _output("tag", "--", image_id, name),
+            lambda: _run_checked("tag", "--", image_id, name),
         )
 
     def is_save_faster(self, image: Json, missing: int) -> bool:
@@ -136,28 +146,28 @@ class Docker:
         return bool(size * _PUSH_COST > image["Size"])
 
     def list_tags(self, pattern: str) -> list[str]:
-        """The names that match a pattern.  Some engines add the other names of their images."""
+        """Return the names that match a pattern.  Some engines add the other names of their images."""
         query = filters({"reference": [pattern]})
         template = "--format={{.Repository}}:{{.Tag}}"
-        return self._ask(
+        return self._call_engine(
             lambda engine: [
                 name
                 for image in engine.list("/images/json", query)
                 for name in image["RepoTags"] or ()
             ],
-            lambda: _output("image", "ls", template, f"--filter=reference={pattern}").split(),
+            lambda: _run_checked("image", "ls", template, f"--filter=reference={pattern}").split(),
         )
 
     def remove_tag(self, name: str) -> None:
         """Remove a name of an image, if the engine has it.  Raises PreconditionError."""
         try:
-            self._remove_alone(name)
+            self._remove_without_parents(name)
         except PreconditionError:
             if name in self.list_tags(name):
                 raise
 
     def find_id(self, name: str) -> str:
-        """The id of the image with this name; empty if the engine does not tell one."""
+        """Return the id of the image with this name, or an empty string if the engine reports none."""
         with contextlib.suppress(SwarmError, OSError):
             return str(self._inspect(name)["Id"])
         return ""
@@ -169,9 +179,9 @@ class Docker:
             if image.get("RepoTags"):
                 return
             if has_classic_store(image):
-                self._ask(
+                self._call_engine(
                     lambda engine: engine.delete(f"/images/{image_id}"),
-                    lambda: _output("image", "rm", "--", image_id),
+                    lambda: _run_checked("image", "rm", "--", image_id),
                 )
             else:
                 self._remove_with_unshared_steps(image)
@@ -182,7 +192,7 @@ class Docker:
         The containerd store would remove the shared ones as well.  They are the cache of the
         builder without buildx, whose next build would then repeat every step.
         """
-        self._remove_alone(image["Id"])
+        self._remove_without_parents(image["Id"])
         if not image.get("Parent"):
             return
         child_counts = Counter(self._list_parents())
@@ -190,28 +200,28 @@ class Docker:
             image = self._inspect(parent)
             if image.get("RepoTags"):
                 return
-            self._remove_alone(parent)
+            self._remove_without_parents(parent)
             child_counts[image.get("Parent", "")] -= 1
 
     def _list_parents(self) -> list[str]:
         """Return the id of each image's parent."""
 
         def by_command() -> list[str]:
-            ids = set(_output("image", "ls", "--all", "--quiet").split())
-            images = json.loads(_output("image", "inspect", *ids))
+            ids = set(_run_checked("image", "ls", "--all", "--quiet").split())
+            images = json.loads(_run_checked("image", "inspect", *ids))
             return [image.get("Parent", "") for image in images]
 
-        return self._ask(
+        return self._call_engine(
             lambda engine: [
                 image["ParentId"] for image in engine.list("/images/json", {"all": "1"})
             ],
             by_command,
         )
 
-    def _remove_alone(self, reference: str) -> None:
-        self._ask(
+    def _remove_without_parents(self, reference: str) -> None:
+        self._call_engine(
             lambda engine: engine.delete(f"/images/{reference}", {"noprune": "1"}),
-            lambda: _output("image", "rm", "--no-prune", "--", reference),
+            lambda: _run_checked("image", "rm", "--no-prune", "--", reference),
         )
 
     def save(self, image_id: str, file: Path) -> None:
@@ -220,24 +230,24 @@ class Docker:
             target.writelines(self.read_saved(image_id))
 
     def read_saved(self, image_id: str) -> Generator[bytes, None, None]:
-        """The image's archive in chunks.  Raises PreconditionError."""
+        """Yield the image's archive in chunks.  Raises PreconditionError."""
         # The classic store is silent until it has written the whole archive.
         try:
-            yield from self._ask(
+            yield from self._call_engine(
                 lambda _: Client(self.host).call("GET", f"/images/{image_id}/get").chunks(),
                 lambda: _run_save(image_id),
             )
         except (UnavailableError, OSError) as error:
-            raise _failure("save", str(error)) from error
+            raise _make_error("save", str(error)) from error
 
 
 def has_classic_store(image: Json) -> bool:
-    """Whether the engine that inspected this image has the classic image store."""
+    """Return whether the engine that inspected this image has the classic image store."""
     return bool((image.get("GraphDriver") or {}).get("Data"))
 
 
 def _run_save(image_id: str) -> Iterator[bytes]:
-    """By a pipe: Ubuntu's snap of docker has a /tmp of its own."""
+    """Yield the output of `docker save`.  It is piped because Ubuntu's snap has a /tmp of its own."""
     argv = ["docker", "save", image_id]
     pipe = subprocess.PIPE
     with subprocess.Popen(argv, stdout=pipe, stderr=pipe) as saving:
@@ -246,11 +256,14 @@ def _run_save(image_id: str) -> Iterator[bytes]:
             yield chunk
         _, errors = saving.communicate()
     if saving.returncode:
-        raise _failure("save", errors.decode(errors="replace"))
+        raise _make_error("save", errors.decode(errors="replace"))
 
 
 def _estimate_top_bytes(history: Sequence[Json], layer_count: int, top_count: int) -> int:
-    """A lower bound of the top layers' size.  A history does not say which empty steps are layers."""
+    """Return a lower bound for the size of the top layers.
+
+    The size is not exact, because an image's history does not say which empty steps are layers.
+    """
     sizes = [step["Size"] for step in history if step["Size"] or "WORKDIR " in step["CreatedBy"]]
     if len(sizes) != layer_count:
         sizes = list(filter(None, sizes))
@@ -258,7 +271,7 @@ def _estimate_top_bytes(history: Sequence[Json], layer_count: int, top_count: in
 
 
 def _skip_cached_steps(lines: Iterable[str]) -> Iterator[str]:
-    """The classic builder's output without its ids, and without the steps that did no work."""
+    """Yield the classic builder's output without image ids, and without the steps that were cached."""
     step = ""
     for line in lines:
         if step and not line.startswith(_CACHED):
@@ -284,8 +297,8 @@ def check_sources(recipe: Recipe) -> None:
 def _find_host() -> str:
     if (host := os.environ.get("DOCKER_HOST")) and not os.environ.get("DOCKER_CONTEXT"):
         return host
-    ended = _run("context", "inspect", "--format={{.Endpoints.docker.Host}}")
-    return "" if ended.returncode else ended.stdout.strip()
+    result = _run("context", "inspect", "--format={{.Endpoints.docker.Host}}")
+    return "" if result.returncode else result.stdout.strip()
 
 
 def _start_buildx_probe() -> "subprocess.Popen[bytes]":
@@ -304,14 +317,14 @@ def _run(*arguments: str) -> "subprocess.CompletedProcess[str]":
     )
 
 
-def _output(*arguments: str) -> str:
-    ended = _run(*arguments)
-    if ended.returncode:
-        raise _failure(arguments[0], ended.stderr)
-    return ended.stdout
+def _run_checked(*arguments: str) -> str:
+    result = _run(*arguments)
+    if result.returncode:
+        raise _make_error(arguments[0], result.stderr)
+    return result.stdout
 
 
-def _failure(verb: str, errors: str) -> PreconditionError:
+def _make_error(verb: str, errors: str) -> PreconditionError:
     return PreconditionError(
         f"`docker {verb}` failed on this machine, which builds the images: {one_line(errors.strip())}"
     )

@@ -1,4 +1,4 @@
-"""Which layers of a stack's images the manager has."""
+"""Tracks which layers of a stack's images the manager already has."""
 
 import time
 from collections.abc import Sequence
@@ -7,28 +7,30 @@ from swarmd.client.http import ApiError, Client, path
 from swarmd.engine.built import count_known
 from swarmd.errors import ErrorCode, PreconditionError
 
-#: A build from the cache takes less.  During a longer one, the manager may prune, or be replaced.
+#: How long an answer is reused.  A fully cached build takes less time.  During a longer build, the
+#: manager may prune images or be replaced.
 _MAX_AGE_S = 1.0
 
 
 class KnownLayers:
-    """Reuses a recent answer, because the manager's engine lists all its images for each.
+    """Caches the manager's list of layers, because its engine lists all images to produce it.
 
-    It asks at once, so that a refusal comes before the build.  Raises SwarmError.
+    The constructor fetches the list at once, so that a refusal comes before the build.  Raises
+    SwarmError.
     """
 
     def __init__(self, client: Client, stack: str) -> None:
         self._client = client
         self._target = path("swarmd", "stacks", stack, "layers")
         self._chains: set[str] = set()
-        #: a manager before 0.5 reads only gzip
+        #: Whether the manager accepts zstd.  A manager before 0.5 reads only gzip.
         self.reads_zstd = False
         self._fetched_at = 0.0
         self._is_outdated = False
         self._fetch()
 
     def count(self, layers: Sequence[str]) -> int:
-        """How many of the lowest layers the manager has.  The caller is to send the others."""
+        """Return how many of the lowest layers the manager has.  The caller must send the others."""
         if self._is_outdated or time.perf_counter() - self._fetched_at > _MAX_AGE_S:
             self._fetch()
         known = count_known(layers, self._chains)

@@ -5,11 +5,11 @@ from collections.abc import Iterable
 from swarmd.compose import api
 from swarmd.engine.archive import platform_of
 
-_NAMED = 3
+_MAX_NAMES_SHOWN = 3
 
 
 def node_platforms(nodes: Iterable[api.Node]) -> dict[str, list[str]]:
-    """The host names of the nodes that may get tasks, by their platform."""
+    """Return the host names of the nodes that may get tasks, by their platform."""
     found: dict[str, list[str]] = {}
     described = [
         node for node in nodes if node["Description"].get("Platform", {}).get("Architecture")
@@ -22,26 +22,37 @@ def node_platforms(nodes: Iterable[api.Node]) -> dict[str, list[str]]:
 
 
 def architecture_of(platform: str) -> str:
-    """`linux/arm64/v8` → `arm64`, also from `linux/aarch64`; empty if it is not for Linux."""
+    """Return a platform's architecture, or an empty string if the platform is not Linux.
+
+    For example, both `linux/arm64/v8` and `linux/aarch64` give `arm64`.
+    """
     system, _, rest = platform.partition("/")
     return platform_of(rest.partition("/")[0]).split("/")[1] if system == "linux" else ""
 
 
 def chosen(asked: str, nodes: dict[str, list[str]]) -> str:
-    """The platform to build for; `asked` is the file's, if any.  Raises ValueError."""
-    listed = " and ".join(f"{platform} ({_some(nodes[platform])})" for platform in sorted(nodes))
+    """Choose the platform to build for.  Raises ValueError.
+
+    `asked` is the platform in the Compose file, if any, and `nodes` is the result of
+    `node_platforms`.
+    """
+    listed = " and ".join(
+        f"{platform} ({_abbreviate_names(nodes[platform])})" for platform in sorted(nodes)
+    )
     if not nodes:
         raise ValueError("no node has reported its architecture yet: try again in a moment")
     if asked and architecture_of(asked) not in map(architecture_of, nodes):
         raise ValueError(f"no node runs {asked}, the nodes are {listed}: change the platform")
     if not asked and len(nodes) > 1:
-        most = max(sorted(nodes), key=lambda platform: len(nodes[platform]))
+        most_common = max(sorted(nodes), key=lambda platform: len(nodes[platform]))
         raise ValueError(
             f"the nodes are {listed}, and a built image has one platform: give the service a key "
-            f"such as `platform: {most}`, and it runs only on those nodes"
+            f"such as `platform: {most_common}`, and it runs only on those nodes"
         )
     return asked or next(iter(nodes))
 
 
-def _some(names: list[str]) -> str:
-    return ", ".join(sorted(names)[:_NAMED]) + (", …" if names[_NAMED:] else "")
+def _abbreviate_names(names: list[str]) -> str:
+    return ", ".join(sorted(names)[:_MAX_NAMES_SHOWN]) + (
+        ", …" if len(names) > _MAX_NAMES_SHOWN else ""
+    )

@@ -50,7 +50,7 @@ def fetch_layers(
     cleanup.enter_context(receiver.serve())
     _check_loopback(host, receiver)
     engine.post(f"/images/{image_id}/tag", query={"repo": receiver.repository, "tag": _TAG})
-    # Not at once: the engine is slow to answer while it cancels the push.
+    # The tag is removed later, because the engine is slow to answer while it cancels the push.
     cleanup.callback(_remove_tag, engine, f"{receiver.repository}:{_TAG}", warn)
     error = _push(engine, receiver)
     if receiver.has_manifest and not receiver.is_complete:
@@ -62,7 +62,10 @@ def fetch_layers(
 
 
 def _check_loopback(host: str, receiver: Receiver) -> None:
-    """An engine with another loopback would push the image to whoever has the port there."""
+    """Check that the engine shares this process's loopback interface.
+
+    An engine with another loopback would push the image to whatever listens on the port there.
+    """
     with contextlib.suppress(SwarmError, OSError):  # there is no such image
         Client(host, _PROBE_TIMEOUT_S).get(f"/distribution/{receiver.repository}:{_TAG}/json")
     if not receiver.is_reached:
@@ -72,7 +75,7 @@ def _check_loopback(host: str, receiver: Receiver) -> None:
 
 
 def _remove_stale_tags(engine: Client, warn: Callable[[str], None]) -> None:
-    """Remove the tags of commands that were killed.  A running one still has its tag's port."""
+    """Remove the tags of killed commands.  A running command still holds the port in its tag."""
     try:
         images = engine.list("/images/json", filters({"reference": [f"127.0.0.1:*/*:{_TAG}"]}))
     except (SwarmError, OSError) as error:
@@ -84,7 +87,10 @@ def _remove_stale_tags(engine: Client, warn: Callable[[str], None]) -> None:
 
 
 def _remove_tag(engine: Client, name: str, warn: Callable[[str], None]) -> None:
-    """It may be gone, or a container may use the image.  The next push tries again."""
+    """Remove a tag unless it is already gone, and warn if that fails.
+
+    A container may use the image, for example.  The next push tries again.
+    """
     try:
         engine.delete(f"/images/{name}", {"noprune": "1"})
     except (SwarmError, OSError) as error:

@@ -1,4 +1,4 @@
-"""As much of a registry as an engine needs to push layers to this process.
+"""A minimal registry, to which an engine pushes layers for this process.
 
 It listens on the loopback, which all local users share.  So it reads a body only for a repository
 with a random name, keeps only layers with the expected digests, and serves no content.
@@ -53,15 +53,15 @@ class Receiver(socketserver.ThreadingTCPServer):
         self._layer_count = len(layers)
         self._known = known
         self._wanted = frozenset(layers[known:])
-        #: the blobs that need not be sent; None before the manifest
+        #: The digests of the blobs that need not be sent.  It is None until the manifest arrives.
         self._present: set[str] | None = None
         self.secret = secrets.token_hex(16)
         self.repository = f"127.0.0.1:{self.server_address[1]}/{self.secret}"
-        #: uncompressed, by digest
+        #: The uncompressed layers that have arrived, by digest.
         self.files: dict[str, IO[bytes]] = {}
-        #: whether a request has named the repository
+        #: Whether any request has named the secret repository.
         self.is_reached = False
-        #: why such a request has failed
+        #: The error with which such a request failed, if any.
         self.error = ""
         #: called in another thread when the last wanted layer has arrived
         self.on_complete: Callable[[], None] = lambda: None
@@ -73,7 +73,7 @@ class Receiver(socketserver.ThreadingTCPServer):
 
     @property
     def has_manifest(self) -> bool:
-        """Whether another push would be asked for the missing layers."""
+        """Whether the manifest has arrived, so that another push would send the missing layers."""
         return self._present is not None
 
     @contextlib.contextmanager
@@ -120,9 +120,10 @@ class Receiver(socketserver.ThreadingTCPServer):
                     self.on_complete()
 
     def add_manifest(self, data: bytes) -> bool:
-        """Return whether the push may go on, which it may only after an attestation's manifest.
+        """Learn from a manifest which blobs are needed, and return whether the push may continue.
 
-        An engine would record a complete push among the image's names.  The classic store still
+        Only the manifest of an attestation is accepted.  That of the image is refused, because the
+        engine would record a completed push among the image's names.  The classic store still
         records this repository as a source of each layer that the receiver claims to have.
         """
         layers = msgspec.json.decode(data, type=_Manifest).layers
@@ -180,7 +181,8 @@ class _Handler(BaseHTTPRequestHandler):
                 self._respond(HTTPStatus.ACCEPTED, {**upload, "Range": f"0-{size - 1}"})
             case "PUT", ["blobs", "uploads", _]:
                 self._receive_blob()
-                self.server.commit_blob(digest := parse_qs(query)["digest"][0])
+                digest = parse_qs(query)["digest"][0]
+                self.server.commit_blob(digest)
                 self._respond(HTTPStatus.CREATED, {"Docker-Content-Digest": digest})
             case "PUT", ["manifests", _]:
                 data = b"".join(self._read_body())
@@ -192,7 +194,7 @@ class _Handler(BaseHTTPRequestHandler):
                 self._respond(HTTPStatus.NOT_FOUND)
 
     def _receive_blob(self) -> int:
-        """Return the body's size.  An engine sends a whole blob in one request."""
+        """Receive a blob, and return its size.  An engine sends a whole blob in one request."""
         with tempfile.TemporaryFile(dir=choose_large_temp_dir()) as blob:
             blob.writelines(self._read_body())
             if size := blob.tell():

@@ -47,8 +47,8 @@ _FLAGS = {
     "cache_from": "--cache-from",
     "cache_to": "--cache-to",
 }
-#: The other keys of Compose, each with the values that ask for nothing.
-_IDLE_VALUES: Mapping[str, tuple[Json, ...]] = {
+#: The build keys that swarmd does not support, each with the values that have no effect.
+_NO_OP_VALUES: Mapping[str, tuple[Json, ...]] = {
     "entitlements": ([],),
     "isolation": ("", "default"),
     "privileged": (False, "false"),
@@ -57,7 +57,7 @@ _IDLE_VALUES: Mapping[str, tuple[Json, ...]] = {
     "tags": ([],),
     "ulimits": ({},),
 }
-_OF_BUILDX = ("additional_contexts", "cache_to", "secrets", "ssh")
+_BUILDX_KEYS = ("additional_contexts", "cache_to", "secrets", "ssh")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -70,15 +70,16 @@ class Recipe:
     #: an absolute path, or a URL
     context: str
     flags: tuple[str, ...] = field(repr=False)
-    #: a Dockerfile for the standard input; empty if the flags name one
+    #: The text of an inline Dockerfile, which goes to standard input, or else empty.
     dockerfile: str
-    #: the Dockerfile's path; "-" for `dockerfile`, and empty for the builder's default
+    #: The Dockerfile's path.  It is "-" for an inline Dockerfile, and empty for the builder's
+    #: default.
     file: str
-    #: for `docker`, with the values of secrets
+    #: The environment variables that pass the values of secrets to `docker`.
     variables: Mapping[str, str] = field(repr=False)
-    #: the stack's secrets that it reads
+    #: The names of the stack's secrets that the build reads.
     secrets: tuple[str, ...]
-    #: its keys that the builder without buildx does not have
+    #: The keys of the build that need buildx.
     of_buildx: tuple[str, ...]
 
     @property
@@ -88,17 +89,20 @@ class Recipe:
 
 
 def recipes(loaded: Loaded, folder: str, nodes: dict[str, list[str]]) -> list[Recipe]:
-    """One for each service with `build`.  `nodes` is `node_platforms`.  Raises ComposeError."""
+    """Return a recipe for each service that has `build`.  Raises ComposeError.
+
+    `nodes` is the result of `node_platforms`.
+    """
     services = cast("Mapping[str, Mapping[str, Json]]", loaded.written["services"])
     return [
-        _Reading(loaded, folder, name, service).recipe(nodes)
+        _RecipeReader(loaded, folder, name, service).recipe(nodes)
         for name, service in services.items()
         if "build" in service
     ]
 
 
-class _Reading:
-    """Reads one service."""
+class _RecipeReader:
+    """Reads the `build` of one service."""
 
     def __init__(self, loaded: Loaded, folder: str, name: str, service: Mapping[str, Json]) -> None:
         self._loaded = loaded
@@ -108,7 +112,7 @@ class _Reading:
         self._at = at = loaded.place("services", name, "build")
         written = shapes.mapped(service["build"], at, "must be a string or mapping")
         given = {
-            key: value for key, value in written.items() if value not in _IDLE_VALUES.get(key, ())
+            key: value for key, value in written.items() if value not in _NO_OP_VALUES.get(key, ())
         }
         for key in given:
             if key not in _KEYS and not key.startswith("x-"):
@@ -124,14 +128,14 @@ class _Reading:
     def recipe(self, nodes: dict[str, list[str]]) -> Recipe:
         build = self._build
         try:
-            platform = chosen(self._platform(), nodes)
-            context = self._path(build.get("context", "."))
-            file = self._file(context)
+            platform = chosen(self._read_platform(), nodes)
+            context = self._resolve_path(build.get("context", "."))
+            file = self._resolve_dockerfile(context)
             flags = (
                 f"--platform={platform}",
                 *([f"--file={file}"] if file else ()),
-                *self._flags(),
-                *self._inputs(),
+                *self._list_flags(),
+                *self._list_input_flags(),
             )
         except ValueError as error:
             raise self._at.refusal(str(error)) from error
@@ -145,25 +149,25 @@ class _Reading:
             file=file,
             variables=self._variables,
             secrets=tuple(secret["source"] for secret in build.get("secrets", ())),
-            of_buildx=tuple(key for key in _OF_BUILDX if key in build),
+            of_buildx=tuple(key for key in _BUILDX_KEYS if key in build),
         )
 
-    def _platform(self) -> str:
+    def _read_platform(self) -> str:
         listed = self._build.get("platforms", [])
         if asked := self._service.get("platform"):
             return str(asked)
-        if listed[1:]:
+        if len(listed) > 1:
             raise ValueError(
                 "a built image has one platform: choose it with the service's `platform`"
             )
         return str(listed[0]) if listed else ""
 
-    def _path(self, text: str) -> str:
+    def _resolve_path(self, text: str) -> str:
         if is_remote(text):
             return text
         return absolute(text, folder=self._folder, environment=self._loaded.environment)
 
-    def _file(self, context: str) -> str:
+    def _resolve_dockerfile(self, context: str) -> str:
         name: str = self._build.get("dockerfile", "")
         if "dockerfile_inline" in self._build:
             if name:
@@ -171,7 +175,7 @@ class _Reading:
             return "-"
         return posixpath.join(context, name) if name and not is_remote(context) else name
 
-    def _flags(self) -> Iterator[str]:
+    def _list_flags(self) -> Iterator[str]:
         build = self._build
         for key, flag in _FLAGS.items():
             values = build.get(key, [])
@@ -180,27 +184,28 @@ class _Reading:
         yield from (f"--{key.replace('_', '-')}" for key in ("no_cache", "pull") if key in build)
         yield from (f"--label={name}={text}" for name, text in build.get("labels", {}).items())
         for name, given in build.get("args", {}).items():
-            if (text := self._loaded.environment.get(name) if given is None else given) is not None:
+            text = self._loaded.environment.get(name) if given is None else given
+            if text is not None:
                 yield f"--build-arg={name}={text}"
 
-    def _inputs(self) -> Iterator[str]:
-        """What the build reads beside its context."""
+    def _list_input_flags(self) -> Iterator[str]:
+        """Yield the flags for what the build reads besides its context."""
         for name, place in self._build.get("additional_contexts", {}).items():
             if place.startswith("service:"):
                 raise ValueError(
                     f"the context {name} is another service's image: make it a stage of the Dockerfile"
                 )
-            yield f"--build-context={name}={self._path(place)}"
+            yield f"--build-context={name}={self._resolve_path(place)}"
         for name, key in self._build.get("ssh", {}).items():
-            yield f"--ssh={name}={self._path(key)}" if key else f"--ssh={name}"
+            yield f"--ssh={name}={self._resolve_path(key)}" if key else f"--ssh={name}"
         for reference in self._build.get("secrets", ()):
             line = io.StringIO()
             name = reference.get("source", "")
-            fields = [f"id={reference.get('target', name)}", self._source(name)]
+            fields = [f"id={reference.get('target', name)}", self._make_secret_source(name)]
             csv.writer(line, lineterminator="").writerow(fields)
             yield f"--secret={line.getvalue()}"
 
-    def _source(self, name: str) -> str:
+    def _make_secret_source(self, name: str) -> str:
         secret = cast("Mapping[str, str]", self._loaded.written["secrets"].get(name, {}))
         if "file" in secret:
             return f"src={secret['file']}"

@@ -47,13 +47,15 @@ def build_and_ship(  # noqa: PLR0913 - the keywords are optional
     on_built: Callable[[str, Json], None] = lambda _name, _image: None,
     copies: PendingCopies | None = None,
 ) -> Loaded:
-    """The stack with the name of a shipped image in each service that has `build`.
+    """Build and ship the images, and return the stack with their names in its services.
 
-    `folder` is the first file's, absolute.  `say` gets progress, and warnings.  With `is_quiet` the
-    builder prints only its errors.  No service changes, and nothing is shipped unless all builds
-    succeed.  `on_built` gets each new name, with what `docker image inspect` says.  With `copies`,
-    the spare copies are left to it, so that they delay no task.  The `nodes` are fetched unless they
-    are given.  Raises SwarmError.
+    No service changes, and nothing is shipped unless all builds succeed.  Raises SwarmError.
+
+    `folder` is the absolute path of the first file's folder.  `say` has the callbacks for progress
+    and for warnings.  With `is_quiet`, the builder prints only its errors.  The `nodes` are fetched
+    unless they are given.  `on_built` is called with each new image name and the image's `docker
+    image inspect`.  If `copies` is given, it makes the spare copies later, so that they delay no
+    task.
     """
     if not any("build" in service for service in loaded.written["services"].values()):
         return loaded
@@ -69,7 +71,7 @@ def build_and_ship(  # noqa: PLR0913 - the keywords are optional
         wanted.sort(key=lambda recipe: order.index(recipe.service))
     built = {}
     with shipper.cleanup:
-        # This process is idle while the builder works.
+        # Import the slow `push` module now, because this process is idle while the builder works.
         shipper.cleanup.enter_context(run_in_background(_import_push))
         for recipe in wanted:
             built[recipe.service] = shipper.build(recipe, is_quiet=is_quiet)
@@ -77,8 +79,8 @@ def build_and_ship(  # noqa: PLR0913 - the keywords are optional
                 local_name := _name_as_compose(loaded, stack, recipe.service)
             ):
                 shipper.tag(built[recipe.service], local_name)
-        # Not before the builds, which may use the images of those tags as their cache.
-        # Deleting large images takes long, and the next build goes on with them.
+        # Stale tags are removed only after the builds, which may use their images as a cache.
+        # Deleting large images takes long, so it runs in the background during the upload.
         with run_in_background(shipper.remove_stale_tags):
             names = {
                 service: shipper.ship(service, image, copies) for service, image in built.items()
@@ -99,19 +101,30 @@ def _now() -> float:
 
 
 def _name_as_compose(loaded: Loaded, stack: str, service: str) -> str:
-    """The tag by which a later build finds the service's image; empty if it can have none."""
+    """Return the tag that Compose would give the service's image, or "" if it can have none.
+
+    A later build finds the image by this tag.
+    """
     name = loaded.written["services"][service].get("image") or f"{stack}-{service}".lower()
     return name if is_image(name) and is_mutable(name) else ""
 
 
 def with_images(loaded: Loaded, names: Mapping[str, str], build_secrets: Sequence[str]) -> Loaded:
-    """The stack with these images, and without the secrets that only builds read.
+    """Return the stack with these images, and without the secrets that only builds read.
 
-    A service without `build` gets one too, if it has the same `image` as a service with it.
+    A service without `build` also gets a built image if its `image` is that of a service with
+    `build`.
     """
     services = cast("Mapping[str, Mapping[str, Any]]", loaded.model["services"])
-    by_tag = {_tag(services[key]): name for key, name in names.items() if _tag(services[key])}
-    images = {key: names.get(key) or by_tag.get(_tag(service)) for key, service in services.items()}
+    by_tag = {
+        _normalize_tag(services[key]): name
+        for key, name in names.items()
+        if _normalize_tag(services[key])
+    }
+    images = {
+        key: names.get(key) or by_tag.get(_normalize_tag(service))
+        for key, service in services.items()
+    }
     used = {
         secret["source"] for service in services.values() for secret in service.get("secrets", ())
     }
@@ -132,7 +145,7 @@ def with_images(loaded: Loaded, names: Mapping[str, str], build_secrets: Sequenc
     return replace(loaded, model=cast("Model", model), notes=notes)
 
 
-def _tag(service: Mapping[str, Any]) -> str:
+def _normalize_tag(service: Mapping[str, Any]) -> str:
     return str(service.get("image", "")).removesuffix(":latest")
 
 
@@ -154,12 +167,12 @@ class _Shipper:
         self.cleanup = contextlib.ExitStack()
 
     def build(self, recipe: Recipe, *, is_quiet: bool) -> Json:
-        """What `docker image inspect` says of the image."""
+        """Build one image, and return its `docker image inspect`."""
         architecture = architecture_of(recipe.platform)
-        aside = ""
+        platform_note = ""
         if not self.docker.seems_native(architecture):
-            aside = f" for {recipe.platform}, on an engine for {self.docker.architecture}"
-        self._progress(f"Building {recipe.service}{aside}")
+            platform_note = f" for {recipe.platform}, on an engine for {self.docker.architecture}"
+        self._progress(f"Building {recipe.service}{platform_note}")
         repository = built_name(self._stack, recipe.service, "", "").partition(":")[0]
         tag = tags.PREFIX + repository.removeprefix(BUILT)
         # Another command may build the same service on this engine meanwhile, and take that tag.
@@ -168,7 +181,9 @@ class _Shipper:
         former_id = self.docker.find_id(tag)
         image = self.docker.build(recipe, own_tag, is_quiet=is_quiet)
         if image is None:
-            advice = f". A build for {recipe.platform} may need buildx and QEMU" if aside else ""
+            advice = (
+                f". A build for {recipe.platform} may need buildx and QEMU" if platform_note else ""
+            )
             raise recipe.at.refusal(
                 f"it failed, so nothing was deployed: see the lines above{advice}"
             )
@@ -196,7 +211,7 @@ class _Shipper:
             self.docker.remove_if_dangling(image_id)
 
     def ship(self, service: str, image: Json, copies: PendingCopies | None) -> str:
-        """The image's name in the swarm."""
+        """Upload the layers that the manager lacks, and return the image's name in the swarm."""
         config = config_of(image)
         name = built_name(self._stack, service, image["Architecture"], digest_of(config))
         layers = layers_of(config)
@@ -207,19 +222,19 @@ class _Shipper:
                 self._progress(f"Shipping {service}: {len(layers) - known} of {len(layers)} layers")
             if copies:
                 query["only"] = "load"
-            size, kept = self._upload(query, config, image, known)
+            size, answer = self._upload(query, config, image, known)
         except (SwarmError, OSError) as error:
             raise PreconditionError(
                 f"failed to ship the image of {service}, so nothing was deployed: {error}"
             ) from error
-        sent = f"{len(layers) - known} of {len(layers)} layers, {_size(size)}"
-        where = f"kept on {', '.join(kept['Nodes'])}" if kept["Nodes"] else "not copied yet"
-        if copies and kept.get("NeedsCopies"):  # a manager before 0.4 has made them
+        sent = f"{len(layers) - known} of {len(layers)} layers, {_format_size(size)}"
+        where = f"kept on {', '.join(answer['Nodes'])}" if answer["Nodes"] else "not copied yet"
+        if copies and answer.get("NeedsCopies"):  # a manager before 0.4 has made them
             copies.add(service, name)
             where = "copies follow" if layers[known:] else ""
-        told = filter(None, (sent if layers[known:] else "no new layer", where))
-        self._progress(one_line(f"Shipped {service}: {', '.join(told)}"))
-        warn_of_missing_copies(service, kept, self._warn)
+        details = filter(None, (sent if layers[known:] else "no new layer", where))
+        self._progress(one_line(f"Shipped {service}: {', '.join(details)}"))
+        warn_of_missing_copies(service, answer, self._warn)
         return name
 
     def _fetch_layers(
@@ -247,7 +262,7 @@ class _Shipper:
     def _upload(
         self, query: Mapping[str, str], config: bytes, image: Json, known: int
     ) -> tuple[int, Json]:
-        """The bytes that were sent, and the answer."""
+        """Upload the image, and return the number of bytes sent and the manager's answer."""
         is_zstd = self._known.reads_zstd
         with (
             tempfile.TemporaryDirectory(prefix="swarmd-", dir=choose_large_temp_dir()) as folder,
@@ -265,7 +280,8 @@ class _Shipper:
             with (
                 file.open("wb") as target,
                 report_progress(
-                    self._progress, lambda: f"compressing, {_size(file.stat().st_size)} so far"
+                    self._progress,
+                    lambda: f"compressing, {_format_size(file.stat().st_size)} so far",
                 ),
             ):
                 if layers is None:
@@ -314,11 +330,11 @@ class _Shipper:
 
 def _describe_upload(sent: int, size: int | None) -> str:
     if size is None:
-        return f"sent {_size(sent)}"
+        return f"sent {_format_size(sent)}"
     if sent < size:
-        return f"sent {_size(sent)} of {_size(size)}"
-    return f"sent {_size(size)}; the nodes are loading it"
+        return f"sent {_format_size(sent)} of {_format_size(size)}"
+    return f"sent {_format_size(size)}; the nodes are loading it"
 
 
-def _size(count: int) -> str:
+def _format_size(count: int) -> str:
     return f"{count / 1e6:.1f} MB" if count >= 1e6 else f"{count / 1e3:.1f} kB"

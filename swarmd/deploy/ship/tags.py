@@ -1,7 +1,7 @@
-"""The temporary tag of a build, which no other command on the same engine can take.
+"""Manages the temporary tag of a build, which no other command on the same engine can take.
 
-Its name holds its time.  A process id would not tell whether its command still runs, because
-machines and containers may share an engine.
+The tag contains its creation time, which tells when it is stale.  A process id would not tell
+whether the command still runs, because several machines and containers may share an engine.
 """
 
 import re
@@ -13,13 +13,13 @@ from swarmd.errors import SwarmError
 from swarmd.lib.printable import one_line
 
 PREFIX = "swarmd-build/"
-#: Far more than a build and its upload take, or than clocks differ.
+#: This is far longer than a build and its upload take, and than any difference between clocks.
 _STALE_AFTER_S = 24 * 3600
 _TEMPORARY = re.compile(rf"{PREFIX}[^:]+:tmp-(?P<time>[0-9]+)-[0-9a-f]{{16}}")
 
 
 def make_temporary_tag(repository: str, now: float) -> str:
-    """A new name in the repository.  `now` is Unix time."""
+    """Return a new name in the repository.  `now` is Unix time."""
     return f"{repository}:tmp-{int(now)}-{secrets.token_hex(8)}"
 
 
@@ -32,7 +32,7 @@ def remove_temporary_tag(docker: Docker, name: str, warn: Callable[[str], None])
 
 
 def describe_left_tag(name: str, error: Exception) -> str:
-    """The warning that a tag could not be removed."""
+    """Return the warning that a tag could not be removed."""
     return one_line(f"The temporary tag {name} may be left: {error}")
 
 

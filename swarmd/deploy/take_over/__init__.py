@@ -5,4 +5,8 @@ hand_back  shows the leader's plan for the way back, and asks for it
 _watch     follows the leader's work on either
 
 `planner` finds the installation, and plans its take-over.
+
+Compose's containers and the swarm's tasks must never both write to the data.  So one side is
+stopped before the last changes are copied and the other side starts.  After a failed take-over,
+Compose is started again only if no task may have written.
 """

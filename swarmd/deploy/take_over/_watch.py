@@ -16,7 +16,7 @@ _POLL_INTERVAL_S = 0.2
 
 
 class Watch:
-    """One client's view of a stack's handover.  `texts` announce its stages."""
+    """Polls a stack's handover, and prints the line in `texts` for each stage that it reaches."""
 
     def __init__(
         self, client: Client, stack: str, messages: Messages, texts: Mapping[Stage, str]
@@ -26,11 +26,14 @@ class Watch:
         self._texts = texts
         self.path = path("swarmd", "stacks", stack, "handover")
         self._shown = {""}
-        #: that a take-over has deployed
+        #: The revision that a take-over has deployed, if any.
         self.revision: Json | None = None
 
     def wait(self, answer: object, revert_timeout_s: float) -> Report:
-        """Return the handover of this answer once it has ended, or its way back takes too long."""
+        """Wait for the handover that `answer` describes to end, and return its last report.
+
+        Stop waiting early if the handover has been reverting for longer than `revert_timeout_s`.
+        """
         run = msgspec.convert(answer, Report).run
         deadline = Deadline(revert_timeout_s)
         advice = "The leader goes on without this command: see `swarmd status`"
@@ -51,7 +54,10 @@ class Watch:
         return report
 
     def cancel(self) -> object:
-        """Ask the leader to give it up.  Returns an answer for `wait`; None if none is under way."""
+        """Ask the leader to cancel the handover.
+
+        Return an answer to pass to `wait`, or None if no handover is under way.
+        """
         found = self._client.find(self.path)
         if found is None or Stage(found["Stage"]).has_ended:
             return None

@@ -11,9 +11,10 @@ from swarmd.lib.printable import one_line
 from swarmd.model.features import HANDOVER_LEVEL
 from swarmd.model.storage.handover import Report, Stage
 
-#: The tasks start again at once.  Only the removal of the copies needs the node.
+#: How long to wait for a revert.  The tasks start again at once, and only the removal of the copies
+#: needs the node.
 _REVERT_TIMEOUT_S = 10.0
-_TEXTS = {
+_STAGE_TEXTS = {
     Stage.COPYING: "Copying the data while the tasks run",
     Stage.STOPPING: "Stopping the tasks",
     Stage.SWITCHING: "Copying the last changes",
@@ -28,9 +29,10 @@ def hand_back(
     messages: Messages,
     confirm: Callable[[Sequence[str], str], None],
 ) -> None:
-    """Return once Compose runs the project.
+    """Hand the project back, and return once Compose runs it.
 
-    `confirm` gets the risks and the way round them, and raises unless the user accepts them.
+    `confirm` is called with the risks and an alternative that avoids them.  It must raise unless
+    the user accepts the risks.
     """
     if client.is_limited():
         raise NotPermittedError(
@@ -39,7 +41,7 @@ def hand_back(
     if (client.find("/swarmd/versions") or {}).get("FeatureLevel", 0) < HANDOVER_LEVEL:
         raise PreconditionError("a hand-back needs swarmd 0.5: upgrade all managers")
     target = path("swarmd", "stacks", stack, "hand-back")
-    watch = Watch(client, stack, messages, _TEXTS)
+    watch = Watch(client, stack, messages, _STAGE_TEXTS)
     last = fetch_project(client, stack).handover
     questions = []
     is_under_way = last and not (last.stage.has_ended or last.is_take_over)
@@ -58,11 +60,11 @@ def hand_back(
         report = watch.wait(answer, _REVERT_TIMEOUT_S)
     except KeyboardInterrupt:
         if answer := watch.cancel():
-            messages.warn(_describe(stack, watch.wait(answer, _REVERT_TIMEOUT_S)))
+            messages.warn(_describe_outcome(stack, watch.wait(answer, _REVERT_TIMEOUT_S)))
         raise
     if report.error:
-        raise PreconditionError(_describe(stack, report))
-    messages.progress(_describe(stack, report))
+        raise PreconditionError(_describe_outcome(stack, report))
+    messages.progress(_describe_outcome(stack, report))
     if any(kept.startswith("/") for kept in report.kept):
         messages.progress("Keep the folders that were set aside out of commits and builds.")
     messages.progress(
@@ -71,7 +73,7 @@ def hand_back(
     )
 
 
-def _describe(stack: str, report: Report) -> str:
+def _describe_outcome(stack: str, report: Report) -> str:
     if report.stage is not Stage.DONE:
         text = f"the hand-back to {report.host} has not happened: {report.error}. The swarm keeps the project and its data, so you can try again."
     elif report.error:

@@ -27,7 +27,7 @@ from swarmd.model.task import UNPLACED_STATES, TaskState
 
 _POLL_INTERVAL_S = 0.5
 _PROGRESS_INTERVAL_S = 5.0
-#: The longest wait for a step that copies and stops nothing of Compose's.
+#: The timeout for a step that neither copies data nor stops Compose's containers.
 _STEP_TIMEOUT_S = 180.0
 
 
@@ -59,7 +59,7 @@ class Switch:
         self._origin = plan.origin
         self._order = plan.make_order()
         self._status = Status(phase=Phase.NONE)
-        #: whether the leader gives the orders.  One before 0.5 leaves that to the client
+        #: Whether the leader sends the node's orders.  Before 0.5, it leaves that to the client.
         self.is_led = plan.is_led and not plan.is_resumed
         self._node_query = {"node": plan.origin.node_id}
         self._texts = {
@@ -68,8 +68,9 @@ class Switch:
             Stage.REVERTING: "Going back to Compose",
         }
         self._watch = Watch(client, plan.origin.stack, messages, self._texts)
-        #: whether the leader may be at work, and its first answer
-        self._is_with_leader = False
+        #: Whether the leader may be working on the take-over.
+        self._may_leader_be_working = False
+        #: The leader's answer to the request that started the take-over.
         self._answer: object = None
         self._stack_filter = filters({"label": [f"{NAMESPACE_LABEL}={plan.origin.stack}"]})
 
@@ -87,15 +88,19 @@ class Switch:
         if not self.is_led:
             self._hand_over()
             sent = commit.send(write, self._messages)
-        elif led := self._run_on_leader(commit, write, data):
-            return led
+        elif deployment := self._run_on_leader(commit, write, data):
+            return deployment
         else:
             sent = commit.send_in_parts(write, self._messages)
         self.mark_deployed()
         return sent
 
     def _run_on_leader(self, commit: Commit, write: Write, data: DataPlan) -> Deployment | None:
-        """Returns None if the writes are left to do, because they are too many for one."""
+        """Have the leader carry out the take-over, and return the deployment.
+
+        Return None if the writes are too large for one request.  The caller must then make them
+        itself.
+        """
         planned = PlannedClient(commit.host, self._plan.networks)
         warnings = list[str]()
         service_ids = write(
@@ -105,14 +110,14 @@ class Switch:
         deployment = {**commit.build_body(planned, warnings), "Premises": None}
         sender = DeploymentClient(commit.host, commit.terms)
         is_whole = True
-        self._is_with_leader = True
+        self._may_leader_be_working = True
         try:
             self._answer = sender.post(
                 self._watch.path, {**body, "Deployment": deployment}, self._node_query
             )
         except ApiError as error:
             if error.code is not ErrorCode.TOO_LARGE:
-                self._is_with_leader = is_outage(error)
+                self._may_leader_be_working = is_outage(error)
                 raise
             self._messages.warn(TOO_LARGE_WARNING)
             self._answer = self._client.post(self._watch.path, body, self._node_query)
@@ -134,7 +139,7 @@ class Switch:
         else:
             phase = Phase(report.stage)
         self._status = Status(phase=phase, kept=report.kept, revert_error=report.revert_error)
-        self._is_with_leader = False
+        self._may_leader_be_working = False
         return report
 
     @contextlib.contextmanager
@@ -207,7 +212,7 @@ class Switch:
     def _recover(self) -> str:
         """Restore Compose's installation if that loses no data, and describe the outcome."""
         try:
-            if self._is_with_leader:
+            if self._may_leader_be_working:
                 self._answer = self._watch.cancel() or self._answer
                 if self._answer is None:  # an order to revert could meet a completed take-over
                     return "No data is lost. `swarmd stack ls` shows whether the swarm has the project."
@@ -240,7 +245,10 @@ class Switch:
         return f"Compose's installation on {host} is as it was."
 
     def _revert(self, *, was_committed: bool) -> None:
-        """The leader is told too, or a rollback would start the failed stack without its data."""
+        """Have the node go back to Compose, and tell the leader if the data was already handed over.
+
+        Otherwise a rollback would start the failed stack without its data.
+        """
         self._advance_to(Phase.REVERTED)
         if was_committed and self._answer:
             target = path("swarmd", "stacks", self._origin.stack, "handover", "release")
@@ -254,7 +262,7 @@ class Switch:
             return False
         # A task may start at any moment, and its removal would leave no trace of that.
         if not self._stop_tasks() or self._send_order(self._status.phase).has_started:
-            self._order_services("start")
+            self._post_to_services("start")
             return False
         quiet = SILENT._replace(warn=self._messages.warn)
         for kind in ("service", "network"):
@@ -266,7 +274,7 @@ class Switch:
 
     def _stop_tasks(self) -> bool:
         """Stop the stack's tasks, keeping their containers; return whether all ended in time."""
-        self._order_services("stop")
+        self._post_to_services("stop")
         answers = poll(
             self._list_tasks,
             interval_s=_POLL_INTERVAL_S,
@@ -277,7 +285,7 @@ class Switch:
     def _list_tasks(self) -> list[api.Task]:
         return cast("list[api.Task]", self._client.list("/tasks", self._stack_filter))
 
-    def _order_services(self, verb: str) -> None:
+    def _post_to_services(self, verb: str) -> None:
         for service in self._client.list("/services", self._stack_filter):
             self._client.post(path("swarmd", "services", service["ID"], verb))
 
