@@ -1,25 +1,33 @@
-"""Compose files to service specs.  Pure: text and answers of the API in, bodies for the API out.
+"""Converts Compose files to service specs.
+
+The package is pure: it takes texts and the API's answers, and returns request bodies for the API.
+Callers pass in the variables and the functions that read files, so equal inputs give equal specs.
+
+Its invariant is that a service never silently differs from what its file asks for.  `format.schema`
+lists every key, and one that would change a service is converted, reported in a note, or refused.
+Each value is read with its `Place`, so a note or an error names the file and the line.  The entry
+points are:
 
     load      (name, text)… → Loaded: one checked and merged model, and notes on what has no effect
     specs     Loaded, stack → StackSpecs: ServiceSpecs, NetworkCreates and the like in Docker's shape
     stack_plan  StackSpecs, what exists → the operations, in order
     render    Loaded → YAML, as `stack config` prints it
 
-Inside, in the order in which a file goes through them:
+A file passes through these modules, in this order:
 
     reading/       from the text of files to their merged values
     format/        every key, and the shapes of its value
     dialects/      the keys that Compose honours and `docker stack deploy` ignores
-    load           the whole way, for all files
-    model          the types of the outcome
+    load           runs the steps above for all files
+    model          the types of the loaded model
     selection      the services that `swarmd up` is asked for
     convert        the model to the API, with `containers`, `networks` and `payloads`
     generated      secrets whose data the swarm makes
     api            the types of the API's JSON
     project/       what `swarmd up` adds, so that a project behaves as under Compose
-    stack          the plan
+    stack          plans the API calls
 
-Beside that way:
+The other modules are:
 
     notes errors   messages for the user
     render         the model to YAML
@@ -29,8 +37,8 @@ Beside that way:
     fixed_options  changes that a network or a volume cannot take once it exists
     unstartable    paths with which no engine starts a container
 
-There are two dialects, and one way through.  Each `Document` knows whether it means what it means
-to `docker stack deploy` or to `docker compose`, and each step that differs asks it.
+There are two dialects, that of `docker stack deploy` and that of `docker compose`, and both pass
+through the same code.  Each `Document` knows its dialect, and each step that differs checks it.
 
 The CLI imports this on every `stack deploy`, so it imports PyYAML and the standard library only.
 """

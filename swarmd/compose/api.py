@@ -1,8 +1,8 @@
-"""The JSON of the daemon's API as types: Docker's objects, and swarmd's list of volumes.
+"""Types for the JSON of the daemon's API: Docker's objects, and swarmd's list of volumes.
 
-They have the keys that a deployment reads or changes.  The dicts have more, which are passed on.
-Docker leaves zero values out, so any key may be absent.  Nothing is checked at run time: a value
-is cast once, where it is fetched or where `convert` makes it.
+The types have only the keys that a deployment reads or changes.  The actual dicts have more keys,
+which are passed on.  Docker omits zero values, so any key may be absent.  Nothing is checked at run
+time: a value is cast once, where it is fetched or where `convert` builds it.
 """
 
 from typing import TypedDict
@@ -57,7 +57,7 @@ class Mount(TypedDict, total=False):
 
 
 class File(TypedDict, total=False):
-    """Where a container gets a secret or config."""
+    """The file as which a container sees a secret or config."""
 
     Name: str
     UID: str
@@ -66,7 +66,7 @@ class File(TypedDict, total=False):
 
 
 class Reference(TypedDict, total=False):
-    """The use of a secret or config."""
+    """A service's reference to a secret or config."""
 
     SecretName: str
     ConfigName: str
@@ -114,7 +114,7 @@ class RestartPolicy(TypedDict, total=False):
 
 
 class NetworkAttachment(TypedDict):
-    """A service's place in a network."""
+    """A service's attachment to a network."""
 
     #: the network's name or id
     Target: str
@@ -138,7 +138,7 @@ class Replicated(TypedDict, total=False):
 
 
 class Mode(TypedDict, total=False):
-    """Has one key: this, `Global`, `ReplicatedJob` or `GlobalJob`."""
+    """A service's mode, with one key: `Replicated`, `Global`, `ReplicatedJob` or `GlobalJob`."""
 
     Replicated: Replicated
 
@@ -157,7 +157,7 @@ class Port(TypedDict, total=False):
     TargetPort: int
     PublishedPort: int
     PublishMode: str
-    #: only in a client: a spec has the addresses in a label
+    #: This key exists only in the client.  A spec stores the addresses in a label.
     HostIP: str
 
 
@@ -168,7 +168,7 @@ class Endpoint(TypedDict, total=False):
 
 
 class ServiceSpec(TypedDict, total=False):
-    """What a service is to be."""
+    """The desired state of a service."""
 
     Name: str
     Labels: Labels
@@ -180,13 +180,13 @@ class ServiceSpec(TypedDict, total=False):
 
 
 class Version(TypedDict):
-    """What an update has to name."""
+    """An object's version, which an update must name."""
 
     Index: int
 
 
 class ServiceStatus(TypedDict):
-    """Listed only with `status=true`."""
+    """A service's task count, which is listed only with `status=true`."""
 
     RunningTasks: int
 
@@ -202,7 +202,7 @@ class Service(TypedDict, total=False):
 
 
 class Status(TypedDict, total=False):
-    """Of a task or a node."""
+    """The status of a task or a node."""
 
     State: str
     Err: str
@@ -280,7 +280,7 @@ class Network(TypedDict, total=False):
 
 
 class PayloadSpec(TypedDict, total=False):
-    """What a secret or config is to be."""
+    """The desired state of a secret or config."""
 
     Name: str
     Labels: Labels

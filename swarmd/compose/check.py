@@ -7,24 +7,27 @@ from swarmd.compose.load import Loaded
 from swarmd.compose.notes import Note, Severity
 from swarmd.compose.reading.reader import IN_DEPLOY, SECTIONS
 
-#: Keys of a service that another stands for afterwards.
+#: Maps the keys of a service that are merged into another key to that key.
 _MOVED = {
     **{key: ".".join(("deploy", *path)) for key, path in IN_DEPLOY.items()},
     "env_file": "environment",
     "label_file": "labels",
     "restart": "deploy.restart_policy",
 }
-#: Notes on a key that counts all the same.
-_TAKEN_ALL_THE_SAME = (Severity.CORRECTED, Severity.DOUBTFUL, Severity.DIFFERENT)
+#: The severities of the notes whose key still takes effect.
+_STILL_EFFECTIVE = (Severity.CORRECTED, Severity.DOUBTFUL, Severity.DIFFERENT)
 
 
 @dataclass(frozen=True, slots=True)
 class Part:
-    """The report on one service, network, volume, secret or config; or `file`, for other keys."""
+    """The report on one service, network, volume, secret or config.
+
+    A report with the title `file` has the notes that belong to none of them.
+    """
 
     title: str
     taken: tuple[str, ...]
-    #: key → the one that it is counted as
+    #: Maps each translated key to the key that it became.
     moved: Mapping[str, str]
     notes: tuple[Note, ...]
 
@@ -33,22 +36,22 @@ class Part:
         if self.taken:
             lines.append(f"  taken     {', '.join(self.taken)}")
         lines += [f"  moved     {key} → {to}" for key, to in self.moved.items()]
-        lines += [f"  {_kind(note):9} {_format_note(note)}" for note in self.notes]
+        lines += [f"  {_describe_kind(note):9} {_format_note(note)}" for note in self.notes]
         return "\n".join(lines)
 
 
 def checked(loaded: Loaded) -> list[Part]:
-    """A report for each part of the stack, in the order of the files."""
-    parts = list(_parts(loaded))
-    told = {note for part in parts for note in part.notes}
-    rest = tuple(note for note in loaded.notes if note not in told)
+    """Return a report for each part of the stack, in the order of the files."""
+    parts = list(_list_parts(loaded))
+    reported = {note for part in parts for note in part.notes}
+    rest = tuple(note for note in loaded.notes if note not in reported)
     return [*parts, Part("file", (), {}, rest)] if rest else parts
 
 
-def _parts(loaded: Loaded) -> Iterator[Part]:
+def _list_parts(loaded: Loaded) -> Iterator[Part]:
     notes: dict[tuple[str, str], list[Note]] = {}
     for note in loaded.notes:
-        for owner in _owners(note):
+        for owner in _list_owners(note):
             notes.setdefault(owner, []).append(note)
     for section in SECTIONS:
         found: dict[str, dict[str, None]] = {}
@@ -59,36 +62,40 @@ def _parts(loaded: Loaded) -> Iterator[Part]:
                     keys = entry if isinstance(entry, Mapping) else ()
                     found.setdefault(str(name), {}).update(dict.fromkeys(map(str, keys)))
         for name, keys in found.items():
-            yield _part(loaded, section, name, keys, tuple(notes.get((section, name), ())))
+            yield _make_part(loaded, section, name, keys, tuple(notes.get((section, name), ())))
 
 
-def _part(
+def _make_part(
     loaded: Loaded, section: str, name: str, keys: Mapping[str, None], notes: tuple[Note, ...]
 ) -> Part:
     is_service = section == "services"
-    above = "" if is_service else f"{section}.{name}."
+    key_prefix = "" if is_service else f"{section}.{name}."
     title = f"{section[:-1]} {name}"
     if name in loaded.left_out and is_service:
         return Part(title, (), {}, notes)
-    out = {
-        note.key.removeprefix(above) for note in notes if note.severity not in _TAKEN_ALL_THE_SAME
+    ignored = {
+        note.key.removeprefix(key_prefix) for note in notes if note.severity not in _STILL_EFFECTIVE
     }
-    moved = {key: _MOVED[key] for key in keys if is_service and key in _MOVED and key not in out}
+    moved = {
+        key: _MOVED[key] for key in keys if is_service and key in _MOVED and key not in ignored
+    }
     if is_service:
         moved |= loaded.moved.get(name, {})
-    return Part(title, tuple(key for key in keys if key not in out | moved.keys()), moved, notes)
+    return Part(
+        title, tuple(key for key in keys if key not in ignored | moved.keys()), moved, notes
+    )
 
 
-def _owners(note: Note) -> list[tuple[str, str]]:
-    """(section, name) of what the note may be about; a name can have dots."""
+def _list_owners(note: Note) -> list[tuple[str, str]]:
+    """Return each (section, name) that the note may be about.  A name can contain dots."""
     if note.service:
         return [("services", note.service)]
     section, *parts = note.key.split(".")
     return [(section, ".".join(parts[:count])) for count in range(1, len(parts))]
 
 
-def _kind(note: Note) -> str:
-    return "note" if note.severity in _TAKEN_ALL_THE_SAME else "left out"
+def _describe_kind(note: Note) -> str:
+    return "note" if note.severity in _STILL_EFFECTIVE else "left out"
 
 
 def _format_note(note: Note) -> str:

@@ -10,7 +10,8 @@ from swarmd.model.containers.capabilities import effective_capabilities
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.storage.per_slot import PER
 
-#: (type, option groups that it takes, whether its source must be given, may be, or must not)
+#: For each mount type, the option groups that it accepts, and whether it needs a source: True if
+#: the source is required, False if it is forbidden, and None if it is optional.
 _MOUNT_TYPES: Mapping[str, tuple[tuple[str, ...], bool | None]] = {
     "volume": (("volume",), None),
     "bind": (("bind",), True),
@@ -25,7 +26,7 @@ _OPTION_GROUPS = ("volume", "image", "tmpfs", "bind", "cluster")
 def container_spec(
     service: model.Service, volumes: Mapping[str, model.Volume], stack: str, at: Place
 ) -> dict[str, Json]:
-    """The ContainerSpec.  Raises ComposeError."""
+    """Build the service's ContainerSpec.  Raises ComposeError."""
     grace = service.get("stop_grace_period")
     cap_add, cap_drop = effective_capabilities(
         service.get("cap_add", []), service.get("cap_drop", [])
@@ -59,14 +60,18 @@ def container_spec(
         "Ulimits": _ulimits(service),
         "OomScoreAdj": service.get("oom_score_adj"),
     }
-    # Docker's stack command always sends Privileges, and so must whoever updates its stacks:
-    # their absence would be a change, and every task would be replaced.
+    # Docker's stack command always sends Privileges, so swarmd must too when it updates such a
+    # stack.
+    # Leaving them out would count as a change, and every task would be replaced.
     privileges: dict[str, Json] = {"CredentialSpec": _credentials(service, at / "credential_spec")}
     return {**given(spec), "Privileges": given(privileges)}
 
 
 def given(spec: Mapping[str, Json]) -> dict[str, Json]:
-    """The spec without what Go's `omitempty` leaves out; pointers to zero values stay."""
+    """Return the spec without the empty values that Go's `omitempty` would omit.
+
+    A field that is a pointer in Go keeps its zero value.
+    """
     return {
         key: value
         for key, value in spec.items()
@@ -74,12 +79,12 @@ def given(spec: Mapping[str, Json]) -> dict[str, Json]:
     }
 
 
-#: Fields in which zero was asked for and differs from nothing.
+#: The fields that are pointers in Go, so that an explicit zero differs from an absent value.
 _POINTERS = frozenset({"Init", "StopGracePeriod", "Delay", "MaxAttempts", "Window", "EnableIPv6"})
 
 
 def volume_name(stack: str, name: str, volume: model.Volume) -> str:
-    """What the engines call a volume of the files."""
+    """Return the name that the engines use for a volume of the files."""
     return volume.get("name") or f"{stack}_{name}"
 
 
@@ -96,9 +101,9 @@ def _environment(service: model.Service) -> list[str]:
 
 
 def _hosts(service: model.Service) -> list[str]:
-    """`name:address` → `address name`."""
-    cut = [line.partition(":") for line in service.get("extra_hosts", [])]
-    return [f"{address} {name}" for name, _, address in cut]
+    """Convert `extra_hosts` from `name:address` to the API's `address name`."""
+    entries = [line.partition(":") for line in service.get("extra_hosts", [])]
+    return [f"{address} {name}" for name, _, address in entries]
 
 
 def _dns(service: model.Service) -> Json:

@@ -42,29 +42,30 @@ _RESTART = re.compile(r"(no|always|unless-stopped|on-failure)(?::([0-9]{1,9}))?"
 class StackSpecs:
     """The API request bodies of a stack.
 
-    Services name their networks, secrets and configs in full; the latter lack their ids.
+    Services refer to networks, secrets and configs by full name.  The ids of the secrets and
+    configs are not filled in yet.
     """
 
     stack: str
-    #: by full name, in the order in which they start
+    #: The services by full name, in the order in which they start.
     services: Mapping[str, api.ServiceSpec]
-    #: by full name, sorted
+    #: The networks to create, sorted by full name.
     networks: Mapping[str, api.Network]
-    #: full name → where it is declared; these must exist before
+    #: Where each external network is declared, by full name.  These networks must already exist.
     external_networks: Mapping[str, Place]
     secrets: StackPayloads
     configs: StackPayloads
-    #: `service shop_web`, `network shop_front` and the like → where it is declared
+    #: Where each object is declared, by keys such as `service shop_web` or `network shop_front`.
     declared: Mapping[str, Place]
     #: full names of the services whose profiles are not active
     left_out: tuple[str, ...]
-    #: that of the files, absolute
+    #: The absolute path of the files' folder.
     folder: str = ""
-    #: the dialect of the files
+    #: Whether the files were read in Compose's dialect.
     is_compose: bool = False
 
     def locate_mounts(self, service: str) -> Place:
-        """Where the service's `volumes` are written, which need not be the last file that has it."""
+        """Return where the service's `volumes` are written, which need not be its last file."""
         return self.declared.get(
             f"mounts {service}", self.declared[f"service {service}"] / "volumes"
         )
@@ -73,7 +74,7 @@ class StackSpecs:
 def specs(loaded: Loaded, stack: str, *, read_data: ReadData) -> StackSpecs:
     """Convert the model to API specs; `read_data` reads the files of secrets and configs.
 
-    Raises ComposeError; InvalidArgumentError for the stack's name.
+    Raises ComposeError, or InvalidArgumentError if the stack's name is invalid.
     """
     if not stack.strip("\"' \t\r\n"):
         raise InvalidArgumentError(f'invalid stack name: "{stack}"')
@@ -101,9 +102,9 @@ def specs(loaded: Loaded, stack: str, *, read_data: ReadData) -> StackSpecs:
             },
             **{f"network {network.full_name}": network.at for network in networks},
             **{
-                f"{made.kind} {name}": at
-                for made in (secrets, configs)
-                for name, at in made.declared.items()
+                f"{payloads.kind} {name}": at
+                for payloads in (secrets, configs)
+                for name, at in payloads.declared.items()
             },
         },
         tuple(name_in(stack, name) for name in loaded.left_out),
@@ -113,7 +114,7 @@ def specs(loaded: Loaded, stack: str, *, read_data: ReadData) -> StackSpecs:
 
 
 def _check_names(loaded: Loaded, stack: str) -> None:
-    """The cluster ignores the case of a name."""
+    """Refuse services or networks whose names would collide in the swarm, which ignores case."""
     for kind, names in (
         ("services", loaded.model["services"]),
         ("networks", loaded.model["networks"]),
@@ -140,17 +141,23 @@ class _Converter:
     def _service(self) -> model.Service:
         return self.loaded.model["services"][self.name]
 
-    def _at(self, *path: str) -> Place:
+    def _locate(self, *path: str) -> Place:
         return self.loaded.place("services", self.name, *path)
 
     def service_spec(self) -> api.ServiceSpec:
-        """The ServiceSpec.  Raises ComposeError."""
+        """Build the ServiceSpec.  Raises ComposeError."""
         full_name = name_in(self.stack, self.name)
         if problem := dns_name_problem(full_name):
             could_fit = len(name_in("a", self.name)) <= MAX_DNS_NAME < len(full_name)
-            is_stacks = could_fit and (self.loaded.is_compose or len(self.stack) > len(self.name))
-            advice = ": give the stack a shorter name, for `up` with -p" if is_stacks else ""
-            raise self._at().refusal(f'"{full_name}": {problem}{advice}')
+            is_stack_name_at_fault = could_fit and (
+                self.loaded.is_compose or len(self.stack) > len(self.name)
+            )
+            advice = (
+                ": give the stack a shorter name, for `up` with -p"
+                if is_stack_name_at_fault
+                else ""
+            )
+            raise self._locate().refusal(f'"{full_name}": {problem}{advice}')
         deploy = self._service.get("deploy", {})
         image = self._image()
         self._check_constraints(deploy.get("placement", {}).get("constraints", []))
@@ -179,30 +186,35 @@ class _Converter:
         try:
             spec = expand_per_slot(spec, "" if "network_of" in self._service else self.name)
         except InvalidArgumentError as error:
-            raise self._at("volumes").refusal(str(error)) from error
+            raise self._locate("volumes").refusal(str(error)) from error
         return cast("api.ServiceSpec", spec)
 
     def _check_constraints(self, constraints: list[str]) -> None:
-        """The daemon would refuse one only after the services before it were deployed."""
+        """Refuse an invalid constraint now.
+
+        The daemon would do so only after deploying earlier services.
+        """
         for constraint in constraints:
             from swarmd.model.scheduling.constraints import parse  # noqa: PLC0415 - slow to import
 
             try:
                 parse(constraint)
             except InvalidArgumentError as error:
-                at = self._at("deploy", "placement", "constraints")
+                at = self._locate("deploy", "placement", "constraints")
                 raise at.refusal(f'"{constraint}": {error}') from error
 
     def _image(self) -> str:
         image = self._service.get("image", "")
-        trouble = f"invalid image reference for service {self.name}: "
+        prefix = f"invalid image reference for service {self.name}: "
         if not image:
             advice = ": deploy with --build" if "build" in self._service else ""
-            raise self._at("image").error(f"{trouble}no image specified{advice}")
+            raise self._locate("image").error(f"{prefix}no image specified{advice}")
         if not is_image(image):
-            is_upper = is_image(image.lower())
-            reason = "repository name must be lowercase" if is_upper else "invalid reference format"
-            raise self._at("image").error(trouble + reason)
+            has_uppercase = is_image(image.lower())
+            reason = (
+                "repository name must be lowercase" if has_uppercase else "invalid reference format"
+            )
+            raise self._locate("image").error(prefix + reason)
         return image
 
     def _task_spec(self, deploy: model.Deploy) -> dict[str, Json]:
@@ -216,7 +228,7 @@ class _Converter:
             "Secrets": references(self.loaded, self.stack, self.name, "secret"),
             "Configs": references(self.loaded, self.stack, self.name, "config"),
         }
-        container = container_spec(self._service, volumes, self.stack, self._at())
+        container = container_spec(self._service, volumes, self.stack, self._locate())
         if self.loaded.is_compose and (options := self._service.get("security_opt")):
             container["Privileges"] = self._privileges(options)
         return {
@@ -235,14 +247,14 @@ class _Converter:
         try:
             return privileges(options, read)
         except InvalidArgumentError as error:
-            raise self._at("security_opt").refusal(str(error)) from error
+            raise self._locate("security_opt").refusal(str(error)) from error
 
     def _mode(self, deploy: model.Deploy) -> dict[str, Json]:
         mode = deploy.get("mode") or "replicated"
         replicas = deploy.get("replicas")
         if mode in ("global", "global-job"):
             if replicas is not None:
-                raise self._at("deploy", "replicas").refusal(
+                raise self._locate("deploy", "replicas").refusal(
                     "replicas can only be used with replicated or replicated-job mode"
                 )
             return {"Global" if mode == "global" else "GlobalJob": {}}
@@ -255,10 +267,10 @@ class _Converter:
                 else {"MaxConcurrent": replicas, "TotalCompletions": replicas}
             )
             return {"ReplicatedJob": wanted}
-        raise self._at("deploy", "mode").refusal(f"Unknown mode: {mode}")
+        raise self._locate("deploy", "mode").refusal(f"Unknown mode: {mode}")
 
     def _restart_policy(self, deploy: model.Deploy) -> Json:
-        """None: not asked for."""
+        """Return the RestartPolicy, or None if the service sets none."""
         policy = deploy.get("restart_policy")
         if policy is None:
             return self._old_restart_policy()
@@ -274,13 +286,13 @@ class _Converter:
         )
 
     def _old_restart_policy(self) -> Json:
-        """`restart: on-failure:3`, for files that were not written for a swarm."""
+        """Convert a key such as `restart: on-failure:3`, from a file that was not written for a swarm."""
         restart = self._service.get("restart")
         if not restart:
             return None
         match = _RESTART.fullmatch(restart)
         if match is None:
-            raise self._at("restart").refusal(
+            raise self._locate("restart").refusal(
                 f"invalid restart policy: unknown policy '{restart.partition(':')[0]}' (must be "
                 "one of 'no', 'always', 'unless-stopped', or 'on-failure')"
             )
@@ -292,7 +304,7 @@ class _Converter:
         return {"Condition": condition, **({"MaxAttempts": attempts} if attempts else {})}
 
     def _ports(self, deploy: model.Deploy) -> tuple[list[Json], model.Labels]:
-        """The ports, and the label with their addresses."""
+        """Return the ports, and the label that holds their addresses."""
         ports = (
             given(
                 {
@@ -309,7 +321,7 @@ class _Converter:
         try:
             plain, label = to_label(ports, deploy.get("labels", {}).get(PUBLISH_ON, ""))
         except InvalidArgumentError as error:
-            raise self._at("ports").refusal(str(error)) from error
+            raise self._locate("ports").refusal(str(error)) from error
         return list(plain), label
 
 

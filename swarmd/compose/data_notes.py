@@ -1,4 +1,4 @@
-"""Notes on the volumes of a stack that lose data, or split it, in a swarm of several nodes."""
+"""Warns of a stack's volumes that would lose or split their data in a swarm of several nodes."""
 
 import re
 from collections.abc import Iterator, Mapping
@@ -10,7 +10,8 @@ from swarmd.model.containers.container_options import PARTNER_LABELS
 from swarmd.model.settings import STICKY, is_sticky
 from swarmd.model.storage.volumes import two_writers, volumes
 
-#: A node's label may name one node or many; the file's author knows.
+#: Matches a constraint that pins a service to a node.  A node label may match one node or many, but
+#: the file's author is trusted to know that.
 _PIN = re.compile(
     r"(node\.(?:id|hostname|labels\.[^=!\s]+))(?:\s*==|\s+IS\s)([^|]+)", re.IGNORECASE
 )
@@ -18,32 +19,33 @@ _NEAR = re.compile(r"\s*node\.(id|hostname)\s+NEAR\s", re.IGNORECASE)
 
 
 def placement_notes(specs: StackSpecs) -> list[Note]:
-    """A note for each local volume that a task can leave behind, or that services fail to share."""
+    """Return a note for each local volume that a task can leave behind, or that is not truly shared."""
     users: dict[str, dict[str, api.ServiceSpec]] = {}
     written: set[str] = set()
     for name, spec in specs.services.items():
         for volume in volumes(spec):
-            if volume.is_local and volume.name and not _follows(spec):
+            if volume.is_local and volume.name and not _follows_data(spec):
                 users.setdefault(volume.name, {})[name] = spec
-                written.update([volume.name] if volume.keeps_data else ())
+                if volume.keeps_data:
+                    written.add(volume.name)
     notes = [
-        _note(specs, next(iter(services)), text)
+        _make_note(specs, next(iter(services)), text)
         for volume, services in users.items()
         if volume in written
-        for text in _warning(specs.stack, volume, services)
+        for text in _list_warnings(specs.stack, volume, services)
     ]
     return [*notes, *_bind_notes(specs)]
 
 
 def _bind_notes(specs: StackSpecs) -> Iterator[Note]:
-    """A note for each service that mounts a part of the project's folder, and may run anywhere."""
+    """Yield a note for each service that mounts a path in the project's folder, and is not pinned."""
     services = specs.services
     for name, spec in services.items():
         mounts = spec["TaskTemplate"]["ContainerSpec"].get("Mounts", ())
         paths = [mount["Source"] for mount in mounts if mount["Type"] == "bind"]
         own = [path for path in paths if f"{path}/".startswith(f"{specs.folder}/")]
         if own and specs.folder and not pins(spec):
-            yield _note(
+            yield _make_note(
                 specs,
                 name,
                 f"{own[0]} must exist on the task's node, and nothing copies it there: use a "
@@ -52,15 +54,17 @@ def _bind_notes(specs: StackSpecs) -> Iterator[Note]:
 
 
 def writer_notes(specs: StackSpecs) -> list[Note]:
-    """What a manager would say of the volumes of each service."""
+    """Return the warnings that a manager would give about two tasks writing to one volume."""
     return [
-        _note(specs, name, text)
+        _make_note(specs, name, text)
         for name, spec in specs.services.items()
         for text in two_writers(spec)
     ]
 
 
-def _warning(stack: str, volume: str, services: Mapping[str, api.ServiceSpec]) -> Iterator[str]:
+def _list_warnings(
+    stack: str, volume: str, services: Mapping[str, api.ServiceSpec]
+) -> Iterator[str]:
     is_pinned = bool(set.intersection(*(set(pins(service)) for service in services.values())))
     name = volume.removeprefix(f"{stack}_")
     first, *others = (service.removeprefix(f"{stack}_") for service in services)
@@ -82,13 +86,13 @@ def _constraints(spec: api.ServiceSpec) -> list[str]:
 
 
 def pins(spec: api.ServiceSpec) -> dict[tuple[str, str], str]:
-    """The constraints that tie a spec to a node, by their key and value."""
+    """Return the constraints that tie a spec to a node, by their key and value."""
     found = (_PIN.fullmatch(text.strip()) for text in _constraints(spec))
     return {(match[1].lower(), match[2].strip().lower()): match[0] for match in found if match}
 
 
-def _follows(spec: api.ServiceSpec) -> bool:
-    """Whether it runs wherever the data may be: on every node, or beside another service."""
+def _follows_data(spec: api.ServiceSpec) -> bool:
+    """Return whether a service runs wherever its data may be: on every node, or beside another one."""
     labels = spec["TaskTemplate"]["ContainerSpec"].get("Labels", {})
     return (
         any(mode.startswith("Global") for mode in spec["Mode"])
@@ -97,5 +101,5 @@ def _follows(spec: api.ServiceSpec) -> bool:
     )
 
 
-def _note(specs: StackSpecs, service: str, text: str) -> Note:
+def _make_note(specs: StackSpecs, service: str, text: str) -> Note:
     return specs.locate_mounts(service).remark(Severity.DOUBTFUL, text)

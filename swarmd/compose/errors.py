@@ -7,11 +7,11 @@ class ComposeError(InvalidArgumentError):
     """A compose file cannot be deployed as it is.
 
     Attributes:
-        problem: the sentence without its place, in Docker's words where Docker has them.
+        problem: the message without its file and line, in Docker's words where Docker has them.
         file: the name under which the file was given.
         line: counted from 1.
-        service: its short name; empty if the problem belongs to no service.
-        key: dotted, below the service if there is one; empty for the file as a whole.
+        service: the service's short name, or empty if the problem belongs to no service.
+        key: the dotted key, relative to the service if there is one.  Empty means the whole file.
     """
 
     def __init__(
@@ -29,7 +29,7 @@ class NotYetError(ComposeError):
     """The file is valid, but uses a feature that this version does not support (see `notyet`).
 
     Attributes:
-        kind: what that is: `rollback`, `encryption` …
+        kind: names the unsupported feature.
     """
 
     def __init__(self, error: ComposeError, kind: str) -> None:

@@ -1,4 +1,4 @@
-"""Finds the changes of networks and volumes that cannot apply, because those exist already.  Pure."""
+"""Finds changes that cannot be applied to a network or volume once it exists.  Pure."""
 
 import ipaddress
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -12,7 +12,7 @@ from swarmd.model.names import NAMESPACE_LABEL, VXLAN_IDS
 if TYPE_CHECKING:  # `stack deploy` needs none of it
     from swarmd.compose.project.data import Swarm
 
-_SWITCHES: Mapping[Literal["Internal", "Attachable"], str] = {
+_BOOLEAN_KEYS: Mapping[Literal["Internal", "Attachable"], str] = {
     "Internal": "internal",
     "Attachable": "attachable",
 }
@@ -23,7 +23,7 @@ _POOL_KEYS: Final = ("Subnet", "IPRange", "Gateway")
 
 
 class _Driver(NamedTuple):
-    """What an engine fixes when it creates a volume."""
+    """A volume's driver and options, which an engine never changes after it creates the volume."""
 
     name: str
     options: Mapping[str, str]
@@ -32,7 +32,7 @@ class _Driver(NamedTuple):
 def find_changed_networks(
     specs: StackSpecs, existing: Sequence[api.Network]
 ) -> Iterator[ComposeError]:
-    """An error for each of the stack's networks that has other options than its files say."""
+    """Yield an error for each existing network of the stack whose options differ from the files."""
     for network in existing:
         name = network["Name"]
         labels = network.get("Labels") or {}
@@ -49,7 +49,7 @@ def _compare_network(wanted: api.Network, found: api.Network) -> Iterator[str]:
     """Yield the keys of the file that differ.  What the swarm has chosen by itself does not count."""
     if wanted["Driver"] != found["Driver"]:
         yield "driver"
-    for field, key in _SWITCHES.items():
+    for field, key in _BOOLEAN_KEYS.items():
         if bool(wanted.get(field)) != bool(found.get(field)):
             yield key
     if wanted.get("EnableIPv6") and not found.get("EnableIPv6"):
@@ -90,13 +90,13 @@ def _list_drivers(spec: api.ServiceSpec) -> Iterator[tuple[str, _Driver]]:
         options = mount.get("VolumeOptions", {})
         config = options.get("DriverConfig", {})
         name = mount.get("Source", "")
-        driver = _Driver(_normalize(config.get("Name", "")), config.get("Options") or {})
+        driver = _Driver(_normalize_driver(config.get("Name", "")), config.get("Options") or {})
         if name and options.get("Labels") and "{{" not in f"{name}{driver}":
             yield name, driver
 
 
-def _normalize(driver: str) -> str:
-    """An engine adds a tag to the name of a plugin."""
+def _normalize_driver(driver: str) -> str:
+    """Return a driver's name without the tag that an engine adds to the name of a plugin."""
     return driver.removesuffix(":latest") or "local"
 
 
@@ -116,7 +116,7 @@ def find_changed_volumes(
     for volume in existing:
         copies.setdefault(volume["Name"], []).append(volume)
     for name in wanted.keys() & copies.keys():
-        if not any(_may_have(volume, wanted[name]) for volume in copies[name]):
+        if not any(_may_have_driver(volume, wanted[name]) for volume in copies[name]):
             changed.add(name)
     for name in sorted(changed):
         problem = (
@@ -127,12 +127,15 @@ def find_changed_volumes(
         yield name, specs.locate_mounts(users[name]).refusal(problem)
 
 
-def _may_have(volume: api.Volume, driver: _Driver) -> bool:
-    """An engine knows the options of a plugin's volume only if it has created that itself."""
+def _may_have_driver(volume: api.Volume, driver: _Driver) -> bool:
+    """Return whether an existing volume may have this driver and these options.
+
+    An engine knows the options of a plugin's volume only if it created the volume itself.
+    """
     names = volume.get("OptionNames", ())
     is_unknown = "OptionNames" not in volume or (not names and driver.name != "local")
     has_options = is_unknown or sorted(names) == sorted(driver.options)
-    return has_options and _normalize(volume["Driver"]) == driver.name
+    return has_options and _normalize_driver(volume["Driver"]) == driver.name
 
 
 def check_volume_options(specs: StackSpecs, swarm: "Swarm") -> None:

@@ -1,4 +1,4 @@
-"""The key `x-swarmd-generate` of a secret, whose data the swarm makes."""
+"""Reads the key `x-swarmd-generate`, which has the swarm generate a secret's data."""
 
 import json
 from collections.abc import Mapping
@@ -24,7 +24,7 @@ _JWT = shapes.fields({"kind": shapes.one_of("jwt"), "key": shapes.text, "claims"
 
 @accepts(lambda: either(string_matching(RANDOM_PATTERN), describe(_JWT)))
 def generator(value: Json, at: Place) -> Json:
-    """`KIND[:LENGTH]`, or the mapping of a signed token."""
+    """Read a generator: `KIND[:LENGTH]`, or the mapping that describes a signed token."""
     if isinstance(value, dict):
         return _JWT(value, at)
     text = shapes.text(value, at)
@@ -51,7 +51,7 @@ def convert_generator(declared: object, keys: Mapping[str, str], at: Place) -> s
 
 
 def get_key_name(secret: Mapping[str, object]) -> str:
-    """Return the secret that signs this one; empty if it is no token."""
+    """Return the name of the secret that signs this one, or "" if this one is not a token."""
     declared = secret.get(GENERATE)
     return str(declared.get("key", "")) if isinstance(declared, dict) else ""
 

@@ -1,7 +1,7 @@
-"""Files to one model: parse, read, merge, choose, translate.
+"""Loads Compose files into one model: parses, normalises, merges, selects and translates them.
 
     text → documents → normal form (reader) ┐
-    text → ...                              ┴→ merged (include) → without what nobody asked for
+    text → ...                              ┴→ merged (include) → without inactive profiles
 
 Nothing here reads a file or the environment: both come in as arguments.
 """
@@ -40,18 +40,18 @@ class Loaded:
     """The merged model of all files, with its notes and source documents."""
 
     model: Model
-    #: what has no effect, by file and line
+    #: The notes on what has no effect, ordered by file and line.
     notes: tuple[Note, ...]
     documents: tuple[Document, ...]
     #: the client's variables, from which secrets and configs may come
     environment: Mapping[str, str] = field(repr=False)
     #: the model before translation, as `stack config` prints it
     written: Model
-    #: service → key → what it was translated to
+    #: For each service, what each of its translated keys became.
     moved: Mapping[str, Mapping[str, str]]
-    #: services of the files that run only if one of their profiles is asked for
+    #: The services that are not deployed, because none of their profiles is enabled.
     left_out: tuple[str, ...] = ()
-    #: the first file's, absolute
+    #: The absolute path of the first file's folder.
     folder: str = ""
 
     @property
@@ -60,8 +60,8 @@ class Loaded:
         return self.documents[0].is_compose
 
     def place(self, *path: str | int) -> Place:
-        """Where `path` of the model was written: in the last file that has most of it."""
-        return _place(self.documents, path)
+        """Return where a path of the model was written: in the last file that has most of the path."""
+        return _find_place(self.documents, path)
 
 
 def load(  # noqa: PLR0913 - all that the outcome depends on
@@ -76,16 +76,21 @@ def load(  # noqa: PLR0913 - all that the outcome depends on
     is_compose: bool = False,
     with_env_files: bool = True,
 ) -> Loaded:
-    """Read compose files: (name, text) in the order in which they override each other.
+    """Load Compose files, given as (name, text) in the order in which they override each other.
 
-    `environment` (with a `.env`: `Variables`) feeds interpolation and variables without value.
-    `read_file` reads what the files name (`env_file`, `extends`, `include`), by its path from the
-    first file's folder, and may raise OSError.
-    `folder` is that folder, absolute, for relative bind mounts; empty = as in the first name.
-    `asked_profiles` are those whose services are wanted; empty = as COMPOSE_PROFILES says.
-    `named` are services whose own profiles are wanted too.
-    `is_compose` chooses the dialect: that of `docker compose`, and not of `docker stack deploy`.
+    `environment` has the values for interpolation, and for variables that are listed without a
+    value.  Pass a `Variables` to add a `.env`.
+
+    `read_file` reads the files that `env_file`, `extends` and `include` name, by their paths from
+    the first file's folder, and may raise OSError.  `folder` is the absolute path of that folder,
+    for relative bind mounts.  If it is empty, the folder in the first file's name is used.
+
+    `asked_profiles` are the profiles to enable.  If there are none, COMPOSE_PROFILES decides.  The
+    profiles of the `named` services are enabled too.
+
+    `is_compose` selects the dialect of `docker compose` instead of that of `docker stack deploy`.
     Without `with_env_files`, a project's services lack the variables of their `env_file`.
+
     Several documents in one file override each other as files do.  Raises ComposeError.
     """
     if not files:
@@ -98,7 +103,7 @@ def load(  # noqa: PLR0913 - all that the outcome depends on
             for document in parse(name, text, budget, is_compose=is_compose)
         ]
     )
-    version = DEFAULT_VERSION if is_compose else _version(documents)
+    version = DEFAULT_VERSION if is_compose else _read_version(documents)
     is_version_3 = any(document.major_version == "3" for document in documents)
     variables = environment if isinstance(environment, Variables) else Variables(environment)
     shown = posixpath.dirname(files[0][0])
@@ -119,13 +124,13 @@ def load(  # noqa: PLR0913 - all that the outcome depends on
     model = {**{section: {} for section in SECTIONS}, **merged, "version": version}
     # The shapes of `schema.FILE` and `resources` are what the types of `model` describe.
     written = cast("Model", model)
-    services = _translated(written, documents, has_rules=not (is_version_3 or is_compose))
+    services = _translate_services(written, documents, has_rules=not (is_version_3 or is_compose))
     return Loaded(
         model={
             **written,
             "services": {name: translation.service for name, translation in services.items()},
         },
-        notes=_notes(documents, left_out, _list_built(written) if is_compose else ()),
+        notes=_collect_notes(documents, left_out, _list_built(written) if is_compose else ()),
         documents=documents,
         environment=variables,
         written=written,
@@ -135,9 +140,11 @@ def load(  # noqa: PLR0913 - all that the outcome depends on
     )
 
 
-def _translated(written: Model, documents: Sequence[Document], *, has_rules: bool) -> Services:
+def _translate_services(
+    written: Model, documents: Sequence[Document], *, has_rules: bool
+) -> Services:
     def locate(*path: str) -> Place:
-        return _place(documents, ("services", *path))
+        return _find_place(documents, ("services", *path))
 
     services = {
         name: Translation(name, copy.deepcopy(service), partial(locate, name))
@@ -162,17 +169,18 @@ def _translated(written: Model, documents: Sequence[Document], *, has_rules: boo
 
 
 def within_grants(loaded: Loaded, node_grants: Callable[[], Sequence[Collection[str]]]) -> Loaded:
-    """The stack without the host access that no node allows, and with a note on each such key.
+    """Return the stack without the host access that no node allows, with a note on each such key.
 
-    Docker runs these services without it.  Asking for it would replace their tasks by pending ones.
-    `node_grants` returns the grants of each node, and is called only if they matter.
-    In Compose's dialect such a key raises ComposeError.
+    Docker runs these services without that access.  Requesting it would replace their running tasks
+    by tasks that stay pending.  In Compose's dialect, such a key raises ComposeError instead.
+
+    `node_grants` returns the grants of each node.  It is called only if a service needs a grant.
     """
     services = dict(loaded.model["services"])
-    needy = [name for name, service in services.items() if denied_keys(service, [])]
-    nodes = node_grants() if needy else []
+    needing_grants = [name for name, service in services.items() if denied_keys(service, [])]
+    nodes = node_grants() if needing_grants else []
     notes = list(loaded.notes)
-    for name in needy:
+    for name in needing_grants:
         denied = denied_keys(services[name], nodes)
         kept = {
             key: labels for key, labels in services[name]["options"].items() if key not in denied
@@ -188,18 +196,18 @@ def within_grants(loaded: Loaded, node_grants: Callable[[], Sequence[Collection[
     return replace(loaded, model={**loaded.model, "services": services}, notes=tuple(notes))
 
 
-def _place(documents: Sequence[Document], path: Path) -> Place:
+def _find_place(documents: Sequence[Document], path: Path) -> Place:
     best = max(reversed(documents), key=lambda document: document.depth(path))
-    if path[:1] == ("services",) and path[2:] and best.depth(path) == 2:
+    if path[:1] == ("services",) and len(path) > 2 and best.depth(path) == 2:
         # The service lacks the key, and may have inherited it.
         for base in filter(None, (document.bases.get(str(path[1])) for document in documents)):
-            inherited = _place([base.document], (*base.path, *path[2:]))
+            inherited = _find_place([base.document], (*base.path, *path[2:]))
             if inherited.document.depth(inherited.path) > 2:
                 return inherited
     return Place(best, path)
 
 
-def _version(documents: Sequence[Document]) -> str:
+def _read_version(documents: Sequence[Document]) -> str:
     versions: list[str] = []
     for document in documents:
         at = Place(document, ("version",))
@@ -220,19 +228,23 @@ def _list_built(written: Model) -> set[str]:
     return {name for name, service in written["services"].items() if "build" in service}
 
 
-def _notes(
+def _collect_notes(
     documents: Sequence[Document], left_out: Sequence[str], built: Collection[str]
 ) -> tuple[Note, ...]:
-    """By file and line; of a service that is left out, that alone.  A build honours `platform`."""
+    """Collect the notes of all documents, ordered by file and line.
+
+    A service that is left out gets only the note that says so.  A service that is built gets no
+    note on `platform`, because the build honours that key.
+    """
     for name in left_out:
-        _place(documents, ("services", name, "profiles")).note(Severity.LEFT_OUT, _PROFILES)
-    gone = set(left_out)
+        _find_place(documents, ("services", name, "profiles")).note(Severity.LEFT_OUT, _PROFILES)
+    left_out_names = set(left_out)
     found = [
         note
         for document in documents
         for note in sorted(document.notes, key=lambda note: (note.line, note.key))
-        if note.service not in gone or note.severity is Severity.LEFT_OUT
+        if note.service not in left_out_names or note.severity is Severity.LEFT_OUT
         if not (note.key == "platform" and note.service in built)
     ]
-    # What two services extend was read twice.
+    # A service that two others extend was read twice, so drop the duplicate notes.
     return tuple(dict.fromkeys(found))

@@ -1,13 +1,14 @@
-"""The compose model: what a file says once it is checked, in long syntax and merged.
+"""The types of the Compose model: the content of the files once it is checked and merged.
 
-It is what `stack config` prints, so durations (`1m30s`) and sizes (`"67108864"`) are canonical
-text.  Keys without effect are still in it, but not in these types.  Every key may be absent: zero
-values are left out, except where zero differs from nothing, and in Compose's dialect.
+The model is what `stack config` prints, so it uses long syntax, and durations (`1m30s`) and sizes
+(`"67108864"`) are canonical text.  It still contains the keys without effect, but these types omit
+them.  Any key may be absent, because zero values are left out.  They are kept only where zero
+differs from an absent value, and in Compose's dialect.
 """
 
 from typing import TypeAlias, TypedDict
 
-#: None: the variable has no value, not even an empty one.
+#: A value of None means that the variable has no value, not even an empty one.
 Environment: TypeAlias = dict[str, str | None]
 Labels: TypeAlias = dict[str, str]
 
@@ -43,7 +44,7 @@ class TmpfsOptions(TypedDict, total=False):
 
     size: int
     mode: int
-    #: `exec`; only from the key `tmpfs`
+    #: The only option is `exec`, which comes from the service's key `tmpfs`.
     options: list[str]
 
 
@@ -53,7 +54,7 @@ class ImageOptions(TypedDict, total=False):
     subpath: str
 
 
-#: The keys of a `Mount` that no file has.
+#: The keys of a `Mount` that swarmd derives, and that cannot be written in a file.
 DERIVED_MOUNT_KEYS = ("is_relative", "from_home", "is_on_node")
 
 
@@ -66,11 +67,11 @@ class Mount(TypedDict, total=False):
     read_only: bool
     consistency: str
     per: str
-    #: in Compose's dialect: the source was written as a path from a folder, or from `~`
+    #: In Compose's dialect, whether the source was written as a relative path or began with `~`.
     is_relative: bool
-    #: in Compose's dialect: the source as it was written, if that is from `~`
+    #: In Compose's dialect, the source as it was written, if it began with `~`.
     from_home: str
-    #: `up` leaves it a bind mount, even if the source lies in the project's folder
+    #: Whether `up` keeps it as a bind mount, even if the source is inside the project's folder.
     is_on_node: bool
     bind: BindOptions
     volume: VolumeOptions
@@ -219,7 +220,7 @@ class CredentialSpec(TypedDict, total=False):
 class Service(TypedDict, total=False):
     """One service; `environment` includes the variables of its env_file."""
 
-    #: as written; `deploy.ship.recipes` reads it
+    #: The value as it was written, which `deploy.ship.recipes` reads.
     build: object
     cap_add: list[str]
     cap_drop: list[str]
@@ -232,7 +233,7 @@ class Service(TypedDict, total=False):
     dns: list[str]
     dns_opt: list[str]
     dns_search: list[str]
-    #: counts only in Compose's dialect
+    #: This key has an effect only in Compose's dialect.
     domainname: str
     entrypoint: list[str]
     environment: Environment
@@ -251,7 +252,7 @@ class Service(TypedDict, total=False):
     read_only: bool
     restart: str
     secrets: list[Reference]
-    #: checked only in Compose's dialect
+    #: This key is checked only in Compose's dialect.
     security_opt: list[str]
     stdin_open: bool
     stop_grace_period: str
@@ -264,17 +265,20 @@ class Service(TypedDict, total=False):
     volumes: list[Mount]
     volumes_from: list[str]
     working_dir: str
-    # The rest is not written in files: see `translation`.
-    #: key of the file → the container labels that it became
+    # The remaining keys are not written in files.  Translation adds them; see `translation`.
+    #: The container labels that each key of the file became.
     options: dict[str, Labels]
-    #: service → condition
+    #: The condition to wait for, by the name of each dependency.
     waits_for: dict[str, str]
-    #: those of `waits_for` that may be absent or fail
+    #: The dependencies in `waits_for` that may be absent or fail.
     optional: list[str]
-    #: another service waits for it to complete, and it is no job
+    #: Whether another service waits for this one to complete, although it is not a job.
     is_one_shot: bool
+    #: The service whose network namespace this one joins.
     network_of: str
+    #: The service whose PID namespace this one joins.
     pid_of: str
+    #: The service whose IPC namespace this one joins.
     ipc_of: str
     #: `host` or `none`, in place of all other networks
     sole_network: str
@@ -317,7 +321,7 @@ class Volume(TypedDict, total=False):
     name: str
     driver: str
     driver_opts: Labels
-    #: in Compose's dialect, and in no file: the whole path of a `device` that is relative
+    #: In Compose's dialect, the absolute path of a relative `device`.  It is derived, not written.
     device_path: str
     external: bool
     labels: Labels

@@ -1,8 +1,8 @@
-"""Networks of a stack: which are made, under which names, and how services take part in them.
+"""Decides which networks a stack creates, what they are called, and how services attach to them.
 
-Network `front` of stack `shop` is `shop_front`, unless it says its own name; services are called by
-their short name in it.  Only networks that a service uses are made.  Services that name none share
-`default`, which need not be declared.
+Network `front` of stack `shop` is called `shop_front`, unless it has a `name`.  In a network,
+services answer to their short names.  Only networks that a service uses are created.  Services that
+name no network share `default`, which need not be declared.
 """
 
 from collections.abc import Mapping, Sequence
@@ -19,7 +19,7 @@ from swarmd.model.names import NAMESPACE_LABEL, PREDEFINED_NETWORKS, dns_name_pr
 #: Drivers for which a stack gets an overlay network: files for one host say `bridge`.
 OVERLAY_DRIVERS = ("", "overlay", "bridge")
 
-_OF_BRIDGES = "com.docker.network.bridge."
+_BRIDGE_OPTION_PREFIX = "com.docker.network.bridge."
 _DEFAULT_NETWORK = "default"
 
 
@@ -29,14 +29,14 @@ class StackNetwork:
 
     full_name: str
     is_external: bool
-    #: the NetworkCreate; of no use for an external one
+    #: The body of the request that creates it.  It is unused for an external network.
     body: api.Network
     #: where it is declared
     at: Place
 
 
 def stack_networks(loaded: Loaded, stack: str) -> Sequence[StackNetwork]:
-    """The networks of a stack, by their names in the files.  Raises ComposeError."""
+    """Return the stack's networks, sorted by their names in the files.  Raises ComposeError."""
     return [_stack_network(loaded, stack, name) for name in used_networks(loaded.model)]
 
 
@@ -51,19 +51,19 @@ def _stack_network(loaded: Loaded, stack: str, name: str) -> StackNetwork:
 
 
 def creation_of(name: str) -> str:
-    """The command that makes a network which services of any stack can use."""
+    """Return the command that creates a network which the services of any stack can use."""
     return f"swarmd network create -d overlay {name}"
 
 
 def used_networks(compose: model.Model) -> Sequence[str]:
-    """Names of the networks in which some service takes part, sorted."""
+    """Return the sorted names of the networks that at least one service is attached to."""
     return sorted(
         {name for service in compose["services"].values() for name in _networks_of(service)}
     )
 
 
 def attachments(loaded: Loaded, stack: str, service_name: str) -> list[Json]:
-    """The service's network attachments, sorted by target.  Raises ComposeError."""
+    """Return the service's network attachments, sorted by target.  Raises ComposeError."""
     compose = loaded.model
     if sole := compose["services"][service_name].get("sole_network"):
         return [{"Target": sole}]
@@ -101,7 +101,7 @@ def _network_create(full_name: str, network: model.Network, stack: str) -> api.N
     options: dict[str, Json] = {
         key: value
         for key, value in network.get("driver_opts", {}).items()
-        if driver != "bridge" or not key.startswith(_OF_BRIDGES)
+        if driver != "bridge" or not key.startswith(_BRIDGE_OPTION_PREFIX)
     }
     pools: list[Json] = [
         given(

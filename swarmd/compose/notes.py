@@ -1,4 +1,7 @@
-"""Notes: what a compose file says and swarmd does not do, and why.  Also the kinds of a plan's lines."""
+"""Defines the notes that tell what swarmd does not do as a Compose file says, and why.
+
+It also defines `Risk` and `Remark`, the two special kinds of line in a plan.
+"""
 
 import re
 from collections.abc import Iterable
@@ -8,26 +11,26 @@ from typing import Self
 
 from swarmd.lib.printable import one_line
 
-#: Of the lines, services and keys of a merged note.
+#: A merged note lists at most this many lines, services and keys.
 _MAX_NAMED = 5
 
 
 class Severity(StrEnum):
     """How the deployed service differs from what was written."""
 
-    #: has no meaning in a swarm, or none here; the service runs as it would without the key
+    #: The key has no meaning in a swarm, or none here.  The service runs as it would without it.
     IGNORED = "ignored"
-    #: would change the container, but services of a swarm cannot have it (Docker's list)
+    #: The key would change the container, but services cannot have it.  This is Docker's category.
     UNSUPPORTED = "unsupported"
-    #: Docker's list of keys that are only accepted for old files
+    #: The key is accepted only for the sake of old files.  This is Docker's category.
     DEPRECATED = "deprecated"
-    #: the whole service is not deployed
+    #: The whole service is not deployed.
     LEFT_OUT = "left out"
-    #: invalid YAML whose meaning is clear, so it was repaired
+    #: The YAML was invalid, but its meaning was clear, so it was repaired.
     CORRECTED = "corrected"
-    #: used as written, but probably a mistake
+    #: The key is used as written, but is probably a mistake.
     DOUBTFUL = "doubtful"
-    #: used as Docker's stacks use it, and Compose would do something else
+    #: The key is used as Docker's stacks use it, and Compose would do something else.
     DIFFERENT = "not as in Compose"
 
 
@@ -39,29 +42,32 @@ class Note:
     file: str
     #: counted from 1
     line: int
-    #: short name; empty for keys outside services
+    #: The service's short name, or empty for a key outside the services.
     service: str
-    #: dotted, below the service if there is one; empty for a line
+    #: The dotted key, relative to the service if there is one.  It is empty for a note on a line.
     key: str
-    #: why
+    #: The explanation for the user.
     text: str
-    #: the notes that say the same of other places; see `merge_notes`
+    #: The notes that say the same about other places; see `merge_notes`.
     repetitions: tuple["Note", ...] = ()
-    #: whether the user can do more about it than delete the key; if not, a plan does not warn
+    #: Whether the user can do more about it than delete the key.  If not, a plan does not warn.
     has_remedy: bool = True
 
     def __str__(self) -> str:
         return self._format(f"{_join(note.key for note in self._list_all())} ({self.severity})")
 
     def describe(self) -> str:
-        """For a project's plan: without an item's number, or a severity that the text implies."""
+        """Format the note for a project's plan, without list indices or an implied severity."""
         keys = _join(_strip_number(note.key) for note in self._list_all())
         return self._format(
             keys if self.severity is Severity.DOUBTFUL else f"{keys} ({self.severity})"
         )
 
     def to_line(self) -> str:
-        """As a line of a project's plan.  The keys without effect share one, unless it is verbose."""
+        """Return the note as a line of a project's plan.
+
+        Unless the plan is verbose, all keys without effect share one line.
+        """
         if self.severity is Severity.DIFFERENT:
             return self.describe()
         key = _strip_number(self.key)
@@ -74,7 +80,10 @@ class Note:
 
     def _format(self, subject: str) -> str:
         notes = self._list_all()
-        lines = (str(n.line) if n.file == self.file else f"{n.file}:{n.line}" for n in notes)
+        lines = (
+            str(note.line) if note.file == self.file else f"{note.file}:{note.line}"
+            for note in notes
+        )
         place = f"{self.file}:{_join(lines)}: "
         if not self.key:
             return f"{place}{self.text}"
@@ -85,9 +94,9 @@ class Note:
 
 
 def merge_notes(notes: Iterable[Note]) -> list[Note]:
-    """One note for each thing that is said, with all its places.
+    """Merge the notes that say the same thing into one, which lists all their places.
 
-    A probable mistake, such as an unset variable, is the same one under any key.
+    Notes on a probable mistake, such as an unset variable, are merged even if their keys differ.
     """
     groups: dict[tuple[Severity, str, str], list[Note]] = {}
     for note in notes:
@@ -102,7 +111,7 @@ def _strip_number(key: str) -> str:
 
 def _join(words: Iterable[str], separator: str = ", ") -> str:
     distinct = list(dict.fromkeys(filter(None, words)))
-    more = f" and {len(distinct) - _MAX_NAMED} more" if distinct[_MAX_NAMED:] else ""
+    more = f" and {len(distinct) - _MAX_NAMED} more" if len(distinct) > _MAX_NAMED else ""
     return separator.join(distinct[:_MAX_NAMED]) + more
 
 
@@ -113,18 +122,18 @@ class Risk(str):
 
 
 class Remark(str):
-    """A line of a plan that needs --verbose.
+    """A line of a plan that is shown in full only with --verbose.
 
     Attributes:
-        brief: what stands for it otherwise, if anything.
-        item: remarks that have one share a line, with their `brief` as its heading.
+        brief: the text that is shown instead without --verbose.  It may be empty.
+        item: if set, remarks with the same `brief` share one line, which lists their items.
     """
 
     brief: str
     item: str
 
     def __new__(cls, text: str, brief: str = "", item: str = "") -> Self:
-        """`text` is the whole line."""
+        """Create a remark whose full line is `text`."""
         remark = super().__new__(cls, text)
         remark.brief = brief
         remark.item = item
@@ -132,7 +141,7 @@ class Remark(str):
 
 
 def indent(line: str) -> str:
-    """A line of a plan, indented and safe to print.  A remark stays one."""
+    """Indent a line of a plan, and make it safe to print.  A `Remark` stays a `Remark`."""
     text = one_line(f"  {line}")
     if isinstance(line, Remark):
         return Remark(text, line.brief and indent(line.brief), one_line(line.item))

@@ -1,7 +1,8 @@
-"""Secrets and configs of a stack: which are made, with which data, and who gets them.
+"""Decides which secrets and configs a stack creates, with which data, and which services get them.
 
-Secret `pw` of stack `shop` is `shop_pw`, unless it says its own name.  All that the files declare
-are made, used or not, except external ones.  The data is taken byte by byte, and is in no message.
+"Payload" is the common word for a secret or a config.  Secret `pw` of stack `shop` is called
+`shop_pw`, unless it has a `name`.  All that the files declare are created, whether or not they are
+used, except external ones.  The data is taken byte for byte, and never appears in a message.
 """
 
 import base64
@@ -20,7 +21,7 @@ from swarmd.model.names import NAMESPACE_LABEL, payload_name_problem
 
 Kind: TypeAlias = Literal["secret", "config"]
 Section: TypeAlias = Literal["secrets", "configs"]
-#: Path and kind → the file's bytes.  Raises InvalidArgumentError.
+#: Takes a path and a kind, and returns the file's bytes.  Raises InvalidArgumentError.
 ReadData: TypeAlias = Callable[[str, str], bytes]
 
 SECTIONS: Mapping[Kind, Section] = {"secret": "secrets", "config": "configs"}
@@ -33,9 +34,9 @@ class StackPayloads:
     kind: Kind
     #: by full name, sorted
     specs: Mapping[str, api.PayloadSpec] = field(repr=False)
-    #: full name → where it is declared
+    #: Where each of `specs` is declared, by full name.
     declared: Mapping[str, Place]
-    #: full name → where it is declared; services use these, so they must exist before
+    #: Where each external one that a service uses is declared.  These must already exist.
     external: Mapping[str, Place]
 
     @property
@@ -45,7 +46,7 @@ class StackPayloads:
 
 
 def stack_payloads(loaded: Loaded, stack: str, kind: Kind, read_data: ReadData) -> StackPayloads:
-    """The secrets or configs of a stack whose services are already validated.
+    """Return the secrets or configs of a stack whose services are already validated.
 
     Raises ComposeError.
     """
@@ -60,17 +61,17 @@ def stack_payloads(loaded: Loaded, stack: str, kind: Kind, read_data: ReadData) 
         full_name = _full_name(name, entry, stack)
         if problem := payload_name_problem(full_name):
             raise at.refusal(f'"{full_name}": {problem}')
-        # The cluster takes no two names that differ in their case only.
+        # The cluster refuses two names that differ only in case.
         other = names.setdefault(full_name.lower(), name)
         if other != name:
             raise at.error(f'{kind} {name}: its name "{full_name}" is also used by {kind} {other}')
         places[full_name] = at
         if GENERATE in entry:
             generator = _read_generator(loaded, stack, kind, entry, at)
-            specs[full_name] = {**_spec(full_name, entry, stack, b""), "Generator": generator}
+            specs[full_name] = {**_make_spec(full_name, entry, stack, b""), "Generator": generator}
         else:
             data = _Source(loaded, kind, entry, at, read_data).data()
-            specs[full_name] = _spec(full_name, entry, stack, data)
+            specs[full_name] = _make_spec(full_name, entry, stack, data)
     used = {
         use.get("source", "")
         for service in loaded.model["services"].values()
@@ -85,9 +86,9 @@ def stack_payloads(loaded: Loaded, stack: str, kind: Kind, read_data: ReadData) 
 
 
 def references(loaded: Loaded, stack: str, service_name: str, kind: Kind) -> list[Json]:
-    """The service's secrets or configs by full name, sorted; their ids are not known yet.
+    """Return the service's references to secrets or configs, sorted by full name and without ids.
 
-    Raises ComposeError for one that no file declares, and for two that are to be the same file.
+    Raises ComposeError if no file declares one of them, or if two have the same target.
     """
     noun = kind.capitalize()
     declared = loaded.model[SECTIONS[kind]]
@@ -127,7 +128,10 @@ def _full_name(name: str, entry: model.FileObject, stack: str) -> str:
 def _read_generator(
     loaded: Loaded, stack: str, kind: Kind, entry: model.FileObject, at: Place
 ) -> str:
-    """A `file` or `environment` beside the generator is for Docker Compose, and is not read."""
+    """Return a generated secret's generator, as the API takes it.
+
+    A `file` or `environment` beside the generator is meant for Docker Compose, and is not read.
+    """
     if kind != "secret" or entry.get("template_driver"):
         raise (at / GENERATE).refusal(
             'only a plain secret can be generated: declare one, and use it with {{secret "NAME"}}'
@@ -140,7 +144,7 @@ def _read_generator(
     return convert_generator(entry.get(GENERATE), keys, at / GENERATE)
 
 
-def _spec(name: str, entry: model.FileObject, stack: str, data: bytes) -> api.PayloadSpec:
+def _make_spec(name: str, entry: model.FileObject, stack: str, data: bytes) -> api.PayloadSpec:
     driver = entry.get("template_driver")
     spec: dict[str, Json] = {
         "Name": name,
@@ -162,10 +166,10 @@ class _Source:
     read_data: ReadData
 
     def data(self) -> bytes:
-        """Raises ComposeError if there is none, too much, or no template where one is meant."""
+        """Read the data.  Raises ComposeError if it is missing, too large, or an invalid template."""
         data = self._read()
         if self.entry.get("template_driver"):
-            # Seldom, and a quarter of what deploying a stack costs.
+            # Templates are rare, and this import would cost a quarter of the time of a deployment.
             from swarmd.wire.templates import TemplateError, check_payload  # noqa: PLC0415
 
             try:
@@ -176,28 +180,30 @@ class _Source:
 
     def _read(self) -> bytes:
         if "file" in self.entry:
-            return self._from_file(self.entry["file"])
+            return self._read_file(self.entry["file"])
         if "environment" in self.entry:
-            return self._checked("environment", self._variable(self.entry["environment"]))
+            return self._encode_checked(
+                "environment", self._read_variable(self.entry["environment"])
+            )
         if "content" in self.entry:
-            return self._checked("content", self.entry["content"])
+            return self._encode_checked("content", self.entry["content"])
         content = "content, " if self.kind == "config" else ""
         raise self.at.refusal(
             f"this {self.kind} has no data source: add file, {content}environment or external"
         )
 
-    def _from_file(self, path: str) -> bytes:
+    def _read_file(self, path: str) -> bytes:
         try:
             return self.read_data(path, self.kind)
         except InvalidArgumentError as error:
             raise (self.at / "file").refusal(str(error)) from error
 
-    def _variable(self, name: str) -> str:
+    def _read_variable(self, name: str) -> str:
         if name not in self.loaded.environment:
             raise (self.at / "environment").refusal(f"the variable {name} is not set")
         return self.loaded.environment[name]
 
-    def _checked(self, key: str, text: str) -> bytes:
+    def _encode_checked(self, key: str, text: str) -> bytes:
         data = text.encode(errors="surrogateescape")
         if problem := payload_problem(self.kind, len(data)):
             raise (self.at / key).refusal(problem)

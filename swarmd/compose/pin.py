@@ -12,11 +12,11 @@ _SIMILAR_KEY = r"x-swarmd?[-_.]swarms?"
 
 
 class Pin(NamedTuple):
-    """The only swarms that a project may go to."""
+    """The only swarms that a project may be deployed to."""
 
-    #: in the order of a release
+    #: The names of the swarms, in the order in which a release reaches them.
     swarms: tuple[str, ...]
-    #: FILE:LINE
+    #: Where the pin is written, as FILE:LINE.
     location: str
 
     def __str__(self) -> str:
@@ -24,7 +24,10 @@ class Pin(NamedTuple):
 
 
 def read_pin(texts: Mapping[str, str], variables: Mapping[str, str]) -> Pin | None:
-    """The pin of the last file that has one, unless a later one resets it.  Raises ComposeError."""
+    """Return the pin of the last file that has one, unless a later file resets it.
+
+    Raises ComposeError.
+    """
     last = None
     for file, text in texts.items():
         if "x-swarm" not in text:

@@ -1,7 +1,8 @@
-"""The model as YAML, the way `docker stack config` prints it.
+"""Prints the model as YAML, the way `docker stack config` does.
 
-Services and names are sorted, keys stand in the format's order, lists are indented.  A string that
-some YAML reader could take for something else is quoted; several lines become a block.
+Services and names are sorted, keys are in the format's order, and lists are indented.  A string is
+quoted if any YAML reader could take it for another type.  A string of several lines becomes a
+block.
 """
 
 import copy
@@ -14,8 +15,9 @@ from swarmd.compose.load import Loaded
 from swarmd.compose.model import DERIVED_MOUNT_KEYS
 from swarmd.compose.reading.document import PLAIN_SCALARS
 
-#: What is no string to Compose; and what YAML 1.1 took for truth values and base-60 numbers.
-_LOOKS_OTHERWISE = re.compile(
+#: Matches the strings that need quotes: those that Compose would read as another type, and those
+#: that YAML 1.1 reads as booleans or base-60 numbers.
+_NEEDS_QUOTES = re.compile(
     "|".join(
         (
             *(f"(?:{pattern})" for _, pattern, _ in PLAIN_SCALARS),
@@ -25,14 +27,14 @@ _LOOKS_OTHERWISE = re.compile(
     )
 )
 _STRING = "tag:yaml.org,2002:str"
-_TOP = ("version", "services", "networks", "volumes", "secrets", "configs")
+_TOP_LEVEL_KEYS = ("version", "services", "networks", "volumes", "secrets", "configs")
 
 
 def render(loaded: Loaded, project: str = "") -> str:
-    """The merged files as YAML: validated, interpolated and in long syntax.
+    """Return the merged files as YAML: validated, interpolated and in long syntax.
 
-    A `$` is printed as it is: what is read again must not be interpolated again.
-    The name of a `project` takes the place of the version.
+    A `$` is not escaped, so the output must be loaded without interpolation.  If a `project` is
+    given, its name is printed instead of the version.
     """
     written = copy.deepcopy(loaded.written)
     for service in written["services"].values():
@@ -42,7 +44,7 @@ def render(loaded: Loaded, project: str = "") -> str:
     for volume in written["volumes"].values():
         volume.pop("device_path", None)
     model: dict[str, object] = {**written}
-    ordered = {key: model[key] for key in _TOP if model[key] or key == "services"}
+    ordered = {key: model[key] for key in _TOP_LEVEL_KEYS if model[key] or key == "services"}
     if project:
         del ordered["version"]
         ordered = {"name": project, **ordered}
@@ -51,7 +53,7 @@ def render(loaded: Loaded, project: str = "") -> str:
 
 
 def to_yaml(value: object) -> str:
-    """Plain data as YAML that Compose reads back with the same types."""
+    """Return plain data as YAML that Compose reads back with the same types."""
     return yaml.dump(
         value,
         Dumper=_Dumper,
@@ -63,7 +65,7 @@ def to_yaml(value: object) -> str:
 
 
 class _Dumper(yaml.SafeDumper):
-    """With the loader's idea of plain scalars, and Go's layout."""
+    """A dumper that resolves plain scalars as the loader does, and uses go-yaml's layout."""
 
     yaml_implicit_resolvers: dict[str, list[tuple[str, re.Pattern[str]]]] = {}
 
@@ -88,7 +90,7 @@ def _represent_text(dumper: yaml.SafeDumper, text: str) -> yaml.ScalarNode:
         style = '"'  # a reader would fold or strip Unicode's line breaks and spaces
     elif "\n" in text:
         style = "|"
-    elif _LOOKS_OTHERWISE.fullmatch(text):
+    elif _NEEDS_QUOTES.fullmatch(text):
         style = '"'
     return dumper.represent_scalar(_STRING, text, style=style)
 

@@ -13,7 +13,7 @@ from swarmd.errors import InvalidArgumentError
 
 
 def chosen(loaded: Loaded, names: Sequence[str], *, with_dependencies: bool) -> frozenset[str]:
-    """The named services, and those that they depend on; all if none is named.
+    """Return the named services and, if asked, their dependencies.  No names select all services.
 
     Raises InvalidArgumentError for an unknown name.
     """
@@ -25,16 +25,18 @@ def chosen(loaded: Loaded, names: Sequence[str], *, with_dependencies: bool) -> 
     found = set[str]()
     waiting = list(names or services)
     while waiting:
-        if (name := waiting.pop()) in services and name not in found:
+        name = waiting.pop()
+        if name in services and name not in found:
             found.add(name)
             # Tasks do not wait for a dependency that would close a cycle, but it is deployed.
             written = cast("Collection[str]", services[name].get("depends_on", ()))
-            waiting += [*awaited(services[name]), *written] if with_dependencies else []
+            if with_dependencies:
+                waiting += [*awaited(services[name]), *written]
     return frozenset(found)
 
 
 def only(loaded: Loaded, names: Collection[str]) -> Loaded:
-    """The project with these services, and with the secrets and configs that they use.
+    """Return the project with these services, and with the secrets and configs that they use.
 
     The other services count as left out, so a deployment neither changes nor removes them.
     """

@@ -1,9 +1,12 @@
 """Plans the API calls that make a stack match its files.
 
-Order: services that are no longer wanted go first, because they hold names and ports; then
-networks, secrets and configs, which services need; then services, dependencies first.  A network is
-never changed.  All else is always updated: the server, which fills in defaults and knows the data
-of secrets, knows best whether that changes anything, and leaves the tasks alone if it does not.
+Unwanted services are removed before anything is created, because they hold names and ports.  Then
+come the networks, secrets and configs that services need, and then the services, with dependencies
+first.
+
+A network is never changed.  Every other object is always updated.  The server fills in defaults and
+knows the data of secrets, so only it can tell whether an update changes anything, and it leaves the
+tasks alone if it does not.
 """
 
 from collections.abc import Mapping, Sequence
@@ -41,7 +44,7 @@ class CreatePayload:
 
 @dataclass(frozen=True, slots=True)
 class UpdatePayload:
-    """POST /secrets/{id}/update?version= or the same of a config."""
+    """POST /secrets/{id}/update?version= or /configs/{id}/update?version=."""
 
     kind: Kind
     id: str
@@ -68,7 +71,7 @@ class UpdateService:
     name: str
     spec: api.ServiceSpec
     resolves_image: bool
-    #: the deployed service follows its tag
+    #: Whether the deployed service follows its tag.
     is_followed: bool = False
 
 
@@ -101,20 +104,21 @@ class Existing:
 def stack_plan(
     specs: StackSpecs, existing: Existing, *, prune: bool, resolve_image: str
 ) -> tuple[Operation, ...]:
-    """The operations, in the order in which they are to be carried out.
+    """Return the operations, in the order in which they must be carried out.
 
-    `resolve_image`: `always` asks the registry for each image, `changed` for those written
-    otherwise than at the last deployment, `never` for none; an image that is not asked for and
-    reads as before keeps its digest.  Nothing is removed without `prune`, and no service that the
-    files have.  Raises ComposeError if
-    something external is missing.
+    `resolve_image` says which images are looked up in the registry: `always` means all, `never`
+    none, and `changed` those that are written differently than at the last deployment.  An image
+    that is not looked up and is written as before keeps its digest.
+
+    Services are removed only with `prune`, and never if the files have them.  Raises ComposeError
+    if an external object is missing.
     """
     if resolve_image not in RESOLVE_IMAGE:
         raise InvalidArgumentError(f"Invalid option {resolve_image} for flag --resolve-image")
     _check_networks(specs, existing.networks)
     payloads = [
-        *_payloads(specs.secrets, existing.secrets),
-        *_payloads(specs.configs, existing.configs),
+        *_plan_payloads(specs.secrets, existing.secrets),
+        *_plan_payloads(specs.configs, existing.configs),
     ]
     tokens = [payload for payload in payloads if _is_token(payload)]
     payloads = [payload for payload in payloads if not _is_token(payload)]
@@ -129,8 +133,8 @@ def stack_plan(
         if (network.get("Labels") or {}).get(NAMESPACE_LABEL) == specs.stack
     }
     return (
-        *_updates(payloads, specs.stack, [*existing.secrets, *existing.configs]),
-        *_removals(specs, services if prune else {}),
+        *_order_updates(payloads, specs.stack, [*existing.secrets, *existing.configs]),
+        *_plan_removals(specs, services if prune else {}),
         *(
             CreateNetwork(name, specs.networks[name])
             for name in specs.networks
@@ -139,7 +143,9 @@ def stack_plan(
         *(payload for payload in payloads if isinstance(payload, CreatePayload)),
         *tokens,  # after the secrets that sign them
         *(
-            _deployment(name, spec, services.get(name), resolve_image, is_compose=specs.is_compose)
+            _plan_service(
+                name, spec, services.get(name), resolve_image, is_compose=specs.is_compose
+            )
             for name, spec in specs.services.items()
         ),
     )
@@ -149,12 +155,15 @@ def _is_token(payload: CreatePayload | UpdatePayload) -> bool:
     return payload.spec.get("Generator", "").startswith(JWT_PREFIX)
 
 
-def _updates(
+def _order_updates(
     payloads: Sequence[CreatePayload | UpdatePayload],
     stack: str,
     existing: Sequence[api.Payload],
 ) -> list[UpdatePayload]:
-    """New data, first that for what others made: the cluster may refuse it, and then nothing is done."""
+    """Return the updates of secrets and configs, with those that the stack does not own first.
+
+    The cluster may refuse these, and then nothing has been changed yet.
+    """
     own = {
         payload["ID"]
         for payload in existing
@@ -164,10 +173,13 @@ def _updates(
     return sorted(updates, key=lambda update: update.id in own)
 
 
-def _payloads(
+def _plan_payloads(
     wanted: StackPayloads, existing: Sequence[api.Payload]
 ) -> list[CreatePayload | UpdatePayload]:
-    """Raises ComposeError if an external one is missing."""
+    """Plan to create or update each secret or config.
+
+    Raises ComposeError if an external is missing.
+    """
     kind = wanted.kind
     known = {payload["Spec"]["Name"]: payload for payload in existing}
     for name, at in wanted.external.items():
@@ -185,7 +197,7 @@ def _payloads(
 
 
 def _check_networks(specs: StackSpecs, existing: Sequence[api.Network]) -> None:
-    """Docker's texts; a name may be taken in several scopes."""
+    """Refuse a missing external network, in Docker's words.  A name may exist in several scopes."""
     scopes: dict[str, list[str]] = {}
     for network in existing:
         scopes.setdefault(network["Name"], []).append(network.get("Scope", ""))
@@ -208,7 +220,7 @@ def _check_networks(specs: StackSpecs, existing: Sequence[api.Network]) -> None:
         raise at.error(problem)
 
 
-def _removals(specs: StackSpecs, services: Mapping[str, api.Service]) -> list[RemoveService]:
+def _plan_removals(specs: StackSpecs, services: Mapping[str, api.Service]) -> list[RemoveService]:
     unwanted = sorted(services.keys() - specs.services.keys() - set(specs.left_out))
     return [
         RemoveService(services[name]["ID"], name)
@@ -217,7 +229,7 @@ def _removals(specs: StackSpecs, services: Mapping[str, api.Service]) -> list[Re
     ]
 
 
-def _deployment(
+def _plan_service(
     name: str,
     spec: api.ServiceSpec,
     existing: api.Service | None,
@@ -227,12 +239,12 @@ def _deployment(
 ) -> CreateService | UpdateService:
     if existing is None:
         return CreateService(name, spec, resolves_image=resolve_image != "never")
-    is_same = _get_label(spec, IMAGE_LABEL) == _get_label(existing["Spec"], IMAGE_LABEL)
-    resolves_image = resolve_image == "always" or (resolve_image == "changed" and not is_same)
+    is_same_image = _get_label(spec, IMAGE_LABEL) == _get_label(existing["Spec"], IMAGE_LABEL)
+    resolves_image = resolve_image == "always" or (resolve_image == "changed" and not is_same_image)
     deployed = existing["Spec"].get("TaskTemplate", {})
     template = spec["TaskTemplate"].copy()
     template["ForceUpdate"] = deployed.get("ForceUpdate") or 0
-    if is_same and not resolves_image:
+    if is_same_image and not resolves_image:
         image = deployed.get("ContainerSpec", {}).get("Image", "")
         template["ContainerSpec"] = {**template["ContainerSpec"], "Image": image}
         if is_compose and (platforms := deployed.get("Placement", {}).get("Platforms")):

@@ -1,4 +1,4 @@
-"""Notes where a stack file means something else to Compose.  It is read in both dialects.
+"""Notes where a stack file would mean something else to Compose, by reading it in both dialects.
 
 The notes name keys and variables, and never their values, which may be passwords.
 """
@@ -13,48 +13,50 @@ from swarmd.compose.notes import Note, Severity
 from swarmd.compose.reading.reader import SECTIONS
 from swarmd.errors import SwarmError
 
-_MERGED = "Compose merges the files, or `extends`, to another value: write it in one place"
-#: Why a value differs that is written in one place: by key, and for the other keys.
-_READ = {
+_MERGE_REASON = "Compose merges the files, or `extends`, to another value: write it in one place"
+#: The explanations, by key, for a value that differs although it is written in only one place.
+_REASON_BY_KEY = {
     "volumes": "Compose keeps only the last mount at each path: remove the others",
     "extra_hosts": "Compose splits the addresses at commas: write an entry for each",
 }
-_READ_OTHERWISE = "Compose reads this as another value: if it has a literal $, write $$"
-_LINE = "Compose cuts this line into other words: write a list"
-_VARIABLES = (
+_DEFAULT_REASON = "Compose reads this as another value: if it has a literal $, write $$"
+_SPLIT_REASON = "Compose cuts this line into other words: write a list"
+_VARIABLES_REASON = (
     "Compose gives {} another value. A stack keeps the quotes, comments and $ of an env_file, "
     "fills an empty variable from the client, and lets no empty value override"
 )
-#: Each has a note of its own, or reads the same in the end.
-_TOLD = frozenset({"depends_on", "tmpfs", "security_opt", "device_path"})
-#: Whose order counts.
-_ORDERED = frozenset({"command", "entrypoint", "test"})
+#: These keys are skipped, because each has a note of its own or ends up with the same meaning.
+_SKIPPED_KEYS = frozenset({"depends_on", "tmpfs", "security_opt", "device_path"})
+#: The keys whose lists are compared in order.
+_ORDERED_KEYS = frozenset({"command", "entrypoint", "test"})
 #: Compose's dialect writes these into a port in the long form, and a stack's leaves them implied.
 _PORT_DEFAULTS = {"mode": "ingress", "protocol": "tcp"}
 _MAX_NAMES = 5
 
 
 def with_differences(loaded: Loaded, as_compose: Callable[[], Loaded]) -> Loaded:
-    """The stack with a note for each key that `swarmd up` would deploy otherwise, and that has none."""
+    """Add a note for each key that `swarmd up` would deploy differently, unless it already has one."""
     try:
         other = as_compose()
     except (SwarmError, OSError):
-        return loaded  # it has no meaning there, or one that notes have told already
-    told = {(note.service, note.key.partition(".")[0]) for note in loaded.notes if note.service}
-    found = [note for note in _notes(loaded, other) if (note.service, note.key) not in told]
+        return loaded  # Compose would refuse the files, so there is nothing to compare
+    noted = {(note.service, note.key.partition(".")[0]) for note in loaded.notes if note.service}
+    found = [note for note in _list_notes(loaded, other) if (note.service, note.key) not in noted]
     return replace(loaded, notes=(*loaded.notes, *found))
 
 
-def _notes(loaded: Loaded, other: Loaded) -> Iterator[Note]:
+def _list_notes(loaded: Loaded, other: Loaded) -> Iterator[Note]:
     ours: Mapping[str, Any] = loaded.written
     theirs: Mapping[str, Any] = other.written
     for section in SECTIONS:
         for name in sorted(ours[section].keys() & theirs[section].keys()):
             entry = ours[section][name]
-            same = theirs[section][name]
+            their_entry = theirs[section][name]
             is_merged = _is_merged(loaded, section, name)
-            for key in sorted((entry.keys() | same.keys()) - _TOLD):
-                if why := _difference(key, entry.get(key), same.get(key), is_merged=is_merged):
+            for key in sorted((entry.keys() | their_entry.keys()) - _SKIPPED_KEYS):
+                if why := _explain_difference(
+                    key, entry.get(key), their_entry.get(key), is_merged=is_merged
+                ):
                     yield loaded.place(section, name, key).remark(Severity.DIFFERENT, why)
     for name, service in loaded.model["services"].items():
         deploy = service.get("deploy", {})
@@ -67,36 +69,36 @@ def _notes(loaded: Loaded, other: Loaded) -> Iterator[Note]:
 
 
 def _is_merged(loaded: Loaded, section: str, name: str) -> bool:
-    """Whether an entry is written in several places."""
+    """Return whether an entry is merged from several files or through `extends`."""
     path = (section, name)
     documents = [document for document in loaded.documents if document.depth(path) == len(path)]
     is_extending = section == "services" and any(name in document.bases for document in documents)
     return is_extending or len(documents) > 1
 
 
-def _difference(key: str, ours: Any, theirs: Any, *, is_merged: bool) -> str:
+def _explain_difference(key: str, ours: Any, theirs: Any, *, is_merged: bool) -> str:
     if key == "environment":
         ours = ours or {}
         theirs = theirs or {}
         names = [name for name in theirs if name in ours and ours[name] != theirs[name]]
         more = " and others" if len(names) > _MAX_NAMES else ""
-        return _VARIABLES.format(", ".join(names[:_MAX_NAMES]) + more) if names else ""
+        return _VARIABLES_REASON.format(", ".join(names[:_MAX_NAMES]) + more) if names else ""
     if key == "entrypoint" and theirs == []:
         return 'an empty one is dropped, and does not clear the entrypoint: write [""]'
     if key == "ports":
         ours = [_PORT_DEFAULTS | port for port in ours or ()]
     if key.startswith("x-") or _normalize(key, ours) == _normalize(key, theirs):
         return ""
-    if key in _ORDERED and theirs:
-        return _LINE
-    return _MERGED if is_merged else _READ.get(key, _READ_OTHERWISE)
+    if key in _ORDERED_KEYS and theirs:
+        return _SPLIT_REASON
+    return _MERGE_REASON if is_merged else _REASON_BY_KEY.get(key, _DEFAULT_REASON)
 
 
 def _normalize(key: str, value: Any) -> object:
-    """The value without zeros, repetitions, and an order that means nothing."""
+    """Return a value for comparison, without zeros, duplicates, or an order that does not matter."""
     if isinstance(value, dict):
         items = ((name, _normalize(name, value[name])) for name in sorted(value))
         return [item for item in items if item[1] and item[0] not in DERIVED_MOUNT_KEYS] or None
-    if isinstance(value, list) and key not in _ORDERED:
+    if isinstance(value, list) and key not in _ORDERED_KEYS:
         return sorted({repr(_normalize("", item)) for item in value}) or None
     return value or None

@@ -32,20 +32,29 @@ def translate_host_access(one: Translation) -> None:
         with one.leniently(key) as at:
             if one.written(key) and (labels := read(one.written(key), at)):
                 one.set_options(key, labels)
-                one.moved[key] += f" (needs a node with {allow_flags(_missing(labels, ()))})"
+                one.moved[key] += (
+                    f" (needs a node with {allow_flags(_list_missing_grants(labels, ()))})"
+                )
 
 
 def denied_keys(service: model.Service, nodes: Sequence[Collection[str]]) -> dict[str, list[str]]:
-    """Key → the grants that it lacks on the node that allows most of the service."""
+    """Map each denied key to the grants that it lacks, on the node that denies the fewest keys.
+
+    `nodes` has the grants of each node.
+    """
     wanted = service.get("options", {})
     by_node = [
-        {key: lacks for key, labels in wanted.items() if (lacks := _missing(labels, granted))}
+        {
+            key: lacks
+            for key, labels in wanted.items()
+            if (lacks := _list_missing_grants(labels, granted))
+        }
         for granted in nodes or [()]
     ]
     return min(by_node, key=len)
 
 
-def _missing(labels: Mapping[str, str], granted: Collection[str]) -> list[str]:
+def _list_missing_grants(labels: Mapping[str, str], granted: Collection[str]) -> list[str]:
     found = options.NO_OPTIONS
     for label, text in labels.items():
         found = options.with_label(found, label, text)
@@ -81,8 +90,10 @@ def _gpus(value: Json, at: Place) -> model.Labels:
     if request.get("driver") == "cdi" or "tpu" in capabilities:
         raise InvalidArgumentError("list the device under the service's `devices` instead")
     count = str(request.get("count", "all"))
+    if count == "-1":
+        count = "all"
     return {
-        options.GPUS: f"device={ids}" if ids else "all" if count == "-1" else count,
+        options.GPUS: f"device={ids}" if ids else count,
         options.GPU_DRIVER: str(request.get("driver", "")),
         options.GPU_CAPABILITIES: ",".join(name for name in capabilities if name != "gpu"),
     }

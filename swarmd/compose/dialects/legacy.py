@@ -23,9 +23,9 @@ _CONSTRAINT = re.compile(r"constraint:([\w.-]+) *(==|!=) *([\w.:* -]+)", re.ASCI
 _NODE_KEYS = {"node": "node.hostname", "ostype": "node.platform.os"}
 #: Facts that classic Swarm took from `docker info`; nodes do not report them.
 _UNKNOWN_KEYS = ("storagedriver", "executiondriver", "kernelversion", "operatingsystem")
-_LINKS = "its aliases do not resolve: add them to the networks of those services"
-_NETWORK_MODE = "name the network in `networks` (`host` as an external one)"
-_WITHOUT_PORTS = {
+_LINKS_ADVICE = "its aliases do not resolve: add them to the networks of those services"
+_NETWORK_MODE_ADVICE = "name the network in `networks` (`host` as an external one)"
+_NO_PORTS_REASONS = {
     "host": "the container uses the host's ports directly",
     "none": "the container has no network",
 }
@@ -89,11 +89,16 @@ def _explain_unsupported(rule: str) -> str:
 def translate_single_host(services: Services, *, is_honoured: bool) -> None:
     """Translate `links`, `tmpfs`, `shm_size` and `network_mode` for Compose, or version 2.
 
-    In other files they are left out as by Docker, or the two commands would replace each other's tasks.
+    In other files they are left out, as Docker leaves them out.  Otherwise Docker's and swarmd's
+    `stack deploy` would replace each other's tasks.
     """
     keys: Mapping[str, tuple[Callable[[Translation, Json, Place], str], Severity, str]] = {
-        "network_mode": (_network_mode, Severity.UNSUPPORTED, _NETWORK_MODE),
-        "links": (lambda _, links, at: _links(links, at, services), Severity.UNSUPPORTED, _LINKS),
+        "network_mode": (_network_mode, Severity.UNSUPPORTED, _NETWORK_MODE_ADVICE),
+        "links": (
+            lambda _, links, at: _links(links, at, services),
+            Severity.UNSUPPORTED,
+            _LINKS_ADVICE,
+        ),
         "tmpfs": (_tmpfs, Severity.IGNORED, "use `volumes` with `type: tmpfs`"),
         "shm_size": (_shm, Severity.UNSUPPORTED, "mount a tmpfs with a size on /dev/shm instead"),
     }
@@ -120,11 +125,11 @@ def _network_mode(translation: Translation, value: Json, at: Place) -> str:
         return "networks (default)"
     if mode == "none" and not at.is_compose:
         raise InvalidArgumentError("use `swarmd up`, or a network with `internal: true`")
-    if mode not in _WITHOUT_PORTS:
-        raise InvalidArgumentError(_NETWORK_MODE)
+    if mode not in _NO_PORTS_REASONS:
+        raise InvalidArgumentError(_NETWORK_MODE_ADVICE)
     translation.service["sole_network"] = mode
     if translation.service.pop("ports", None):
-        translation.leave_out("ports", _WITHOUT_PORTS[mode])
+        translation.leave_out("ports", _NO_PORTS_REASONS[mode])
     return f"networks ({mode})"
 
 
@@ -159,9 +164,8 @@ def _tmpfs(translation: Translation, value: Json, at: Place) -> str:
 def _shm(translation: Translation, value: Json, at: Place) -> str:
     size = shapes.bytes_count(value, at)
     if at.is_compose and translation.written("ipc") not in (None, "", "private"):
-        translation.set_options(
-            "shm_size", {SHM_SIZE: str(size)}
-        )  # a mount would hide the shared memory
+        # A tmpfs mount would hide the shared memory.
+        translation.set_options("shm_size", {SHM_SIZE: str(size)})
         return translation.moved["shm_size"]
     _mount_tmpfs(translation, SHARED_MEMORY, {"size": size})
     return "volumes"

@@ -37,13 +37,13 @@ def translate_relations(services: Services) -> None:
     """Translate the relations of all services.  Raises ComposeError."""
     for translation in services.values():
         with translation.leniently("depends_on") as at:
-            for name, entry in _entries(translation.written("depends_on"), at):
-                _depend(translation, name, entry, services)
+            for name, entry in _read_dependencies(translation.written("depends_on"), at):
+                _add_dependency(translation, name, entry, services)
         _share_network(translation, services)
         if translation.locate().is_compose:
             _share_processes(translation, services)
         _share_volumes(translation, services)
-        _add_implied(translation, services)
+        _add_implied_dependencies(translation, services)
     _check_cycles(services)
     for translation in services.values():
         if translation.service.get("waits_for"):
@@ -53,24 +53,24 @@ def translate_relations(services: Services) -> None:
 
 
 def name_in(stack: str, name: str) -> str:
-    """The full name of a service or network.  That is one label of DNS, so it has no dot."""
+    """Return the full name of a service or network.  It is one DNS label, so dots are replaced."""
     return f"{stack}_{name.replace('.', '-')}"
 
 
 def describe_absent(name: str) -> str:
-    """What to say of a service that a key names, and that is not deployed."""
+    """Return the message for a key that names a service which is not deployed."""
     return f"{name} is not part of this deployment: add that service, or enable its profile"
 
 
 def network_owner(one: Translation, services: Services) -> Translation:
-    """The service whose network namespace this one's containers are in; itself, as a rule."""
+    """Return the service whose network namespace this service uses, which is usually its own."""
     while "network_of" in one.service:
         one = services[one.service["network_of"]]
     return one
 
 
 def in_start_order(services: Mapping[str, model.Service]) -> list[str]:
-    """The names, each after those that it waits for, otherwise sorted.  Raises CycleError.
+    """Return the names with dependencies first, and otherwise sorted.  Raises CycleError.
 
     An auth service comes before the services that it guards, unless that makes a cycle.
     """
@@ -100,49 +100,51 @@ def _sort(needs: Mapping[str, set[str]]) -> list[str]:
 
 
 def service_labels(service: model.Service, stack: str) -> model.Labels:
-    """The service labels for its dependencies, and for being one."""
+    """Return the labels that name a service's dependencies, or mark it as a one-shot service."""
     entries: dict[str, list[str]] = {}
-    for name, until in service.get("waits_for", {}).items():
+    for name, condition_name in service.get("waits_for", {}).items():
         label = DEPENDS_ON_OPTIONAL if name in service.get("optional", ()) else DEPENDS_ON
-        entries.setdefault(label, []).append(f"{name_in(stack, name)}:{until}")
+        entries.setdefault(label, []).append(f"{name_in(stack, name)}:{condition_name}")
     labels = {label: ",".join(sorted(texts)) for label, texts in entries.items()}
     return labels | {ONE_SHOT: "yes"} if service.get("is_one_shot") else labels
 
 
 def container_labels(service: model.Service, stack: str) -> model.Labels:
-    """The container labels for what it shares with other services."""
-    labels = {label: name_in(stack, name) for label, name in _joined(service).items()}
+    """Return the container labels for the namespaces and volumes that the service shares."""
+    labels = {
+        label: name_in(stack, name) for label, name in _map_joined_namespaces(service).items()
+    }
     if service.get("volumes_from"):
         labels[VOLUMES_FROM] = ",".join(name_in(stack, entry) for entry in service["volumes_from"])
     return labels
 
 
-def _joined(service: model.Service) -> dict[str, str]:
-    """Label → the service whose namespace it names."""
+def _map_joined_namespaces(service: model.Service) -> dict[str, str]:
+    """Return the services whose namespaces this one joins, by the label that names each."""
     names = service.get("network_of"), service.get("pid_of"), service.get("ipc_of")
     return {
         label: name for label, name in zip((NETWORK_OF, PID_OF, IPC_OF), names, strict=True) if name
     }
 
 
-def _shared(service: model.Service) -> list[str]:
+def _list_shared_services(service: model.Service) -> list[str]:
     sources = [entry.partition(":")[0] for entry in service.get("volumes_from", [])]
-    return [*sources, *_joined(service).values()]
+    return [*sources, *_map_joined_namespaces(service).values()]
 
 
 def awaited(service: model.Service) -> list[str]:
-    """The services that its tasks wait for."""
-    return [*service.get("waits_for", {}), *_shared(service)]
+    """Return the services that this service's tasks wait for."""
+    return [*service.get("waits_for", {}), *_list_shared_services(service)]
 
 
 def list_required(service: model.Service) -> list[str]:
-    """The services without which its tasks never start."""
+    """Return the services without which this service's tasks never start."""
     optional = service.get("optional", ())
     waits = (name for name in service.get("waits_for", {}) if name not in optional)
-    return [*waits, *_shared(service)]
+    return [*waits, *_list_shared_services(service)]
 
 
-def _entries(value: Json, at: Place) -> Iterator[tuple[str, Mapping[str, Json]]]:
+def _read_dependencies(value: Json, at: Place) -> Iterator[tuple[str, Mapping[str, Json]]]:
     if isinstance(value, dict):
         for name, entry in value.items():
             yield name, shapes.mapped(_DEPENDENCY(entry or {}, at / name), at)
@@ -151,7 +153,7 @@ def _entries(value: Json, at: Place) -> Iterator[tuple[str, Mapping[str, Json]]]
             yield name, {}
 
 
-def _depend(
+def _add_dependency(
     translation: Translation, name: str, entry: Mapping[str, Json], services: Services
 ) -> None:
     at = translation.at("depends_on")
@@ -176,12 +178,12 @@ def _depend(
         services[name].service["is_one_shot"] = _runs_once(services[name].service)
 
 
-def _add_implied(translation: Translation, services: Services) -> None:
-    """In Compose, a service starts after those that it links to, or shares something with."""
+def _add_implied_dependencies(translation: Translation, services: Services) -> None:
+    """Add Compose's implied dependencies: on linked services, and on those that share something."""
     with translation.leniently("links") as at:
         links = shapes.texts(translation.written("links") or [], at) if at.is_compose else []
         if at.is_compose:
-            for link in [*links, *_shared(translation.service)]:
+            for link in [*links, *_list_shared_services(translation.service)]:
                 if (name := link.partition(":")[0]) in services:
                     translation.service.setdefault("waits_for", {}).setdefault(
                         name, Condition.STARTED.value
@@ -189,7 +191,10 @@ def _add_implied(translation: Translation, services: Services) -> None:
 
 
 def _let_finish(translation: Translation, why: str) -> None:
-    """A swarm restarts a container that exits with 0, unless told otherwise.  Compose does not."""
+    """Keep a service from being restarted after a successful exit, unless its file decides that.
+
+    By default a swarm restarts a container that exits with 0, and Compose does not.
+    """
     deploy = translation.service.setdefault("deploy", {})
     is_decided = "restart_policy" in deploy or translation.service.get("restart", "no") != "no"
     if not is_decided and not deploy.get("mode", "").endswith("-job"):
@@ -199,7 +204,7 @@ def _let_finish(translation: Translation, why: str) -> None:
 
 
 def _runs_once(service: model.Service) -> bool:
-    """Whether it is no job, and is not restarted after it has exited with 0."""
+    """Return whether the service is not a job, and is not restarted after it exits with 0."""
     deploy = service.get("deploy", {})
     if "restart_policy" in deploy:
         is_once = deploy["restart_policy"].get("condition") in ("none", "on-failure")
@@ -208,8 +213,8 @@ def _runs_once(service: model.Service) -> bool:
     return is_once and not deploy.get("mode", "").endswith("-job")
 
 
-def _partner(translation: Translation, key: str, services: Services) -> str:
-    """The NAME of `key: service:NAME`; empty for other values.  Raises InvalidArgumentError."""
+def _read_partner(translation: Translation, key: str, services: Services) -> str:
+    """Return the NAME in `key: service:NAME`, or "" for other values.  Raises InvalidArgumentError."""
     kind, _, name = str(translation.written(key)).partition(":")
     if kind == "service" and name not in services:
         raise InvalidArgumentError(describe_absent(name))
@@ -218,18 +223,18 @@ def _partner(translation: Translation, key: str, services: Services) -> str:
 
 def _share_processes(translation: Translation, services: Services) -> None:
     with translation.leniently("pid"):
-        if name := _partner(translation, "pid", services):
+        if name := _read_partner(translation, "pid", services):
             translation.service["pid_of"] = name
             translation.moved["pid"] = f"labels.{PID_OF}"
     with translation.leniently("ipc"):
-        if name := _partner(translation, "ipc", services):
+        if name := _read_partner(translation, "ipc", services):
             _check_shareable(services[name])
             translation.service["ipc_of"] = name
             translation.moved["ipc"] = f"labels.{IPC_OF}"
 
 
 def _check_shareable(translation: Translation) -> None:
-    """The engine would refuse to start the container that joins it."""
+    """Refuse to join an IPC namespace that is not shared, as the engine would at the start."""
     mode = translation.written("ipc")
     if mode in (None, "", "private", "none"):
         raise InvalidArgumentError(
@@ -248,7 +253,7 @@ def _check_shareable(translation: Translation) -> None:
 
 def _share_network(translation: Translation, services: Services) -> None:
     with translation.leniently("network_mode"):
-        if not (name := _partner(translation, "network_mode", services)):
+        if not (name := _read_partner(translation, "network_mode", services)):
             return
         if own := [key for key in ("networks", "ports") if translation.service.get(key)]:
             raise InvalidArgumentError(f"move the service's {' and '.join(own)} to {name} first")
@@ -279,8 +284,12 @@ def _share_volumes(translation: Translation, services: Services) -> None:
 
 
 def _check_cycles(services: Services) -> None:
-    """Refuse cycles, or break them: at an optional dependency, or a plain list, which Docker deploys."""
-    while cycle := _cycle(services):
+    """Break each dependency cycle, or refuse it if it cannot be broken.
+
+    A cycle is broken at its optional dependencies.  Without any, it is broken where `depends_on` is
+    a plain list, because Docker deploys such a file.
+    """
+    while cycle := _find_cycle(services):
         problem = f"dependency cycle: {' → '.join(cycle)}"
         waits = [
             (services[name], other)
@@ -288,21 +297,24 @@ def _check_cycles(services: Services) -> None:
             if other in services[name].service.get("waits_for", {})
         ]
         optional = [
-            (one, other) for one, other in waits if other in one.service.get("optional", ())
+            (waiter, other)
+            for waiter, other in waits
+            if other in waiter.service.get("optional", ())
         ]
         listed = [
-            (one, other) for one, other in waits if isinstance(one.written("depends_on"), list)
+            (waiter, other)
+            for waiter, other in waits
+            if isinstance(waiter.written("depends_on"), list)
         ]
         if not (optional or listed):
-            raise (
-                services[cycle[0]].locate().refusal(f"{problem}. Remove one of these dependencies")
-            )
+            at = services[cycle[0]].locate()
+            raise at.refusal(f"{problem}. Remove one of these dependencies")
         for translation, other in optional or listed:
             del translation.service["waits_for"][other]
             translation.leave_out("depends_on", f"{problem}. Tasks do not wait for {other}")
 
 
-def _cycle(services: Services) -> list[str]:
+def _find_cycle(services: Services) -> list[str]:
     try:
         in_start_order({name: translation.service for name, translation in services.items()})
     except graphlib.CycleError as error:

@@ -1,4 +1,7 @@
-"""Translates the keys that only Compose's dialect honours.  `legacy` has those that version 2 shares."""
+"""Translates the keys that only Compose's dialect honours.
+
+Those that version 2 files have too are in `legacy`.
+"""
 
 import base64
 import json
@@ -13,8 +16,8 @@ from swarmd.compose.dialects.translation import Translation
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.containers.container_options import IPC, PID, POST_START, PRE_STOP, RUNTIME
 
-#: The beginnings of templates that can only be meant for a swarm.
-_FOR_A_SWARM = re.compile(r"""\{\{-? *(?:secret +"|\.(?:Task|Node|Service)\.[A-Z])""")
+#: Matches the start of a template that can only be meant for a swarm.
+_SWARM_TEMPLATE = re.compile(r"""\{\{-? *(?:secret +"|\.(?:Task|Node|Service)\.[A-Z])""")
 _OPTION = re.compile(r"([a-z-]+)(?:[=:](.*))?", re.DOTALL)
 _SELINUX = ("user", "role", "type", "level")
 
@@ -26,31 +29,36 @@ def translate(one: Translation, services: Services) -> None:
     if one.written("network_mode") in ("host", "none") and service.get("networks"):
         raise one.at("network_mode").refusal("it excludes `networks`: remove one of the two")
     if service.get("entrypoint") == []:
-        service["entrypoint"] = [""]  # the engine's word for none
+        service["entrypoint"] = [""]  # this tells the engine to clear the entrypoint
     if not one.written("restart") and not one.written("deploy.restart_policy"):
         # With `none`, a drain or a lost node would end the service for good.
         service["restart"] = "on-failure"
     variables = service.get("environment", {})
     variables.update({name: escape_templates(value) for name, value in variables.items() if value})
-    for key, label, usual in (
+    for key, label, defaults in (
         ("pid", PID, ()),
         ("ipc", IPC, ("private",)),
         ("runtime", RUNTIME, ("runc",)),
     ):
         with one.leniently(key):
             value = str(one.written(key) or "")
-            if value not in ("", *usual) and (key == "runtime" or not value.startswith("service:")):
+            if value not in ("", *defaults) and (
+                key == "runtime" or not value.startswith("service:")
+            ):
                 one.set_options(key, {label: value})
     for key, label in (("post_start", POST_START), ("pre_stop", PRE_STOP)):
         with one.leniently(key):
             if hooks := cast("list[dict[str, Any]]", one.written(key)):
                 one.set_options(
-                    key, {label: json.dumps(list(map(_hook, hooks)), ensure_ascii=False)}
+                    key, {label: json.dumps(list(map(_convert_hook, hooks)), ensure_ascii=False)}
                 )
 
 
-def _hook(written: dict[str, Any]) -> dict[str, Any]:
-    """In the form of its label.  In one line, a plan can hide the passwords of a command."""
+def _convert_hook(written: dict[str, Any]) -> dict[str, Any]:
+    """Convert a hook to the form that its label holds.
+
+    The command becomes one line, so that a plan can hide the passwords in it.
+    """
     kept = {key: value for key, value in written.items() if value and not key.startswith("x-")}
     return {**kept, "command": shlex.join(written.get("command", ()))}
 
@@ -87,12 +95,18 @@ def add_name(one: Translation, services: Services) -> None:
 
 
 def escape_templates(value: str) -> str:
-    """The value of a variable, which a node would take for a template."""
-    return value if _FOR_A_SWARM.search(value) else value.replace("{{", '{{"{{"}}')
+    """Escape `{{` in a variable's value, unless the value is clearly a template for a swarm.
+
+    A node would otherwise expand the value as a template.
+    """
+    return value if _SWARM_TEMPLATE.search(value) else value.replace("{{", '{{"{{"}}')
 
 
 def privileges(options: list[str], read: Callable[[str], bytes]) -> dict[str, Any]:
-    """`security_opt` as members of Privileges; `read` reads a profile.  Raises InvalidArgumentError."""
+    """Convert `security_opt` to the members of Privileges.  Raises InvalidArgumentError.
+
+    `read` returns the content of a seccomp profile.
+    """
     found: dict[str, Any] = {}
     for option in options:
         match = _OPTION.fullmatch(option)

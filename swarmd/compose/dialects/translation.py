@@ -1,7 +1,7 @@
-"""One service while the keys that Docker's stack command ignores are translated.
+"""Holds one service while the keys that Docker's stack command ignores are translated.
 
-Docker deploys a file whatever most of these keys contain.  So a value that cannot be translated is
-left out with a note, and is not an error.  In Compose's dialect it is one.
+Docker deploys a file no matter what most of these keys contain.  So in a stack, a value that cannot
+be translated is left out with a note.  In Compose's dialect, it is an error.
 """
 
 from collections.abc import Callable, Iterator
@@ -22,17 +22,17 @@ class Translation:
 
     name: str
     service: model.Service
-    #: finds a path below the service in the files
+    #: Returns the place in the files of a path below the service.
     locate: Callable[..., Place]
-    #: key → what it became, for `stack check`
+    #: What each translated key became, for `stack check`.
     moved: dict[str, str] = field(default_factory=dict)
 
     def at(self, key: str) -> Place:
-        """Where a dotted key of the service was written."""
+        """Return the place where a dotted key of the service was written."""
         return self.locate(*key.split("."))
 
     def written(self, key: str) -> Json:
-        """The unchecked value of a dotted key; None if it is absent."""
+        """Return the unchecked value of a dotted key, or None if the key is absent."""
         value: object = self.service
         for part in key.split("."):
             value = value.get(part) if isinstance(value, dict) else None
@@ -44,7 +44,7 @@ class Translation:
 
     @contextmanager
     def leniently(self, key: str) -> Iterator[Place]:
-        """Turn an error in the key's value into a note."""
+        """Turn an error in the key's value into a note, except in Compose's dialect."""
         try:
             yield self.at(key)
         except ComposeError as error:

@@ -1,8 +1,8 @@
 """Converts a service's `volumes` from `[source:]target[:option,option]` to long syntax.
 
-A source that begins with `.`, `/`, `~` or a drive letter is a path (a bind), any other the name
-of a volume.  `resolved` makes the paths absolute: relative ones count from the first file's folder
-on the machine where the stack is deployed, as Docker has it.
+A source that begins with `.`, `/`, `~` or a drive letter is a path, and makes a bind mount.  Any
+other source is the name of a volume.  `resolved` makes the paths absolute.  As in Docker, a
+relative path starts at the first file's folder on the machine that deploys the stack.
 """
 
 import posixpath
@@ -31,12 +31,12 @@ _NO_RELABELLING = (
 
 @accepts(lambda: list_of(either(STRING, describe(_FIELDS))))
 def volumes(value: Json, at: Place) -> list[Json]:
-    """All mounts in long syntax."""
+    """Return all mounts in long syntax."""
     found: list[Json] = []
     for index, item in enumerate(shapes.listed(value, at)):
         place = at / index
         if isinstance(item, str):
-            found.append(_expanded(str(item), place))
+            found.append(_expand_short_syntax(str(item), place))
         elif isinstance(item, dict):
             if "type" not in item:
                 raise place.mismatch("type is required")
@@ -49,7 +49,7 @@ def volumes(value: Json, at: Place) -> list[Json]:
 def resolved(
     mount: Mapping[str, Json], at: Place, *, folder: str, environment: Mapping[str, str]
 ) -> Mapping[str, Json]:
-    """The mount, with a bind's source made absolute; relative paths start at `folder`."""
+    """Return the mount, with a bind's source made absolute; relative paths start at `folder`."""
     if mount.get("type") != "bind":
         return mount
     source = str(mount.get("source", ""))
@@ -73,10 +73,10 @@ def resolved(
     return {**mount, "source": source}
 
 
-def _expanded(spec: str, at: Place) -> dict[str, Json]:
+def _expand_short_syntax(spec: str, at: Place) -> dict[str, Json]:
     if not spec:
         raise at.refusal("invalid empty volume spec")
-    parts = _parts(spec)
+    parts = _split_at_colons(spec)
     if len(spec) > 2 and not all(parts):
         raise at.refusal(f"invalid spec: {spec}: empty section between colons")
     if len(parts) > 3:
@@ -99,7 +99,7 @@ def _set_option(mount: dict[str, Json], option: str, at: Place) -> None:
     if option == "ro":
         mount["read_only"] = True
     elif option == "rw" and at.is_compose and mount["type"] == "bind":
-        mount["read_only"] = False  # `up` tells it from a mount without an option
+        mount["read_only"] = False  # `up` treats an explicit `rw` differently from no option
     elif option == "rw":
         mount.pop("read_only", None)
     elif option == "nocopy":
@@ -107,14 +107,15 @@ def _set_option(mount: dict[str, Json], option: str, at: Place) -> None:
     elif option in _PROPAGATIONS:
         mount["bind"] = {"propagation": option}
     elif option in ("z", "Z"):
-        if not (at.is_compose and str(mount["source"])[0] != "/"):  # then it is no bind in the end
+        # In a project, a source that is not an absolute path does not end up as a bind mount.
+        if not (at.is_compose and str(mount["source"])[0] != "/"):
             at.note(_IGNORED, _NO_RELABELLING)
     elif option not in ("cached", "delegated", "consistent"):  # Linux knows no difference
         at.note(_IGNORED, f"unknown volume option {option}")
 
 
-def _parts(spec: str) -> list[str]:
-    """Cut at colons, but not behind a drive letter."""
+def _split_at_colons(spec: str) -> list[str]:
+    """Split a mount at its colons, except for one that follows a drive letter."""
     parts: list[str] = []
     for part in spec.split(":"):
         if parts and len(parts[-1]) == 1 and parts[-1].isalpha():

@@ -1,8 +1,8 @@
-"""Valid compose keys that this version of swarmd does not support.
+"""Refuses the valid Compose keys that this version of swarmd does not support.
 
-It is read, checked, merged and printed like everything else; only a deployment refuses it, before
-anything is made, with the place where it stands.  (A manager would refuse it as well, but knows no
-files.)  Whoever implements a part removes its lines here.
+Such a key is read, checked, merged and printed like any other.  Only a deployment refuses it,
+before anything is created, and names its file and line.  A manager would refuse it too, but cannot
+name the file.  When you implement one of these features, remove its check here.
 """
 
 from swarmd.compose import model

@@ -1,8 +1,8 @@
 """Converts `ports` from `[[address:]published[-last]:]target[-last][/protocol]` to long syntax.
 
-The address may be a prefix (`model.networking.port_addresses`).
-No published port asks the swarm to choose one.  `8000-8002:80` publishes three ports to one
-target; two ranges go pairwise.
+The address may be a prefix (`model.networking.port_addresses`).  Without a published port, the
+swarm chooses one.  `8000-8002:80` publishes three ports to one target, and two ranges are matched
+pairwise.
 """
 
 import re
@@ -30,23 +30,23 @@ _RANGE = re.compile(r"([0-9]{1,5})(?:-([0-9]{1,5}))?", re.ASCII)
 
 @accepts(lambda: list_of(either(either(STRING, INTEGER), describe(_FIELDS))))
 def ports(value: Json, at: Place) -> list[Json]:
-    """All ports in long syntax, in the order in which they were written."""
+    """Return all ports in long syntax, in the order in which they were written."""
     found: list[Json] = []
     for index, item in enumerate(shapes.listed(value, at)):
         place = at / index
         if isinstance(item, dict):
-            found.extend(_long(item, place))
+            found.extend(_read_long_syntax(item, place))
         elif isinstance(item, bool) or not isinstance(item, str | int):
             raise place.mismatch("must be a number, string or mapping")
         else:
             address, rest = split_short(str(item))
             host_ip = _host_ip(address, place)
             limit = {"host_ip": host_ip} if host_ip else {}
-            found.extend(port | limit for port in _expanded(rest, place))
+            found.extend(port | limit for port in _expand_short_syntax(rest, place))
     return found
 
 
-def _expanded(spec: str, at: Place) -> list[dict[str, Json]]:
+def _expand_short_syntax(spec: str, at: Place) -> list[dict[str, Json]]:
     match = _SHORT.fullmatch(spec)
     if match is None:
         raise at.refusal(f"invalid port: {spec}")
@@ -56,26 +56,26 @@ def _expanded(spec: str, at: Place) -> list[dict[str, Json]]:
         raise at.refusal(f"invalid proto: {protocol}")
     if not match["target"]:
         raise at.refusal(f"no port specified: {spec}<empty>")
-    first, last = _range(match["target"], at, "containerPort")
+    first, last = _parse_range(match["target"], at, "containerPort")
     targets = range(first, last + 1)
     at.spend(len(targets) - 1)
     if not published or not published.strip("0"):
-        return [_port(target, 0, protocol) for target in targets]
+        return [_make_port(target, 0, protocol) for target in targets]
     if len(targets) == 1:
-        return [_port(targets[0], port, protocol) for port in _list_published(published, at)]
-    first, last = _range(published, at, "hostPort")
+        return [_make_port(targets[0], port, protocol) for port in _list_published(published, at)]
+    first, last = _parse_range(published, at, "hostPort")
     wanted = range(first, last + 1)
     if len(targets) != len(wanted):
         raise at.refusal(
             "invalid ranges specified for container and host Ports: "
             f"{match['target']} and {published}"
         )
-    return [_port(*pair, protocol) for pair in zip(targets, wanted, strict=True)]
+    return [_make_port(*pair, protocol) for pair in zip(targets, wanted, strict=True)]
 
 
 def _list_published(published: str, at: Place) -> range:
-    """The ports that lead to one target."""
-    first, last = _range(published, at, "hostPort")
+    """Return the published ports that all lead to one target."""
+    first, last = _parse_range(published, at, "hostPort")
     at.spend(last - first)
     if first < last and at.is_compose:
         why = f"all of {published} are published, and not one of them"
@@ -83,7 +83,7 @@ def _list_published(published: str, at: Place) -> range:
     return range(first, last + 1)
 
 
-def _range(text: str, at: Place, what: str) -> tuple[int, int]:
+def _parse_range(text: str, at: Place, what: str) -> tuple[int, int]:
     match = _RANGE.fullmatch(text)
     if match is not None:
         first = int(match[1])
@@ -93,7 +93,7 @@ def _range(text: str, at: Place, what: str) -> tuple[int, int]:
     raise at.refusal(f"invalid {what}: {text}")
 
 
-def _port(target: int, published: int, protocol: str) -> dict[str, Json]:
+def _make_port(target: int, published: int, protocol: str) -> dict[str, Json]:
     port: dict[str, Json] = {"mode": "ingress", "target": target}
     if published:
         port["published"] = published
@@ -101,7 +101,7 @@ def _port(target: int, published: int, protocol: str) -> dict[str, Json]:
 
 
 def _number(value: Json, at: Place) -> int:
-    """Newer files quote published ports."""
+    """Read a port number, which may be a string because newer files quote published ports."""
     if isinstance(value, str) and re.fullmatch(r"[0-9]{1,5}", value):
         value = int(value)
     port = shapes.integer(value, at)
@@ -111,7 +111,7 @@ def _number(value: Json, at: Place) -> int:
 
 
 def _published(value: Json, at: Place) -> int | str | None:
-    """To Compose it is a text, which may be a range, or empty because a variable is."""
+    """Read a published port.  Compose also accepts a range, or the empty value of a variable."""
     if at.is_compose and isinstance(value, str) and not value.isdecimal():
         return str(value) or None
     return _number(value, at)
@@ -154,7 +154,7 @@ _FIELDS: shapes.Shape = shapes.fields(
 )
 
 
-def _long(value: Json, at: Place) -> list[dict[str, Json]]:
+def _read_long_syntax(value: Json, at: Place) -> list[dict[str, Json]]:
     port = shapes.mapped(_FIELDS(value, at), at)
     if "target" not in port:
         raise at.refusal("missing mandatory field 'target'")

@@ -1,4 +1,4 @@
-"""Networks, volumes, secrets and configs of a file: who owns them, and under which name."""
+"""Normalises a file's networks, volumes, secrets and configs: their names, and which are external."""
 
 from collections.abc import Mapping
 
@@ -17,10 +17,10 @@ def normalised(
     folder: str,
     environment: Mapping[str, str],
 ) -> dict[str, Json]:
-    """A section (`networks`, ...) in which external entries are `external: true` with a name.
+    """Return a section, such as `networks`, in normal form.
 
-    Files of secrets and configs get their whole path.  Raises ComposeError for entries that
-    contradict themselves.
+    Each external entry has `external: true` and a name, and the files of secrets and configs have
+    absolute paths.  Raises ComposeError for an entry that contradicts itself.
     """
     noun = kind.removesuffix("s")
     found: dict[str, Json] = {}
@@ -52,8 +52,8 @@ def _path(entry: Mapping[str, Json], at: Place, folder: str, environment: Mappin
 
 def _full_name(noun: str, name: str, entry: Mapping[str, Json], at: Place) -> str:
     external = entry.get("external")
-    old = external.get("name") if isinstance(external, dict) else None
-    if not old:
+    deprecated_name = external.get("name") if isinstance(external, dict) else None
+    if not deprecated_name:
         return str(entry.get("name") or name)
     if "name" in entry:
         raise at.error(
@@ -63,11 +63,14 @@ def _full_name(noun: str, name: str, entry: Mapping[str, Json], at: Place) -> st
         Severity.DEPRECATED,
         f"{noun} {name}: {noun}.external.name is deprecated in favor of {noun}.name",
     )
-    return str(old)
+    return str(deprecated_name)
 
 
 def _check_external(noun: str, entry: Mapping[str, Json], at: Place) -> None:
-    """Docker refuses this for volumes only; elsewhere the keys have no effect."""
+    """Check that an external entry has no other settings.
+
+    Docker refuses them only for volumes.  Elsewhere they have no effect, and get a note.
+    """
     for key in entry:
         if key in ("external", "name") or (key.startswith("x-") and key != GENERATE):
             continue

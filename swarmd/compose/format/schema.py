@@ -1,9 +1,11 @@
-"""The formats 2.x and 3.x: every key of a compose file, the shape of its value, and what becomes of it.
+"""Lists every key of the Compose formats 2.x and 3.x, with the shape that reads its value.
 
-The tables are in the order in which `stack config` prints.  A key that stands in no table is an
-error; one that is understood and has no effect says why.  Keys of the newer compose specification
-are taken where they mean something in a swarm, noted where nothing is lost without them, and are
-errors where the service would not be what was asked for.
+The tables are in the order in which `stack config` prints the keys.  A key that is in no table is
+an error.  A key that is known but has no effect gets a note that says why.
+
+A key of the newer Compose specification is honoured if it has a meaning in a swarm.  Otherwise it
+gets a note if nothing is lost without it, and is an error if the service would not be what the user
+asked for.
 """
 
 from collections.abc import Mapping
@@ -46,7 +48,8 @@ FORBIDDEN = {
         "`volumes` option and specify the driver there."
     ),
 }
-#: Service keys without which a project would not be what was asked for, each with its remedy.
+#: Service keys that a project is refused for, because ignoring them would change what the user
+#: asked for.  Each has its remedy.
 REFUSED = {
     "models": "a swarm has no model runner: run the model as a service",
     "pre_start": "run these steps as a job, and name it in `depends_on`",
@@ -64,42 +67,46 @@ def _unsupported(remedy: str) -> shapes.Shape:
 
 
 def _impossible(why: str) -> shapes.Shape:
-    """Unsupported, and nothing can take its place."""
+    """Return the shape of an unsupported key for which there is no alternative."""
     return without_effect(Severity.UNSUPPORTED, why, has_remedy=False)
 
 
 def _translated(value: Json, _at: Place) -> Json:
-    """Kept as written, and checked after the files are merged; see `translation`."""
+    """Keep a value as written.  It is checked after the files are merged; see `translation`."""
     return plain(value)
 
 
-def _of_compose(shape: shapes.Shape, otherwise: shapes.Shape) -> shapes.Shape:
-    """A key that only `swarmd up` honours; see `single_host`."""
+def _compose_only(shape: shapes.Shape, otherwise: shapes.Shape) -> shapes.Shape:
+    """Return the shape of a key that only `swarmd up` honours; see `single_host`."""
     return shapes.by_dialect(stack=otherwise, compose=shape)
 
 
 def _refused(key: str) -> shapes.Shape:
-    """It is only noted here, because its service may not be deployed; see `notyet`."""
+    """Return the shape of a key in `REFUSED`, which only adds a note.
+
+    The key's service may not be deployed at all, so the refusal is left to `notyet`.
+    """
     noted = _unsupported(REFUSED[key])
 
     @accepts(lambda: {"description": f"Not supported: {REFUSED[key]}."})
     def read(value: Json, at: Place) -> Json:
         return noted(value, at) if value else plain(value)
 
-    return _of_compose(read, noted)
+    return _compose_only(read, noted)
 
 
 def _pull_policy(value: Json, at: Place) -> Json:
-    if value not in (
+    honoured = (
         ("missing", "if_not_present", "build", "always", "never") if at.is_compose else ("always",)
-    ):
+    )
+    if value not in honoured:
         flag = "--pull always" if at.is_compose else "--resolve-image"
         at.note(Severity.IGNORED, f"nodes pull the images that they lack; see {flag}")
     return plain(value)
 
 
 def _swap(value: Json, at: Place) -> str:
-    """A size, or -1 for no limit."""
+    """Read a size, or -1 for no limit."""
     return "-1" if str(value) == "-1" else shapes.size(value, at)
 
 
@@ -131,7 +138,7 @@ def _networks(value: Json, at: Place) -> dict[str, Json]:
 
 @accepts(lambda: either(STRING, list_of(either(STRING, describe(_ENV_FILE)))))
 def _env_files(value: Json, at: Place) -> list[Json]:
-    """Paths, or `{path, required}`; all in the long form."""
+    """Read paths or `{path, required}` entries, and return all of them in the long form."""
     items = [value] if isinstance(value, str) else shapes.listed(value, at, _TEXT_OR_LIST)
     found: list[Json] = []
     for index, item in enumerate(items):
@@ -143,7 +150,7 @@ def _env_files(value: Json, at: Place) -> list[Json]:
 
 @accepts(lambda: either(STRING, describe(_EXTENDS)))
 def _extends(value: Json, at: Place) -> Json:
-    """The name of a service, or `{file, service}`."""
+    """Read the name of a service, or `{file, service}`."""
     entry = {"service": str(value)} if isinstance(value, str) else _EXTENDS(value, at)
     if "service" not in shapes.mapped(entry, at):
         raise at.mismatch("service is required")
@@ -152,7 +159,7 @@ def _extends(value: Json, at: Place) -> Json:
 
 @accepts(lambda: list_of(either(STRING, describe(_INCLUDE))))
 def _includes(value: Json, at: Place) -> list[Json]:
-    """Paths, or `{path, project_directory, env_file}`; all in the long form."""
+    """Read paths or `{path, project_directory, env_file}` entries, and return the long form."""
     found: list[Json] = []
     for index, item in enumerate(shapes.listed(value, at)):
         entry = {"path": [str(item)]} if isinstance(item, str) else _INCLUDE(item, at / index)
@@ -163,14 +170,14 @@ def _includes(value: Json, at: Place) -> list[Json]:
 
 
 def _expose(value: Json, at: Place) -> Json:
-    """It has no effect, here or on one host."""
+    """Read `expose`, which has no effect in a swarm or on a single host."""
     items = shapes.listed(value, at)
     return [shapes.text_or_number(item, at / index) for index, item in enumerate(items)]
 
 
 @accepts(lambda: list_of(either(STRING, describe(_REFERENCE))))
 def _references(value: Json, at: Place) -> list[Json]:
-    """Uses of secrets or configs."""
+    """Read a service's references to secrets or configs."""
     found: list[Json] = []
     for index, item in enumerate(shapes.listed(value, at)):
         entry = {"source": str(item)} if isinstance(item, str) else _REFERENCE(item, at / index)
@@ -179,7 +186,7 @@ def _references(value: Json, at: Place) -> list[Json]:
 
 
 def _mode(value: Json, at: Place) -> int:
-    """Permissions: a number, or octal digits in quotes."""
+    """Read permissions, which are a number or a string of octal digits."""
     if isinstance(value, str):
         return shapes.parsed(lambda digits: int(digits, 8), value, at)
     return shapes.permissions(value, at)
@@ -193,13 +200,13 @@ def _network_driver(value: Json, at: Place) -> str:
 
 
 def _pids(value: Json, at: Place) -> int:
-    """A number of processes; -1, as 0, is no limit."""
+    """Read a limit on the number of processes.  Both -1 and 0 mean no limit."""
     return max(integer(value, at), 0)
 
 
 @accepts(lambda: either(describe(boolean), describe(_EXTERNAL)))
 def _external(value: Json, at: Place) -> Json:
-    """True, or the old `{name: ...}`."""
+    """Read a boolean, or the deprecated form `{name: ...}`."""
     if not isinstance(value, dict):
         return boolean(value, at)
     return {"name": "", **shapes.mapped(_EXTERNAL(value, at), at)}
@@ -218,8 +225,10 @@ _EXTERNAL: shapes.Shape = fields({"name": text})
 _REFERENCE: shapes.Shape = fields(
     {"source": text, "target": text, "uid": text, "gid": text, "mode": _mode}, keeps=("mode",)
 )
-_ON_ALL_NODES = "addresses are chosen by the swarm"
-_FIXED_ADDRESS = without_effect(Severity.IGNORED, f"{_ON_ALL_NODES}: use the service's name")
+_SWARM_CHOOSES_ADDRESSES = "addresses are chosen by the swarm"
+_FIXED_ADDRESS = without_effect(
+    Severity.IGNORED, f"{_SWARM_CHOOSES_ADDRESSES}: use the service's name"
+)
 _SERVICE_NETWORKS: shapes.Shape = named(
     or_null(
         fields(
@@ -228,8 +237,8 @@ _SERVICE_NETWORKS: shapes.Shape = named(
                 "driver_opts": options,
                 "ipv4_address": _FIXED_ADDRESS,
                 "ipv6_address": _FIXED_ADDRESS,
-                "link_local_ips": _ignored(_ON_ALL_NODES),
-                "mac_address": _ignored(_ON_ALL_NODES),
+                "link_local_ips": _ignored(_SWARM_CHOOSES_ADDRESSES),
+                "mac_address": _ignored(_SWARM_CHOOSES_ADDRESSES),
                 "interface_name": _ignored("interfaces are named by the swarm"),
                 "priority": _ignored("networks are joined in the order of their names"),
                 "gw_priority": _ignored("the gateway is chosen by the swarm"),
@@ -317,7 +326,7 @@ SERVICE_KEYS: Mapping[str, shapes.Shape] = {
     "annotations": _ignored("annotations are not passed to the containers of a service"),
     "attach": boolean,
     "blkio_config": _impossible("services of a swarm have no block I/O limits"),
-    "build": _of_compose(
+    "build": _compose_only(
         _translated, _unsupported("images are built only with `stack deploy --build`")
     ),
     "cap_add": unique,
@@ -327,7 +336,7 @@ SERVICE_KEYS: Mapping[str, shapes.Shape] = {
     "cgroup_parent": _impossible("the engine's default is used"),
     "command": shapes.command,
     "configs": _references,
-    "container_name": _of_compose(text, without_effect(Severity.DEPRECATED, _NO_NAME)),
+    "container_name": _compose_only(text, without_effect(Severity.DEPRECATED, _NO_NAME)),
     "cpu_count": _ignored("it applies to Windows only"),
     "cpu_percent": _ignored("it applies to Windows only"),
     "cpu_period": count,
@@ -336,7 +345,7 @@ SERVICE_KEYS: Mapping[str, shapes.Shape] = {
     "cpu_rt_runtime": _impossible("services of a swarm cannot set it"),
     "cpu_shares": count,
     "cpuset": shapes.text_or_number,
-    # This and the three with `mem` and `pids` go to deploy.resources, see `reader`.
+    # `reader` moves this key, `mem_limit`, `mem_reservation` and `pids_limit` to deploy.resources.
     "cpus": shapes.cpus,
     "credential_spec": fields({"config": text, "file": text, "registry": text}),
     "depends_on": _translated,
@@ -347,7 +356,7 @@ SERVICE_KEYS: Mapping[str, shapes.Shape] = {
     "dns": shapes.strings,
     "dns_opt": unique,
     "dns_search": shapes.strings,
-    "domainname": _of_compose(shapes.text_or_number, _unsupported(_ONLY_UP)),
+    "domainname": _compose_only(shapes.text_or_number, _unsupported(_ONLY_UP)),
     "entrypoint": shapes.command,
     "environment": shapes.environment,
     "env_file": _env_files,
@@ -361,13 +370,13 @@ SERVICE_KEYS: Mapping[str, shapes.Shape] = {
     "healthcheck": _HEALTHCHECK,
     "image": text,
     "init": boolean,
-    "ipc": _of_compose(text, _unsupported(_ONLY_UP)),
+    "ipc": _compose_only(text, _unsupported(_ONLY_UP)),
     "isolation": text,
     "labels": pairs,
     "label_file": shapes.strings,
     "links": _translated,
     "logging": fields({"driver": text, "options": options}),
-    "mac_address": _impossible(_ON_ALL_NODES),
+    "mac_address": _impossible(_SWARM_CHOOSES_ADDRESSES),
     "mem_limit": shapes.size,
     "mem_reservation": shapes.size,
     "mem_swappiness": _impossible("services of a swarm cannot set it"),
@@ -376,32 +385,32 @@ SERVICE_KEYS: Mapping[str, shapes.Shape] = {
     "network_mode": _translated,
     "networks": _networks,
     "oom_kill_disable": _impossible("services of a swarm cannot set it"),
-    "pid": _of_compose(text, _unsupported(_ONLY_UP)),
+    "pid": _compose_only(text, _unsupported(_ONLY_UP)),
     "pids_limit": _pids,
     "platform": _ignored("nodes are chosen by what the image offers; see placement"),
     "ports": ports,
-    "post_start": _of_compose(each(_HOOK), _unsupported(_ONLY_UP)),
+    "post_start": _compose_only(each(_HOOK), _unsupported(_ONLY_UP)),
     "pre_start": _refused("pre_start"),
-    "pre_stop": _of_compose(each(_HOOK), _unsupported(_ONLY_UP)),
+    "pre_stop": _compose_only(each(_HOOK), _unsupported(_ONLY_UP)),
     "privileged": _translated,
     "profiles": unique,
     "provider": _refused("provider"),
     "pull_policy": _pull_policy,
     "pull_refresh_after": _ignored("images are pulled by the nodes that need them"),
     "read_only": boolean,
-    # Honoured in place of deploy.restart_policy; `load` notes it if both are there.
+    # This is used if deploy.restart_policy is absent.  A service with both gets a note.
     "restart": text,
-    "runtime": _of_compose(text, _unsupported(_ONLY_UP)),
+    "runtime": _compose_only(text, _unsupported(_ONLY_UP)),
     "scale": count,
     "secrets": _references,
-    "security_opt": _of_compose(unique, _unsupported(_ONLY_UP)),
+    "security_opt": _compose_only(unique, _unsupported(_ONLY_UP)),
     "shm_size": _translated,
     "stdin_open": boolean,
     "stop_grace_period": duration,
     "stop_signal": text,
     "storage_opt": _impossible("services of a swarm cannot set it"),
     "sysctls": pairs,
-    "tmpfs": _of_compose(shapes.strings, _translated),
+    "tmpfs": _compose_only(shapes.strings, _translated),
     "tty": boolean,
     "ulimits": named(_ulimit),
     "use_api_socket": _refused("use_api_socket"),
@@ -473,16 +482,16 @@ _CONFIG = fields(
 #: A whole file.
 FILE = fields(
     {
-        "version": _of_compose(shapes.text_or_number, text),
-        "name": _of_compose(text, _ignored("the stack is named on the command line")),
+        "version": _compose_only(shapes.text_or_number, text),
+        "name": _compose_only(text, _ignored("the stack is named on the command line")),
         "include": _includes,
         "services": named(SERVICE),
         "networks": named(or_null(_NETWORK)),
         "volumes": named(or_null(_VOLUME)),
         "secrets": named(_SECRET),
         "configs": named(_CONFIG),
-        # In a project, only the service that uses one is in the way.
-        "models": _of_compose(_translated, _unsupported(REFUSED["models"])),
+        # In a project, this key is harmless.  Only a service that uses a model is refused.
+        "models": _compose_only(_translated, _unsupported(REFUSED["models"])),
     },
     keeps=("services",),
     needs=("services",),

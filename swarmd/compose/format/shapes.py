@@ -1,12 +1,14 @@
-"""Shapes: readers of one kind of value, from which the schema is put together.
+"""Defines the shapes: functions that each read one kind of value, and that make up the schema.
 
-A shape takes a value as YAML (after interpolation) gave it and the place where it stands, and
-returns it in the normal form that `stack config` prints: long syntax, durations and sizes as
-canonical text, lists of pairs as mappings.  It raises ComposeError for what the format does not
-allow, in the words of Docker's JSON schema.  A text may stand for a number or a truth value: it
-came out of an interpolation, or out of a program that quotes everything.
+A shape takes a parsed and interpolated YAML value, and its place in the file.  It returns the value
+in the normal form that `stack config` prints: long syntax, durations and sizes as canonical text,
+and lists of pairs as mappings.  For a value that the format does not allow, it raises ComposeError
+in the words of Docker's JSON schema.
 
-`accepts` says the same to editors; see `json_schema`.
+A string is accepted for a number or a boolean, because it may come from an interpolation, or from a
+program that quotes everything.
+
+The `accepts` decorator describes a shape to editors; see `json_schema`.
 """
 
 import re
@@ -40,7 +42,7 @@ T = TypeVar("T")
 CLASSIC_RULES = ("constraint:", "affinity:", "reschedule:")
 _TRUE = ("y", "yes", "true", "on")
 _FALSE = ("n", "no", "false", "off")
-#: Decimal digits that are the permissions people write in octal, and whose number stands for none.
+#: Matches a decimal number that looks like octal permissions without the leading zero.
 _FORGOTTEN_ZERO = re.compile(r"1?[4-7][04-7]{2}")
 _SHELL_PIECE = re.compile(
     r"""'[^']*'|"(?:[^"\\]|\\.)*"|\\.|(?P<operator>(?<!\S)\d>|[;&|<>])|.""", re.DOTALL
@@ -49,7 +51,7 @@ _SHELL_PIECE = re.compile(
 
 @accepts(lambda: STRING)
 def text(value: Json, at: Place) -> str:
-    """A string; numbers and booleans are refused."""
+    """Read a string.  Numbers and booleans are refused."""
     if not isinstance(value, str):
         raise at.mismatch("must be a string")
     return str(value)
@@ -57,7 +59,7 @@ def text(value: Json, at: Place) -> str:
 
 @accepts(lambda: either(INTEGER, string_matching("-?[0-9]+")))
 def integer(value: Json, at: Place) -> int:
-    """A whole number."""
+    """Read a whole number."""
     if isinstance(value, str):
         return _cast(_whole_number, value, at, "must be a integer", "strconv.Atoi: parsing")
     value = _as_whole(value)
@@ -67,12 +69,12 @@ def integer(value: Json, at: Place) -> int:
 
 
 def _as_whole(value: Json) -> Json:
-    """`2.0` and `1e9` are whole numbers to a JSON schema."""
+    """Convert a float such as `2.0` or `1e9` to an int, because a JSON schema counts it as one."""
     return int(value) if isinstance(value, float) and value.is_integer() else value
 
 
 def _whole_number(text: str) -> int:
-    """Without Python's own ideas of blanks and underscores."""
+    """Parse an integer, but refuse the spaces and underscores that Python's `int` accepts."""
     if not text.removeprefix("-").isdecimal():
         raise ValueError(text)
     return int(text)
@@ -80,7 +82,7 @@ def _whole_number(text: str) -> int:
 
 @accepts(lambda: describe(integer) | {"minimum": 0})
 def count(value: Json, at: Place) -> int:
-    """A whole number that is not negative."""
+    """Read a whole number that is not negative."""
     number = integer(value, at)
     if number < 0:
         raise at.mismatch("must not be negative")
@@ -88,7 +90,7 @@ def count(value: Json, at: Place) -> int:
 
 
 def permissions(value: Json, at: Place) -> int:
-    """A file's mode.  `444` is a decimal number, as in Docker, and gives other rights than `0444`."""
+    """Read a file's mode.  As in Docker, `444` is decimal, and so differs from `0444`."""
     mode = count(value, at)
     if _FORGOTTEN_ZERO.fullmatch(str(mode)):
         what = f"{mode} is a decimal number, which stands for the permissions {mode:04o}"
@@ -98,7 +100,7 @@ def permissions(value: Json, at: Place) -> int:
 
 @accepts(lambda: either(STRING, NUMBER))
 def number(value: Json, at: Place) -> float:
-    """A number of any kind."""
+    """Read an integer or a float."""
     if isinstance(value, str):
         return _cast(float, value, at, "must be a number", "strconv.ParseFloat: parsing")
     if isinstance(value, bool) or not isinstance(value, int | float):
@@ -108,7 +110,7 @@ def number(value: Json, at: Place) -> float:
 
 @accepts(lambda: either(BOOLEAN, STRING))
 def boolean(value: Json, at: Place) -> bool:
-    """True or false; a text may say yes, on, no, off too."""
+    """Read a boolean.  A string may also be yes, on, no or off."""
     if isinstance(value, str) and value.lower() in _TRUE + _FALSE:
         return value.lower() in _TRUE
     if isinstance(value, Substituted):
@@ -120,7 +122,7 @@ def boolean(value: Json, at: Place) -> bool:
 
 @accepts(lambda: either(STRING, NUMBER))
 def text_or_number(value: Json, at: Place) -> str:
-    """A string, or a number formatted as Go prints it."""
+    """Read a string, or a number, which is formatted as Go prints it."""
     if isinstance(value, int | float) and not isinstance(value, bool):
         return golang.number_text(value)
     if not isinstance(value, str):
@@ -129,7 +131,7 @@ def text_or_number(value: Json, at: Place) -> str:
 
 
 def parsed(read: Callable[[str], T], value: Json, at: Place) -> T:
-    """The result of `read` for the value's text; a ValueError becomes a ComposeError at `at`."""
+    """Apply `read` to the value's text, and turn a ValueError into a ComposeError at `at`."""
     content = text_or_number(value, at)
     try:
         return read(content)
@@ -139,39 +141,45 @@ def parsed(read: Callable[[str], T], value: Json, at: Place) -> T:
 
 @accepts(lambda: string_matching(golang.DURATION_PATTERN))
 def duration(value: Json, at: Place) -> str:
-    """A duration in Go's normal form: `90s` → `1m30s`."""
+    """Read a duration, and return it in Go's normal form: `90s` becomes `1m30s`."""
     return golang.duration_text(parsed(golang.nanoseconds, text(value, at), at))
 
 
 @accepts(lambda: either(STRING, NUMBER))
 def size(value: Json, at: Place) -> str:
-    """A size in bytes, as a string: `64m` → `"67108864"`."""
+    """Read a size, and return its bytes as a string: `64m` becomes `"67108864"`."""
     return str(bytes_count(value, at))
 
 
 @accepts(lambda: either(STRING, NUMBER))
 def bytes_count(value: Json, at: Place) -> int:
-    """A size in bytes, as a number: `64m` → 67108864."""
+    """Read a size, and return its bytes as a number: `64m` becomes 67108864."""
     return parsed(golang.size_bytes, _as_whole(value), at)
 
 
 @accepts(lambda: either(STRING, NUMBER))
 def cpus(value: Json, at: Place) -> str:
-    """A valid number of CPUs, such as `0.5`, kept as written."""
+    """Read a number of CPUs, such as `0.5`, and return it as written."""
     parsed(golang.nano_cpus, value, at)
     return text_or_number(value, at)
 
 
 @accepts(lambda: either(STRING, list_of(STRING)))
 def command(value: Json, at: Place) -> list[str]:
-    """A list of words, or a line that is cut into words."""
+    """Read a list of words, or a line that is split into words."""
     if not isinstance(value, str):
         return texts(value, at, expected="must be a string or list")
-    return parsed(golang.split_command, _as_compose_cuts(value, at) if at.is_compose else value, at)
+    return parsed(
+        golang.split_command, _prepare_compose_split(value, at) if at.is_compose else value, at
+    )
 
 
-def _as_compose_cuts(line: str, at: Place) -> str:
-    """To Compose a `#` is a letter, and a shell's operator ends the line."""
+def _prepare_compose_split(line: str, at: Place) -> str:
+    """Prepare a line to be split as Compose splits it.
+
+    Compose treats `#` as an ordinary character, and drops everything from the first shell operator
+    on.
+    """
     pieces: list[str] = []
     for piece in _SHELL_PIECE.finditer(line):
         if piece["operator"]:
@@ -184,32 +192,32 @@ def _as_compose_cuts(line: str, at: Place) -> str:
 
 @accepts(lambda: either(STRING, list_of(STRING)))
 def strings(value: Json, at: Place) -> list[str]:
-    """One string, or a list of them."""
+    """Read one string or a list of strings, and return a list."""
     return [str(value)] if isinstance(value, str) else unique(value, at, "must be a string or list")
 
 
 @accepts(lambda: list_of(STRING))
 def unique(value: Json, at: Place, expected: str = "must be a list") -> list[str]:
-    """A list of strings, without repetitions: Compose drops them too."""
+    """Read a list of strings, and drop the duplicates as Compose does."""
     return list(dict.fromkeys(texts(value, at, expected=expected)))
 
 
 @accepts(lambda: list_of(STRING))
 def texts(value: Json, at: Place, *, expected: str = "must be a list") -> list[str]:
-    """A list of strings."""
+    """Read a list of strings."""
     return [text(item, at / index) for index, item in enumerate(listed(value, at, expected))]
 
 
 @accepts(lambda: either(mapping_of(SCALAR), list_of(STRING)))
 def pairs(value: Json, at: Place) -> dict[str, Json]:
-    """A sorted mapping, from a mapping or a list of `KEY=value`; a missing value becomes ""."""
+    """Read a mapping or a list of `KEY=value` into a sorted mapping.  A missing value becomes ""."""
     found = _pairs(value, at)
     return {key: "" if item is None else item for key, item in found.items()}
 
 
 @accepts(lambda: describe(pairs))
 def environment(value: Json, at: Place) -> dict[str, Json]:
-    """Like `pairs`, but a missing value becomes None, which means the client's own variable."""
+    """Read as `pairs` does, but a missing value becomes None, which selects the client's variable."""
     found: dict[str, Json] = dict(_pairs(value, at))
     if isinstance(value, list) and at.document.major_version != "3" and not at.is_compose:
         # Rules stay whole: `constraint:node!=a` and `constraint:node!=b` are not one variable.
@@ -220,14 +228,17 @@ def environment(value: Json, at: Place) -> dict[str, Json]:
 
 @accepts(lambda: mapping_of(SCALAR))
 def options(value: Json, at: Place) -> dict[str, Json]:
-    """A sorted mapping of strings or numbers; null becomes ""."""
+    """Read a mapping of strings or numbers, and sort it.  A null becomes ""."""
     entries = mapped(value, at)
-    return {key: _text_or_nothing(entries[key], at / key) or "" for key in sorted(entries)}
+    return {key: _text_or_none(entries[key], at / key) or "" for key in sorted(entries)}
 
 
 @accepts(lambda: either(mapping_of(describe(strings)), list_of(STRING)))
 def hosts(value: Json, at: Place) -> list[str]:
-    """`name:address`, also from `name=address` and from a mapping; brackets of IPv6 removed."""
+    """Read extra hosts as a list of `name:address`, without the brackets of IPv6 addresses.
+
+    An entry may also be written as `name=address`, and the whole list as a mapping.
+    """
     if isinstance(value, dict):
         lines = [
             f"{name}:{address}"
@@ -251,7 +262,7 @@ def hosts(value: Json, at: Place) -> list[str]:
 def fields(
     table: Mapping[str, Shape], *, keeps: tuple[str, ...] = (), needs: tuple[str, ...] = ()
 ) -> Shape:
-    """A mapping with the keys of `table`, in its order, and any `x-...`.
+    """Return the shape of a mapping with the keys of `table`, in that order, and any `x-` keys.
 
     Zero values (`""`, 0, false, empty) are left out, so that they override nothing when files are
     merged.  Keys in `keeps` are exempt, since their zero differs from their absence.  In
@@ -282,7 +293,7 @@ def fields(
 
 
 def named(shape: Shape) -> Shape:
-    """A mapping from names of the user's choice, sorted, to `shape`."""
+    """Return the shape of a mapping from names that the user chooses to `shape`, sorted by name."""
 
     @accepts(lambda: mapping_of(describe(shape)))
     def read(value: Json, at: Place) -> dict[str, Json]:
@@ -296,7 +307,7 @@ def named(shape: Shape) -> Shape:
 
 
 def each(shape: Shape) -> Shape:
-    """A list of `shape`."""
+    """Return the shape of a list whose items have `shape`."""
 
     @accepts(lambda: list_of(describe(shape)))
     def read(value: Json, at: Place) -> list[Json]:
@@ -306,7 +317,7 @@ def each(shape: Shape) -> Shape:
 
 
 def or_null(shape: Shape) -> Shape:
-    """Like `shape`, but reads null as an empty mapping."""
+    """Return a shape like `shape` that reads null as an empty mapping."""
 
     @accepts(lambda: either(describe(shape), NULL))
     def read(value: Json, at: Place) -> Json:
@@ -316,7 +327,7 @@ def or_null(shape: Shape) -> Shape:
 
 
 def one_of(*words: str) -> Shape:
-    """One of a few words."""
+    """Return a shape that accepts only these words."""
     expected = ", ".join(f'"{word}"' for word in words)
 
     @accepts(lambda: string_matching("|".join(words)))
@@ -330,7 +341,7 @@ def one_of(*words: str) -> Shape:
 
 
 def without_effect(severity: Severity, why: str, *, has_remedy: bool = True) -> Shape:
-    """A shape that accepts any value unchanged, and adds the note `why`."""
+    """Return a shape that accepts any value unchanged, and adds the note `why`."""
 
     @accepts(lambda: {"description": f"Note: {why}."})
     def read(value: Json, at: Place) -> Json:
@@ -341,7 +352,7 @@ def without_effect(severity: Severity, why: str, *, has_remedy: bool = True) -> 
 
 
 def by_dialect(*, stack: Shape, compose: Shape) -> Shape:
-    """One shape for Docker's stacks, and another for Compose, which editors get."""
+    """Return a shape that depends on the dialect.  Editors get the schema of Compose's shape."""
 
     @accepts(lambda: describe(compose))
     def read(value: Json, at: Place) -> Json:
@@ -351,14 +362,14 @@ def by_dialect(*, stack: Shape, compose: Shape) -> Shape:
 
 
 def mapped(value: Json, at: Place, expected: str = "must be a mapping") -> dict[str, Json]:
-    """The value, if it is a mapping."""
+    """Return the value if it is a mapping, and raise ComposeError otherwise."""
     if not isinstance(value, dict):
         raise at.mismatch(expected)
     return value
 
 
 def listed(value: Json, at: Place, expected: str = "must be a list") -> list[Json]:
-    """The value, if it is a list."""
+    """Return the value if it is a list, and raise ComposeError otherwise."""
     if not isinstance(value, list):
         raise at.mismatch(expected)
     return value
@@ -371,29 +382,29 @@ def _pairs(value: Json, at: Place) -> dict[str, str | None]:
         for index, item in enumerate(value):
             if isinstance(item, dict):
                 raise (at / index).mismatch("must be a string; write KEY=value after a dash")
-        cut = [line.partition("=") for line in texts(value, at)]
-        found = {key: content if equals else None for key, equals, content in cut}
+        parts = [line.partition("=") for line in texts(value, at)]
+        found = {key: content if equals else None for key, equals, content in parts}
     else:
         entries = mapped(value, at, "must be a mapping or list")
-        found = {key: _text_or_nothing(item, at / key) for key, item in entries.items()}
+        found = {key: _text_or_none(item, at / key) for key, item in entries.items()}
     return {key: found[key] for key in sorted(found)}
 
 
-def _text_or_nothing(value: Json, at: Place) -> str | None:
+def _text_or_none(value: Json, at: Place) -> str | None:
     if value is None:
         return None
     if not isinstance(value, str | int | float):
         raise at.mismatch("must be a string, number or null")
-    return _truth_text(value) or text_or_number(value, at)
+    return _format_boolean(value) or text_or_number(value, at)
 
 
-def _truth_text(value: Json) -> str:
-    """`true` or `false` for a truth value, which Compose takes for a text; else empty."""
+def _format_boolean(value: Json) -> str:
+    """Return `true` or `false` for a boolean, which Compose reads as a string, and otherwise ""."""
     return str(value).lower() if isinstance(value, bool) else ""
 
 
 def _cast(read: Callable[[str], T], value: str, at: Place, expected: str, reader: str) -> T:
-    """The number that a text stands for."""
+    """Parse a string as a number.  The error is Docker's, which differs after an interpolation."""
     try:
         return read(value)
     except ValueError as error:

@@ -1,7 +1,7 @@
 """One limit on the work of a whole load, over all its files.
 
-Aliases, `include`, `extends`, variables and port ranges each multiply what a file says.  So each
-pays for what it makes, before it makes it.
+Aliases, `include`, `extends`, variables and port ranges can each multiply a file's content.  So
+each is charged for what it produces, before it produces it.
 """
 
 from collections.abc import Mapping
@@ -26,23 +26,23 @@ class Budget:
         self.left = MAX_STEPS
 
     def take(self, steps: int) -> bool:
-        """Count these steps; False if that exceeds the limit."""
+        """Charge these steps, and return whether the load is still within its limit."""
         self.left -= steps
         return self.left >= 0
 
 
 def text_steps(text: str) -> int:
-    """What one text costs."""
+    """Return the cost of one string."""
     return 1 + len(text) // _CHARACTERS_PER_STEP
 
 
 def file_steps(text: str) -> int:
-    """What a file costs that is read line by line."""
+    """Return the cost of a file that is read line by line."""
     return text_steps(text) + text.count("\n")
 
 
 def value_steps(value: object) -> int:
-    """What a value costs, with all that it contains."""
+    """Return the cost of a value, including all that it contains."""
     if isinstance(value, Mapping):
         return 1 + sum(text_steps(key) - 1 + value_steps(item) for key, item in value.items())
     if isinstance(value, list):

@@ -1,12 +1,13 @@
-"""One YAML document: its values as Compose reads them, and the line of each.
+"""Parses a YAML document as Compose does, and finds the line of each value.
 
-Compose means go-yaml's YAML, which is neither 1.1 nor quite 1.2: `yes`, `on` and `22:22` are
-strings, `0644` and `0o644` are octal, `1e3` is a number, `<<` merges, a key given twice is an
-error.  PyYAML's C parser with its own resolvers replaced reads it so.  The values are plain; the
-line of a path is looked up in the parser's nodes only when somebody has something to say about it.
+Compose uses go-yaml, whose YAML is neither 1.1 nor quite 1.2: `yes`, `on` and `22:22` are strings,
+`0644` and `0o644` are octal, `1e3` is a number, `<<` merges, and a duplicate key is an error.  This
+module gets the same results from PyYAML's C parser by replacing its resolvers.  The values are
+plain Python objects.  The line of a path is looked up in the parser's nodes only when an error or a
+note needs it.
 
-Compose has two tags of its own, for files that are laid over others: `!reset` takes a key out of the
-earlier ones, `!override` replaces its value instead of merging the two.
+Compose has two tags of its own for override files.  `!reset` removes a key from the earlier files,
+and `!override` replaces the key's value instead of merging the two.
 """
 
 import re
@@ -27,14 +28,15 @@ Json: TypeAlias = "bool | int | float | str | Sequence[Json] | Mapping[str, Json
 Path: TypeAlias = "tuple[str | int, ...]"
 
 _TAG = "tag:yaml.org,2002:"
-_KEYS = tuple(_TAG + kind for kind in ("str", "int", "float", "bool"))
+_KEY_TAGS = tuple(_TAG + kind for kind in ("str", "int", "float", "bool"))
 _RESET = "!reset"
 _OVERRIDE = "!override"
 _MAX_DEPTH = 100
-#: Characters; a text is never nested deeper than it is long.
+#: A text of up to this many characters skips the check of its nesting, because it cannot be nested
+#: deeper than it is long.
 _SAFE_LENGTH = 10_000
 _EXCESSIVE = "yaml: document contains excessive aliasing or nesting"
-#: (the node that marks the line, the node of the value)
+#: The node whose line is reported, and the node of the value.
 _Child: TypeAlias = tuple[yaml.Node, yaml.Node]
 
 
@@ -42,7 +44,7 @@ class Loader(yaml.CSafeLoader):
     """The C parser, resolving plain scalars as go-yaml does."""
 
 
-#: go-yaml's plain scalars: (tag, what they look like, with what they begin).
+#: The plain scalars of go-yaml, each as its tag, its pattern, and its possible first characters.
 PLAIN_SCALARS: tuple[tuple[str, str, Sequence[str]], ...] = (
     (f"{_TAG}bool", r"(?:true|True|TRUE|false|False|FALSE)", "tTfF"),
     (f"{_TAG}null", r"(?:~|null|Null|NULL|)", ("~", "n", "N", "")),
@@ -68,21 +70,21 @@ for _tag, _pattern, _first in PLAIN_SCALARS:
 class Document:
     """A parsed file, or one of the documents in it."""
 
-    #: as the user gave it
+    #: The file's name, as the user gave it.
     name: str
     root: yaml.Node
     values: Mapping[str, Json]
-    #: what `!reset` and `!override` take out of the documents before this one
+    #: The paths that `!reset` and `!override` remove from the earlier documents.
     erased: Sequence[Path] = ()
-    #: line → what is probably the cause if something is wrong there
+    #: For some lines, the probable cause of any error on that line.
     causes: Mapping[int, str] = field(default_factory=dict)
-    #: the dialect: it is read as `docker compose` reads it, and not as `docker stack deploy` does
+    #: Whether it is read in the dialect of `docker compose`, rather than `docker stack deploy`.
     is_compose: bool = False
-    #: filled while the file is read
+    #: The notes on this document, which are added while it is read.
     notes: list[Note] = field(default_factory=list)
-    #: service → the one that it extends; filled likewise
+    #: The place of the service that each service extends, which is also added while it is read.
     bases: dict[str, "Place"] = field(default_factory=dict, repr=False, compare=False)
-    #: of the whole load
+    #: The budget, which all documents of a load share.
     budget: Budget = field(default_factory=Budget, repr=False, compare=False)
     _keys: dict[yaml.Node, dict[str, _Child]] = field(
         default_factory=dict, repr=False, compare=False
@@ -90,21 +92,21 @@ class Document:
 
     @property
     def major_version(self) -> str:
-        """`2` for `version: "2.4"`; empty if the file states no version."""
+        """The major version, such as `2` for `version: "2.4"`, or "" if the file states none."""
         return str(self.values.get("version") or "").partition(".")[0]
 
     def line(self, path: Path) -> int:
-        """The line, from 1, of the innermost part of `path` that the file has."""
+        """Return the line, counted from 1, of the innermost part of `path` that the file has."""
         return self._walk(path)[1]
 
     def depth(self, path: Path) -> int:
-        """How many parts of `path` the file has."""
+        """Return how many leading parts of `path` the file has."""
         return self._walk(path)[0]
 
     def lost_indentation(self, path: Path) -> str:
-        """A hint on indentation if `path` or the key before it has no value; otherwise empty.
+        """Return a hint on indentation if `path` or the key before it has no value, and otherwise "".
 
-        Files from pages and chats have often lost their indentation.
+        Files that were copied from web pages and chats have often lost their indentation.
         """
         parent: yaml.Node | None = self.root
         for part in path[:-1]:
@@ -143,7 +145,10 @@ class Document:
         return (node.value[part], node.value[part]) if inside else None
 
     def _children(self, node: yaml.MappingNode) -> dict[str, _Child]:
-        """By key, merged ones too.  Indexed once, because every service may get a note."""
+        """Return a mapping's children by key, including those merged with `<<`.
+
+        The result is cached, because every service may get a note.
+        """
         if node not in self._keys:
             found = self._keys[node] = {}
             for key, value in sorted(node.value, key=lambda pair: pair[0].tag == _TAG + "merge"):
@@ -174,7 +179,7 @@ class Place:
 
     @property
     def dotted(self) -> str:
-        """`services.web.ports.0`, as Docker's schema errors name it."""
+        """The path in the form that Docker's schema errors use, such as `services.web.ports.0`."""
         return ".".join(map(str, self.path)) or "(root)"
 
     @property
@@ -184,26 +189,29 @@ class Place:
 
     @property
     def key(self) -> str:
-        """The dotted key below the service, or below the top."""
+        """The dotted key, relative to the service or else to the top of the file."""
         return named(self.path)[1]
 
     def mismatch(self, text: str) -> ComposeError:
-        """An error for a schema violation: `services.web.image must be a string`."""
+        """Return an error for a schema violation: `services.web.image must be a string`."""
         return self.error(f"{self.dotted} {text}{self.document.lost_indentation(self.path)}")
 
     def stray(self, key: str) -> ComposeError:
-        """An error for a key that the schema does not allow here."""
+        """Return an error for a key that the schema does not allow here."""
         advice = self.document.lost_indentation((*self.path, key))
         return (self / key).error(f"{self.dotted} Additional property {key} is not allowed{advice}")
 
     def refusal(self, text: str) -> ComposeError:
-        """An error for a bad value of the right type: `service web: ports: invalid containerPort: x`."""
+        """Return an error for a bad value of the right type.
+
+        An example is `service web: ports: invalid containerPort: x`.
+        """
         parts = [f"service {self.service}"] if self.service else []
         parts += [self.key] if self.key else []
         return self.error(": ".join([*parts, text]))
 
     def error(self, problem: str) -> ComposeError:
-        """An error at this place; `problem` must name the service and key itself."""
+        """Return an error at this place; `problem` must name the service and key itself."""
         line = self.document.line(self.path)
         return ComposeError(
             _with_cause(problem, self.document.causes.get(line)),
@@ -223,7 +231,7 @@ class Place:
         self.document.notes.append(replace(self.remark(severity, text), has_remedy=has_remedy))
 
     def remark(self, severity: Severity, text: str) -> Note:
-        """A note on this key, for those who find something after the load."""
+        """Return a note on this key without recording it, for checks that run after the load."""
         line = self.document.line(self.path)
         return Note(severity, self.document.name, line, self.service, self.key, text)
 
@@ -247,10 +255,11 @@ def parse(
         raise ComposeError(TOO_LARGE, file=name, line=1)
     found = mended(text)
     notes = [
-        Note(severity, name, line, "", "", said) for line, (severity, said) in found.notes.items()
+        Note(severity, name, line, "", "", message)
+        for line, (severity, message) in found.notes.items()
     ]
     documents: list[Document] = []
-    for root in _roots(name, found, budget):
+    for root in _parse_roots(name, found, budget):
         if not isinstance(root, yaml.MappingNode):
             line = root.start_mark.line + 1
             raise ComposeError("top-level object must be a mapping", file=name, line=line)
@@ -277,10 +286,10 @@ def parse(
     return tuple(documents)
 
 
-def _roots(name: str, found: Mended, budget: Budget) -> list[yaml.Node]:
-    """Of all documents that are not empty."""
+def _parse_roots(name: str, found: Mended, budget: Budget) -> list[yaml.Node]:
+    """Return the root node of each document that is not empty.  Raises ComposeError."""
     try:
-        return _compose(name, found.text, budget)
+        return _compose_nodes(name, found.text, budget)
     except yaml.MarkedYAMLError as error:
         line, problem = explained(found.text, error)
         if cause := found.causes.get(line):
@@ -295,7 +304,7 @@ def _with_cause(problem: str, cause: str | None) -> str:
     return f"{problem}; {cause}" if cause else problem
 
 
-def _compose(name: str, text: str, budget: Budget) -> list[yaml.Node]:
+def _compose_nodes(name: str, text: str, budget: Budget) -> list[yaml.Node]:
     if len(text) > _SAFE_LENGTH:
         _refuse_excess(name, text, budget)
     loader = Loader(text)
@@ -311,8 +320,8 @@ def _compose(name: str, text: str, budget: Budget) -> list[yaml.Node]:
 
 
 def _refuse_excess(name: str, text: str, budget: Budget) -> None:
-    # The parser is a state machine, but what makes nodes of its events calls itself, in C, without
-    # a limit: a hundred thousand brackets would end the process.
+    # The parser is a state machine, but the composer that builds nodes from its events recurses in C
+    # without a limit.  A hundred thousand nested brackets would crash the process.
     depth = 0
     for count, event in enumerate(yaml.parse(text, Loader)):
         depth += isinstance(event, yaml.CollectionStartEvent)
@@ -324,7 +333,7 @@ def _refuse_excess(name: str, text: str, budget: Budget) -> None:
 
 
 class _Constructor:
-    """Nodes to values."""
+    """Converts YAML nodes to Python values."""
 
     def __init__(self, name: str, budget: Budget) -> None:
         self._name = name
@@ -333,7 +342,7 @@ class _Constructor:
         self._depth = 0
 
     def mapping(self, node: yaml.MappingNode, path: Path) -> dict[str, Json]:
-        """Own keys win over merged ones, wherever `<<` stands."""
+        """Convert a mapping.  Its own keys win over merged ones, wherever `<<` is written."""
         self._enter(node, path)
         own: dict[str, Json] = {}
         reset: set[str] = set()
@@ -360,7 +369,7 @@ class _Constructor:
         return {**{name: merged[name] for name in merged if name not in reset}, **own}
 
     def _enter(self, node: yaml.Node, path: Path) -> None:
-        # Aliases are expanded, and may lead back into themselves.
+        # The depth is limited because aliases are expanded, and may be recursive.
         self._depth += 1
         if self._depth > _MAX_DEPTH:
             raise self._error(node, _EXCESSIVE, path[:3])
@@ -378,7 +387,7 @@ class _Constructor:
         return list(nodes)
 
     def _key(self, node: yaml.Node, path: Path) -> str:
-        if isinstance(node, yaml.ScalarNode) and node.tag in _KEYS:
+        if isinstance(node, yaml.ScalarNode) and node.tag in _KEY_TAGS:
             return str(node.value)  # a number as it is written
         where = f"in {'.'.join(map(str, path))}" if path else "at top level"
         shown = (
@@ -413,7 +422,7 @@ class _Constructor:
 
 
 def _plain_tag(node: yaml.Node) -> str:
-    """The tag that a scalar would have without one of its own."""
+    """Return the tag that a scalar would get if it had no explicit tag."""
     is_plain = isinstance(node, yaml.ScalarNode) and not node.style
     if is_plain:
         for tag, pattern, _ in PLAIN_SCALARS:
@@ -423,7 +432,7 @@ def _plain_tag(node: yaml.Node) -> str:
 
 
 def _scalar(tag: str, text: str) -> Json:
-    """Raises ValueError if the text is not what its tag says."""
+    """Convert a scalar by its tag.  Raises ValueError if the text does not fit the tag."""
     match tag.removeprefix(_TAG):
         case "null":
             return None
@@ -449,5 +458,8 @@ def _integer(text: str) -> int | str:
 
 
 def integer_or_text(value: int, text: str) -> int | str:
-    """The value if it fits 64 bits.  In go-yaml a longer one, such as a key in hex, is a string."""
+    """Return the value if it fits 64 bits, and otherwise the text.
+
+    To go-yaml, a longer number, such as a key in hex, is a string.
+    """
     return value if -(2**63) <= value < 2**64 else text

@@ -1,11 +1,14 @@
-"""Files of variables: `.env`, which feeds interpolation, and `env_file`, which feeds a service.
+"""Parses files of variables: `.env`, which feeds interpolation, and a service's `env_file`.
 
-The two have different rules, in Docker too.  A service's file is taken literally: what follows the
-first `=` is the value, quotes and all.  A `.env` file has quotes, comments behind values, and
-variables; a dollar that leads to no variable is a dollar.  A service's file that only Compose accepts
-is read like a `.env` file.  Compose reads both alike, and replaces every `$NAME`, set or not.
+In a stack, the two have different rules, as they do in Docker.  An `env_file` is taken literally:
+everything after the first `=` is the value, including any quotes.  A `.env` file may have quotes,
+trailing comments and variables, and a `$` that names no variable is kept.  An `env_file` whose
+syntax only Compose accepts is read like a `.env` file.
 
-Errors give the line's number and none of its text: any part of a malformed line may be a password.
+Compose reads both kinds alike, and replaces every `$NAME`, whether or not it is set.
+
+Errors give the line's number but none of its text, because any part of a malformed line may be a
+password.
 """
 
 import re
@@ -26,6 +29,8 @@ _SKIPPED = re.compile(r"(?:[ \t]*(?:#[^\n]*)?\n)*[ \t]*(?:#[^\n]*$)?")
 #: `export NAME=value`, `NAME = value` or `NAME: value`.
 _COMPOSE_ONLY = re.compile(r"[ \t]*(?:export[ \t]|[\w.-]+(?:[ \t]+[=:]|:[ \t]))")
 _NO_NAME = "no variable name: write NAME=value"
+#: Copying this many known variables costs one step of the budget.
+_VARIABLES_PER_STEP = 16
 _ESCAPES = {"n": "\n", "r": "\r", "t": "\t"}
 _COMPOSE_ESCAPES = _ESCAPES | {"a": "\a", "b": "\b", "f": "\f", "v": "\v", "$": "$$"}
 _ESCAPED = str.maketrans({"\\": r"\\", '"': r"\"", "$": r"\$", "\n": r"\n", "\r": r"\r"})
@@ -44,29 +49,34 @@ def parse_env_file(
     name: str = ".env",
     budget: Budget | None = None,
 ) -> dict[str, str]:
-    r"""The variables of a `.env` file, in its order.
+    r"""Return the variables of a `.env` file, in the file's order.
 
-    `KEY=value`, `KEY: value`, `export KEY=value`; `'literal'` and `"with \n escapes"`, over several lines too;
-    ` # comment` behind a bare value.  Bare and double-quoted values may use `environment` and the
-    variables above them.  A `KEY` alone is left out unless the environment has it.  Raises
-    InvalidArgumentError with the line.  `budget` is that of a load which has paid for `text`.
+    A line may be `KEY=value`, `KEY: value` or `export KEY=value`.  A value may be `'literal'` or
+    `"with \n escapes"`, and may then span several lines.  A bare value may be followed by ` #
+    comment`.  Bare and double-quoted values may use `environment` and the variables above them.  A
+    `KEY` without a value is left out unless the environment has it.
+
+    `budget` is that of a load which has already been charged for `text`.  Raises
+    InvalidArgumentError with the line's number.
     """
     budget = budget or _make_budget(text, name)
     known = dict(environment or {})
     found: dict[str, str] = {}
-    both = ChainMap(known, found)
-    budget.take(len(known) // 16)
-    for line, key, value in _assignments(
-        text.removeprefix("\ufeff").replace("\r\n", "\n"), name, _value
+    visible = ChainMap(known, found)
+    budget.take(len(known) // _VARIABLES_PER_STEP)
+    for line, key, value in _parse_assignments(
+        text.removeprefix("\ufeff").replace("\r\n", "\n"), name, _read_value
     ):
         if value is None:
             if key in known:
                 found[key] = known[key]
             continue
-        literal, content = value
+        is_literal, content = value
         try:
             found[key] = (
-                content if literal else substitute(content, both, is_loose=True, budget=budget)
+                content
+                if is_literal
+                else substitute(content, visible, is_loose=True, budget=budget)
             )
         except TemplateError as error:
             problem = "variables are nested too deeply" if str(error) == content else str(error)
@@ -82,21 +92,25 @@ def parse_as_compose(
     warn: Callable[[str], None],
     budget: Budget | None = None,
 ) -> dict[str, str]:
-    """As `parse_env_file`, with Compose's rules.  `warn` hears of each line with an unset variable."""
+    """Parse as `parse_env_file` does, but with Compose's rules.
+
+    `warn` is called for each line that uses an unset variable.
+    """
     budget = budget or _make_budget(text, name)
     found: dict[str, str] = {}
     known = dict(environment)
-    both = ChainMap(known, found)
-    budget.take(len(known) // 16)
+    visible = ChainMap(known, found)
+    budget.take(len(known) // _VARIABLES_PER_STEP)
     lines = text.removeprefix("\ufeff").replace("\r\n", "\n")
-    for line, key, value in _assignments(lines, name, _compose_value):
+    for line, key, value in _parse_assignments(lines, name, _read_compose_value):
         if value is None:
-            found.update({key: known[key]} if key in known else {})
+            if key in known:
+                found[key] = known[key]
             continue
-        literal, content = value
+        is_literal, content = value
         try:
             found[key], unset = (
-                (content, []) if literal else substitute_as_compose(content, both, budget)
+                (content, []) if is_literal else substitute_as_compose(content, visible, budget)
             )
         except TemplateError as error:
             problem = "invalid ${…}: write $$" if str(error) == content else str(error)
@@ -107,7 +121,7 @@ def parse_as_compose(
 
 
 def format_variables(variables: Mapping[str, str]) -> str:
-    """The text of a `.env` with exactly these values."""
+    """Return the text of a `.env` with exactly these values."""
     return "".join(
         f"{name}={value}\n"
         if re.fullmatch(r"[\w./:@,+=%-]*", value)
@@ -117,15 +131,15 @@ def format_variables(variables: Mapping[str, str]) -> str:
 
 
 def _make_budget(text: str, name: str) -> Budget:
-    """The budget of a file that is read on its own, less the file's cost."""
+    """Return a new budget for a file that is read on its own, with the file's cost charged."""
     budget = Budget()
     if not budget.take(file_steps(text)):
         raise _error(name, 1, TOO_LARGE)
     return budget
 
 
-def _compose_value(text: str, at: int) -> tuple[tuple[bool, str], int]:
-    """As `_value`."""
+def _read_compose_value(text: str, at: int) -> tuple[tuple[bool, str], int]:
+    """Read a value as `_read_value` does, but with Compose's rules."""
     if single := _COMPOSE_SINGLE.match(text, at):
         return (True, single[1].replace("\\'", "'")), single.end()
     if double := _DOUBLE.match(text, at):
@@ -138,12 +152,15 @@ def _compose_value(text: str, at: int) -> tuple[tuple[bool, str], int]:
 
 
 def has_compose_syntax(text: str) -> bool:
-    """Whether a line of an `env_file` has a form that Compose accepts and Docker's stacks refuse."""
+    """Return whether an `env_file` has a line that Compose accepts and Docker's stacks refuse."""
     return any(_COMPOSE_ONLY.match(line) for line in text.removeprefix("\ufeff").split("\n"))
 
 
 def parse_service_env(text: str, name: str) -> list[tuple[str, str | None]]:
-    """The variables of an `env_file`; None for a name without `=`.  Raises InvalidArgumentError."""
+    """Return the variables of an `env_file`.  Raises InvalidArgumentError.
+
+    A name without `=` gets the value None.
+    """
     found: list[tuple[str, str | None]] = []
     for number, raw in enumerate(text.removeprefix("\ufeff").split("\n"), 1):
         line = raw.lstrip().removesuffix("\r")
@@ -158,10 +175,13 @@ def parse_service_env(text: str, name: str) -> list[tuple[str, str | None]]:
     return found
 
 
-def _assignments(
+def _parse_assignments(
     text: str, name: str, read: Callable[[str, int], tuple[tuple[bool, str], int]]
 ) -> Iterator[tuple[int, str, tuple[bool, str] | None]]:
-    """(line, name, (is literal, value) or None for a name alone)."""
+    """Yield the line number, the name and the value of each assignment.
+
+    The value is a pair of whether it is literal and its text, or None for a name without a value.
+    """
     at = 0
     line = 1
     counted = 0
@@ -175,26 +195,26 @@ def _assignments(
         start = _ASSIGNMENT.match(text, at)
         if start is None:
             raise _error(name, line, _NO_NAME)
-        value = read(text, start.end()) if start[2] else (None, start.end())
-        end = _REST_OF_LINE.match(text, value[1])
+        value, value_end = read(text, start.end()) if start[2] else (None, start.end())
+        end = _REST_OF_LINE.match(text, value_end)
         if end is None:
             raise _error(name, line, "unexpected text: write NAME=value, or quote the whole value")
-        yield line, start[1], value[0]
+        yield line, start[1], value
         at = end.end()
 
 
-def _value(text: str, at: int) -> tuple[tuple[bool, str], int]:
-    """((is literal, value), where it ends)."""
+def _read_value(text: str, at: int) -> tuple[tuple[bool, str], int]:
+    """Read the value at `at`.  Return whether it is literal with its text, and where it ends."""
     if single := _SINGLE.match(text, at):
         return (True, single[1]), single.end()
     if double := _DOUBLE.match(text, at):
-        return (False, re.sub(r"\\(.)", _unescaped, double[1], flags=re.DOTALL)), double.end()
+        return (False, re.sub(r"\\(.)", _unescape, double[1], flags=re.DOTALL)), double.end()
     bare = _BARE.match(text, at)
     assert bare is not None  # it matches the empty string
     return (False, strip_comment(f" {bare[0]}")), bare.end()
 
 
-def _unescaped(match: re.Match[str]) -> str:
+def _unescape(match: re.Match[str]) -> str:
     # `\$` becomes `$$`, which substitution turns into the dollar that was meant.
     return "$$" if match[1] == "$" else _ESCAPES.get(match[1], match[1])
 

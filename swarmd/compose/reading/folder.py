@@ -9,25 +9,26 @@ from swarmd.compose.reading.document import Document, Place, parse
 from swarmd.compose.reading.paths import describe_remote_file, is_remote
 from swarmd.errors import InvalidArgumentError
 
-#: A path from the first file's folder → the text.  Raises OSError, InvalidArgumentError.
+#: Takes a path relative to the first file's folder, and returns the file's text.  Raises OSError or
+#: InvalidArgumentError.
 ReadFile = Callable[[str], str]
 _OPEN_STEPS = 10
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Folder:
-    """The folder of the first file, or of one that it extends or includes."""
+    """The folder of the first Compose file, or of a file that it extends or includes."""
 
-    #: absolute, for mounts and the files of secrets
+    #: The absolute path, which is used for mounts and for the files of secrets.
     path: str
-    #: as shown in messages
+    #: The path as messages show it.
     shown: str
-    #: from the first file's folder; empty for that itself
+    #: The path relative to the first file's folder.  It is empty for that folder itself.
     inner: str = ""
     read_file: ReadFile | None
 
     def below(self, path: str) -> "Folder":
-        """Another folder, by its path from this one."""
+        """Return the folder at a path relative to this one."""
         return Folder(
             path=posixpath.normpath(posixpath.join(self.path, path)),
             shown=posixpath.join(self.shown, path),
@@ -38,7 +39,7 @@ class Folder:
     def text(self, path: str, at: Place) -> str:
         """Read the file of variables `path`, which the compose file names at `at`.
 
-        Raises FileNotFoundError; ComposeError if there is a file that cannot be read.
+        Raises FileNotFoundError if it is missing, and ComposeError if it cannot be read.
         """
         text = self._read(path, at)
         at.spend(file_steps(text))
@@ -56,7 +57,7 @@ class Folder:
             raise at.refusal(f"cannot read {path}: {error}") from error
 
     def documents(self, path: str, at: Place) -> tuple[Document, ...]:
-        """The documents of another compose file.  Raises ComposeError."""
+        """Read and parse another Compose file.  Raises ComposeError."""
         try:
             text = self._read(path, at)
         except FileNotFoundError as error:

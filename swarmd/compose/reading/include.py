@@ -18,7 +18,7 @@ from swarmd.compose.reading.variables import Variables
 
 
 def without_erased(documents: Sequence[Document]) -> tuple[Document, ...]:
-    """The documents, each without the keys that a later one resets or overrides."""
+    """Return the documents, each without the keys that a later one resets or overrides."""
     found: list[Document] = []
     for document in documents:
         for path in document.erased:
@@ -32,7 +32,7 @@ def without_erased(documents: Sequence[Document]) -> tuple[Document, ...]:
 
 
 def _copy_steps(file: Mapping[str, Json]) -> int:
-    """What it costs to copy a file's sections without their contents."""
+    """Return the cost of making a shallow copy of a file's sections."""
     return sum(len(part) for part in (file, *file.values()) if isinstance(part, dict)) // 64
 
 
@@ -42,10 +42,10 @@ def combined(
     above: Sequence[Sequence[str]] = (),
     find_idle: Callable[[Mapping[str, Json]], Collection[str]] = lambda _services: (),
 ) -> dict[str, Json]:
-    """Merge the documents, in normal form; `above` are the files that include them.
+    """Normalise and merge the documents, with the files that they include.  Raises ComposeError.
 
-    `find_idle` names the services that will not run: as in Compose, their `env_file` is not read.
-    Raises ComposeError.
+    `above` has the names of the files that include them.  `find_idle` returns the services that
+    will not run.  As in Compose, the `env_file` of such a service is not read.
     """
     draft = _merge_documents(documents, reader, above)
     services = section(draft.file, "services")
@@ -59,14 +59,18 @@ def combined(
 
 @dataclass(slots=True)
 class _Draft:
-    """Merged files.  In Compose's dialect an `env_file` is read last, below all `environment`."""
+    """Merged files whose env files may still have to be read.
+
+    In Compose's dialect an `env_file` is read after the merge, and every `environment` overrides
+    it.
+    """
 
     file: dict[str, Json] = field(default_factory=dict)
-    #: by service: who reads its `env_file`, and where errors point
+    #: For each service, the reader of its `env_file`, and the place that errors point to.
     readers: dict[str, tuple[Reader, Place]] = field(default_factory=dict)
 
     def finish(self, kind: str, name: str) -> Json:
-        """One entry, with the variables and labels of the files that it names."""
+        """Return one entry, with the variables and labels of the files that it names."""
         entries = section(self.file, kind)
         if kind != "services" or name not in self.readers:
             return entries[name]
@@ -74,14 +78,14 @@ class _Draft:
         return reader.with_files(section(entries, name), at)
 
     def list_conflicts(self, other: "_Draft") -> Iterator[tuple[str, str]]:
-        """The section and name of each entry that the two declare differently."""
+        """Yield the section and name of each entry that the two drafts declare differently."""
         for kind in SECTIONS:
             for name in sorted(section(self.file, kind).keys() & section(other.file, kind).keys()):
                 if self.finish(kind, name) != other.finish(kind, name):
                     yield kind, name
 
     def add(self, other: "_Draft", at: Place) -> None:
-        """Take the other's entries, in place of those with the same names."""
+        """Add the other draft's entries, which replace those with the same names."""
         at.spend(_copy_steps(self.file))
         for kind in SECTIONS:
             if more := section(other.file, kind):
@@ -144,7 +148,7 @@ def _override(included: _Draft, own: _Draft, documents: Sequence[Document]) -> N
 
 
 def _locate(path: Path) -> Path:
-    """Where the normal form has what was written at this path."""
+    """Return the path in the normal form of what was written at this path."""
     if path[0] == "services" and path[2:] and path[2] in IN_DEPLOY:
         return (*path[:2], "deploy", *IN_DEPLOY[str(path[2])])
     return path
@@ -157,10 +161,11 @@ class _Include:
     reader: Reader
     entry: Mapping[str, Json]
     at: Place
+    #: The names of the files that include this entry, directly or indirectly.
     above: Sequence[Sequence[str]]
 
     def load(self) -> _Draft:
-        """What the entry's files declare."""
+        """Load and merge the entry's files."""
         if len(self.above) > MAX_CHAIN:
             raise self.at.refusal(f"more than {MAX_CHAIN} files are nested: include them directly")
         folder = self.reader.folder
@@ -172,19 +177,21 @@ class _Include:
             if any(document.name in names for names in self.above):
                 raise self.at.error(f"include: {document.name} includes itself")
         self.reader.others.extend(documents)
-        home = str(self.entry.get("project_directory") or posixpath.dirname(paths[0]))
+        project_directory = str(self.entry.get("project_directory") or posixpath.dirname(paths[0]))
         reader = replace(
             self.reader,
-            folder=folder.below(home),
-            environment=Variables(self.reader.environment, lambda: self._defaults(home)),
+            folder=folder.below(project_directory),
+            environment=Variables(
+                self.reader.environment, lambda: self._read_defaults(project_directory)
+            ),
         )
         return _merge_documents(documents, reader, self.above)
 
-    def _defaults(self, home: str) -> dict[str, str]:
-        """The variables of the entry's `env_file`, or of the `.env` in its folder."""
+    def _read_defaults(self, project_directory: str) -> dict[str, str]:
+        """Return the variables of the entry's `env_file`, or of the `.env` in its folder."""
         named = [str(path) for path in shapes.listed(self.entry.get("env_file", []), self.at)]
         found: dict[str, str] = {}
-        for path in named or [posixpath.join(home, ".env")]:
+        for path in named or [posixpath.join(project_directory, ".env")]:
             try:
                 text = self.reader.folder.text(path, self.at)
             except FileNotFoundError as error:

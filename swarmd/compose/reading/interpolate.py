@@ -1,4 +1,4 @@
-"""Variables in values: `$VAR`, `${VAR}`, defaults, required ones, replacements.
+"""Substitutes variables in values: `$VAR`, `${VAR}`, and the operators below.
 
     ${VAR:-default}   default if VAR is unset or empty      ${VAR-default}   if it is unset
     ${VAR:?problem}   refused if VAR is unset or empty      ${VAR?problem}   if it is unset
@@ -6,8 +6,8 @@
     $$                a dollar sign
 
 Only values are substituted, never keys.  An unset variable without an operator is an empty string.
-What stands behind an operator may hold variables again, and is looked at only if it is used.  There,
-as in a `.env` file, a dollar that leads to no variable is a dollar: password hashes are full of
+The text after an operator may contain variables too, and is evaluated only if it is used.  In that
+text, as in a `.env` file, a `$` that names no variable is kept, because password hashes are full of
 them.  Docker's own stack command reads `$VAR-x` as a default; here, as in every shell and in
 Compose itself, an operator needs braces.
 
@@ -56,9 +56,9 @@ class _TooLargeError(TemplateError):
 
 
 def interpolate(value: Json, at: Place, environment: Mapping[str, str]) -> Json:
-    """The value with every string in it substituted.  Raises ComposeError."""
+    """Return the value with every string in it substituted.  Raises ComposeError."""
     if isinstance(value, str):
-        return _interpolated(value, at, environment)
+        return _interpolate_string(value, at, environment)
     if isinstance(value, dict):
         return {key: interpolate(item, at / key, environment) for key, item in value.items()}
     if isinstance(value, list):
@@ -84,13 +84,13 @@ def substitute(
 def substitute_as_compose(
     template: str, environment: Mapping[str, str], budget: Budget
 ) -> tuple[str, list[str]]:
-    """The string as Compose substitutes it, and the variables that were unset.  Raises TemplateError."""
+    """Substitute as Compose does, and also return the unset variables.  Raises TemplateError."""
     whole = _Template(template, environment, budget, is_compose=True)
     return whole.text(template, _MAX_NESTING, is_loose=False), whole.unset
 
 
 def plain(value: Json) -> Json:
-    """The value with each `Substituted` turned into an ordinary string, for printing."""
+    """Return the value with each `Substituted` turned into an ordinary string, for printing."""
     if isinstance(value, str):
         return str(value)
     if isinstance(value, dict):
@@ -100,7 +100,7 @@ def plain(value: Json) -> Json:
     return value
 
 
-def _interpolated(value: str, at: Place, environment: Mapping[str, str]) -> str:
+def _interpolate_string(value: str, at: Place, environment: Mapping[str, str]) -> str:
     if "$" not in value:
         return value
     template = _Template(value, environment, at.document.budget, at.is_compose)
@@ -127,7 +127,7 @@ def _error(at: Place, template: str) -> ComposeError:
 
 @dataclass(frozen=True, slots=True)
 class _Template:
-    """One string, while it is substituted."""
+    """The state of the substitution of one string."""
 
     whole: str
     environment: Mapping[str, str]
@@ -135,29 +135,32 @@ class _Template:
     is_compose: bool = False
     #: unset variables that have no default
     unset: list[str] = field(default_factory=list)
-    #: where the dollars stood that Docker drops
+    #: The positions of the `$` signs that Docker drops.
     dropped: list[int] = field(default_factory=list)
 
     def text(self, part: str, nesting: int, *, is_loose: bool) -> str:
-        """A part of the string with its variables replaced."""
+        """Return a part of the string with its variables replaced."""
         pieces: list[str] = []
         at = 0
-        is_excused = True
+        # Docker accepts a stray `$` only if a variable follows it in the same string.
+        is_acceptable = True
         while (dollar := part.find("$", at)) >= 0:
-            found = self._variable(part, dollar, nesting, is_loose=is_loose and not self.is_compose)
+            found = self._expand_dollar(
+                part, dollar, nesting, is_loose=is_loose and not self.is_compose
+            )
             if found is None and not is_loose and part.startswith("${", dollar):
                 raise TemplateError(self.whole)
             if found is None and not (is_loose or self.is_compose):
                 self.dropped.append(dollar)
                 found = ("", dollar + 1)
-                is_excused = False
+                is_acceptable = False
             elif not part.startswith("$$", dollar):
-                is_excused = True
+                is_acceptable = True
             piece, end = found or ("$", dollar + 1)
             self._spend(text_steps(piece))
             pieces += part[at:dollar], piece
             at = end
-        if not is_excused:
+        if not is_acceptable:
             raise TemplateError(self.whole)
         return "".join([*pieces, part[at:]])
 
@@ -165,23 +168,25 @@ class _Template:
         if not self.budget.take(steps):
             raise _TooLargeError(TOO_LARGE)
 
-    def _variable(
+    def _expand_dollar(
         self, part: str, dollar: int, nesting: int, *, is_loose: bool
     ) -> tuple[str, int] | None:
-        """(what stands for it, where it ends) of what begins at a dollar; None if that is nothing."""
+        """Expand what begins at a `$`.
+
+        Return its value and where it ends, or None if it is invalid.
+        """
         at = dollar + 1
         if part.startswith("$", at):
             return "$", at + 1
         if part.startswith("{", at):
-            end = _closing_brace(part, at + 1)
+            end = _find_closing_brace(part, at + 1)
             searched = part[at : end if end >= 0 else None]
             self._spend(text_steps(searched) + searched.count("$"))
             braced = _BRACED.fullmatch(part, at + 1, max(end, at + 1))
             if braced is None:
                 return None
-            return self._braced(
-                braced["name"], braced["operator"], braced["word"], nesting
-            ), end + 1
+            value = self._expand_braced(braced["name"], braced["operator"], braced["word"], nesting)
+            return value, end + 1
         name = _NAME.match(part, at)
         if name is None or (is_loose and name[0] not in self.environment):
             return None
@@ -193,17 +198,17 @@ class _Template:
             self.unset.append(name)
         return value or ""
 
-    def _braced(self, name: str, operator: str | None, word: str, nesting: int) -> str:
-        """What `${name}` or `${name:-word}` stands for."""
+    def _expand_braced(self, name: str, operator: str | None, word: str, nesting: int) -> str:
+        """Return the value of `${name}`, or of a form with an operator such as `${name:-word}`."""
         if operator is None:
             return self._value(name)
         value = self.environment.get(name)
         if nesting == 0:
             raise TemplateError(self.whole)
-        is_there = bool(value) if operator.startswith(":") else value is not None
+        is_set = bool(value) if operator.startswith(":") else value is not None
         if operator.endswith("+"):
-            return self.text(word, nesting - 1, is_loose=True) if is_there else ""
-        if is_there:
+            return self.text(word, nesting - 1, is_loose=True) if is_set else ""
+        if is_set:
             return value or ""
         text = self.text(word, nesting - 1, is_loose=True)
         if operator.endswith("?"):
@@ -211,8 +216,8 @@ class _Template:
         return text
 
 
-def _closing_brace(text: str, at: int) -> int:
-    """Index of the `}` that belongs to a `${` whose inside begins at `at`; -1 if there is none."""
+def _find_closing_brace(text: str, at: int) -> int:
+    """Return the index of the `}` that closes a `${` whose content begins at `at`, or -1."""
     depth = 1
     for token in _BRACE_OR_ESCAPE.finditer(text, at):
         if token[0] == "${":

@@ -1,17 +1,21 @@
-"""Merges compose files: later ones add to and override earlier ones.
+"""Merges Compose files: later ones add to and override earlier ones.
 
-Docker's rules.  A scalar replaces, unless it is a zero that cannot be told from absence (such were
-left out when the file was read).  Mappings are merged, lists are appended; except, in a service:
-ports replace those with the same published port, mounts those with the same target, secrets and
-configs those with the same source, and all of these are then sorted by that; commands, the
-health check's test, ulimits and a network's aliases replace; logging options are merged only for
-the same driver.  Outside services, a later entry replaces the earlier one of its name.
-(Docker appends the health check's test, which cannot have been meant, and takes `53/tcp` and
-`53/udp` for the same port.)
+A stack follows Docker's rules.  A scalar replaces the earlier one, unless it is a zero that cannot
+be told from an absent value, which was dropped when the file was read.  Mappings are merged, and
+lists are appended.  Outside `services`, a later entry replaces the earlier one of the same name.
 
-Compose's rules differ.  A zero replaces too.  Lists keep their order and have each entry once;
-ports are the same only if all of them is, and secrets, configs and devices if their target is.
-Aliases and hooks are appended.  Entries outside services are merged like services.
+Within a service there are exceptions.  A port replaces one with the same published port, a mount
+one with the same target, and a secret or config one with the same source, and each list is then
+sorted by that value.  Commands, the health check's test, ulimits and a network's aliases replace
+the earlier value.  Logging options are merged only for the same driver.
+
+Two of Docker's quirks are not copied: it appends the health check's test, and it treats `53/tcp`
+and `53/udp` as the same port.
+
+Compose's rules differ.  A zero replaces the earlier value too.  Lists keep their order, and have
+each entry once.  Two ports are the same only if their address, ports and protocol are, and secrets,
+configs and devices are the same if their targets are.  Aliases and hooks are appended.  Entries
+outside `services` are merged like services.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -28,18 +32,18 @@ def merge(files: Sequence[Section], *, is_compose: bool = False) -> dict[str, Js
     merged = dict(files[0])
     for override in files[1:]:
         for key, value in override.items():
-            of_stacks = merge_service if key == "services" else _replace
-            merge_entry = _composed if is_compose else of_stacks
+            merge_stack_entry = merge_service if key == "services" else _replace
+            merge_entry = _merge_compose_mapping if is_compose else merge_stack_entry
             earlier = merged.get(key)
             if isinstance(earlier, dict) and isinstance(value, dict):
-                merged[key] = _entries(earlier, value, merge_entry)
+                merged[key] = _merge_entries(earlier, value, merge_entry)
             else:
                 merged[key] = value
     return merged
 
 
 def erased(values: Json, path: Path) -> Json:
-    """A file's values without the entry at `path`, which may be a `KEY=value` item of a list."""
+    """Return a file's values without the entry at `path`, which may be a `KEY=value` item of a list."""
     name = path[0]
     rest = path[1:]
     if isinstance(values, dict):
@@ -53,10 +57,10 @@ def erased(values: Json, path: Path) -> Json:
     return values
 
 
-def _entries(
+def _merge_entries(
     base: Section, override: Section, merge_entry: Callable[[Section, Section], Section]
 ) -> dict[str, Json]:
-    """Two sections, entry by entry, sorted by name."""
+    """Merge two sections entry by entry, and sort the result by name."""
     found = {**base, **override}
     for name in base:
         earlier = base[name]
@@ -73,33 +77,39 @@ def _replace(base: Section, override: Section) -> Section:
 
 def merge_service(base: Section, override: Section, *, is_compose: bool = False) -> dict[str, Json]:
     """Merge two definitions of a service; `override` wins."""
-    return _composed(base, override) if is_compose else _mapping(base, override, ())
+    return (
+        _merge_compose_mapping(base, override)
+        if is_compose
+        else _merge_stack_mapping(base, override, ())
+    )
 
 
-def _composed(base: Section, override: Section, path: tuple[str, ...] = ()) -> dict[str, Json]:
+def _merge_compose_mapping(
+    base: Section, override: Section, path: tuple[str, ...] = ()
+) -> dict[str, Json]:
     merged = dict(base)
     for key, value in override.items():
-        merged[key] = _composed_value(merged.get(key), value, (*path, key))
+        merged[key] = _merge_compose_value(merged.get(key), value, (*path, key))
     return merged
 
 
-def _composed_value(base: Json, override: Json, path: tuple[str, ...]) -> Json:
+def _merge_compose_value(base: Json, override: Json, path: tuple[str, ...]) -> Json:
     if override is None and path[0] != "environment":
         return base
     if path == ("depends_on",):
         base = _as_mapping(base)
         override = _as_mapping(override)
     if isinstance(base, dict) and isinstance(override, dict):
-        is_other = path == ("logging",) and _has_other_driver(base, override)
-        return override if is_other else _composed(base, override, path)
-    if isinstance(base, list) and isinstance(override, list) and path not in _REPLACED:
+        is_other_driver = path == ("logging",) and _has_other_driver(base, override)
+        return override if is_other_driver else _merge_compose_mapping(base, override, path)
+    if isinstance(base, list) and isinstance(override, list) and path not in _REPLACED_PATHS:
         both = [*base, *override]
         return both if path in (("post_start",), ("pre_stop",)) else once_each(both, path[-1])
     return override
 
 
 def once_each(items: Sequence[Json], key: str) -> list[Json]:
-    """The list of this key as Compose leaves it: a later entry takes the place of its like."""
+    """Remove duplicates from the list of `key` as Compose does, where the later entry wins."""
     return list({_identity(item, key): item for item in items}.values())
 
 
@@ -108,23 +118,25 @@ def _identity(item: Json, key: str) -> str:
         parts = str(item).split(":")
         return {"devices": parts[:2][-1], "tmpfs": parts[0]}.get(key, str(item))
     if key == "ports":
-        return str((item.get("host_ip"), item.get("target"), _port(item)))
+        return str((item.get("host_ip"), item.get("target"), _identify_port(item)))
     return str(item.get("target") or item.get("source") or item.get("subnet") or item)
 
 
-def _mapping(base: Section, override: Section, path: tuple[str, ...]) -> dict[str, Json]:
+def _merge_stack_mapping(
+    base: Section, override: Section, path: tuple[str, ...]
+) -> dict[str, Json]:
     merged = dict(base)
     for key, value in override.items():
         is_empty = value is None or value in ("", [], {})
         if key not in merged:
             merged[key] = value
         elif not is_empty:
-            merged[key] = _value(merged[key], value, (*path, key))
+            merged[key] = _merge_stack_value(merged[key], value, (*path, key))
     return merged
 
 
-def _value(base: Json, override: Json, path: tuple[str, ...]) -> Json:
-    if path in _REPLACED or path[:-1] == ("ulimits",) or path[2:] == ("aliases",):
+def _merge_stack_value(base: Json, override: Json, path: tuple[str, ...]) -> Json:
+    if path in _REPLACED_PATHS or path[:-1] == ("ulimits",) or path[2:] == ("aliases",):
         return override
     if path == ("depends_on",) and type(base) is not type(override):
         base = _as_mapping(base)
@@ -132,10 +144,12 @@ def _value(base: Json, override: Json, path: tuple[str, ...]) -> Json:
     if isinstance(base, dict) and isinstance(override, dict):
         if path == ("logging",) and _has_other_driver(base, override):
             return override
-        return _mapping(base, override, path)
+        return _merge_stack_mapping(base, override, path)
     if isinstance(base, list) and isinstance(override, list):
-        identity = _KEYED.get(path)
-        return [*base, *override] if identity is None else _keyed(base, override, identity)
+        identity = _IDENTITY_BY_PATH.get(path)
+        return (
+            [*base, *override] if identity is None else _merge_by_identity(base, override, identity)
+        )
     return override
 
 
@@ -148,7 +162,9 @@ def _has_other_driver(base: Section, override: Section) -> bool:
     return all(drivers) and drivers[0] != drivers[1]
 
 
-def _keyed(base: Sequence[Json], override: Sequence[Json], identity: _Key) -> list[Json]:
+def _merge_by_identity(
+    base: Sequence[Json], override: Sequence[Json], identity: _Key
+) -> list[Json]:
     found = _by_identity(base, identity) | _by_identity(override, identity)
     return [entry for key in sorted(found) for entry in found[key].values()]
 
@@ -156,7 +172,7 @@ def _keyed(base: Sequence[Json], override: Sequence[Json], identity: _Key) -> li
 def _by_identity(
     items: Sequence[Json], identity: _Key
 ) -> dict[tuple[str | int, ...], dict[str, Json]]:
-    """One file may have a port once for each address."""
+    """Group items by identity, then by address: a file may publish a port on several addresses."""
     found: dict[tuple[str | int, ...], dict[str, Json]] = {}
     for item in items:
         if isinstance(item, dict):
@@ -164,25 +180,25 @@ def _by_identity(
     return found
 
 
-def _port(entry: Section) -> tuple[str | int, ...]:
+def _identify_port(entry: Section) -> tuple[str | int, ...]:
     # Ports that the swarm chooses (published 0) do not replace each other.
     published = int(str(entry.get("published", 0)))
     target = 0 if published else int(str(entry["target"]))
     return (published, target, str(entry.get("protocol", "tcp")))
 
 
-def _target(entry: Section) -> tuple[str | int, ...]:
+def _identify_by_target(entry: Section) -> tuple[str | int, ...]:
     return (str(entry.get("target", "")),)
 
 
-def _source(entry: Section) -> tuple[str | int, ...]:
+def _identify_by_source(entry: Section) -> tuple[str | int, ...]:
     return (str(entry.get("source", "")),)
 
 
-_REPLACED = (("command",), ("entrypoint",), ("healthcheck", "test"))
-_KEYED: Mapping[tuple[str, ...], _Key] = {
-    ("ports",): _port,
-    ("volumes",): _target,
-    ("secrets",): _source,
-    ("configs",): _source,
+_REPLACED_PATHS = (("command",), ("entrypoint",), ("healthcheck", "test"))
+_IDENTITY_BY_PATH: Mapping[tuple[str, ...], _Key] = {
+    ("ports",): _identify_port,
+    ("volumes",): _identify_by_target,
+    ("secrets",): _identify_by_source,
+    ("configs",): _identify_by_source,
 }

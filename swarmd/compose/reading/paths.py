@@ -8,12 +8,12 @@ _REMOTE = re.compile(r"[a-z][a-z0-9+.-]*://|git@|github\.com/")
 
 
 def is_remote(path: str) -> bool:
-    """Whether it is the address of a URL, a git repository or an image, in place of a path."""
+    """Return whether this is the address of a URL, git repository or image rather than a path."""
     return _REMOTE.match(path) is not None
 
 
 def describe_remote_file(address: str) -> str:
-    """The refusal of a Compose file that Compose would fetch.  An address may hold a password."""
+    """Return the refusal of a Compose file that Compose would fetch, without any password in it."""
     shown = re.sub(r"(?<=://)[^/]*@", "", address)
     return (
         f"swarmd does not fetch Compose files such as {shown}: put a copy into the project, and "
@@ -22,10 +22,11 @@ def describe_remote_file(address: str) -> str:
 
 
 def absolute(path: str, *, folder: str, environment: Mapping[str, str]) -> str:
-    """The path with `~` replaced, counted from `folder` if it is relative.
+    """Expand `~` in a path, and resolve it against `folder` if it is relative.
 
-    An absolute one stays as it is written, as Docker leaves it: `/data/` is another source than
-    `/data`, and a changed source restarts tasks.  Raises ValueError if it needs a home and there is none.
+    An absolute path stays exactly as written, as in Docker, because `/data/` is another source than
+    `/data`, and a changed source restarts tasks.  Raises ValueError if the path begins with `~` and
+    HOME is not set.
     """
     if path.startswith("~"):
         if "HOME" not in environment:

@@ -1,8 +1,8 @@
-"""Profiles: services that run only when somebody asks for them.
+"""Leaves out the services whose profiles are not enabled.
 
-`profiles: [debug]` leaves a service out unless `debug`, or `*` for all, is asked for: by name, or in
-the variable COMPOSE_PROFILES, with commas between.  Secrets and configs that only such services use
-are left out with them.
+A service with `profiles: [debug]` is left out unless the profile `debug` is enabled, or `*` enables
+all.  The caller names the profiles, or else the variable COMPOSE_PROFILES lists them, separated by
+commas.  Secrets and configs that only such services use are left out with them.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -11,7 +11,7 @@ from swarmd.compose.generated import get_key_name
 from swarmd.compose.reading.document import Json
 
 VARIABLE = "COMPOSE_PROFILES"
-_USED = ("secrets", "configs")
+_PAYLOAD_SECTIONS = ("secrets", "configs")
 
 
 def left_out(
@@ -20,7 +20,7 @@ def left_out(
     environment: Mapping[str, str],
     named: Sequence[str] = (),
 ) -> tuple[str, ...]:
-    """The services that have profiles, none of which is enabled.  `named` services enable theirs."""
+    """Return the services whose profiles are all disabled.  The `named` services enable theirs."""
     profiles = {name: _profiles(service) for name, service in services.items()}
     if not any(profiles.values()):
         return ()
@@ -34,38 +34,40 @@ def left_out(
 
 
 def without(file: Mapping[str, Json], names: Sequence[str]) -> dict[str, Json]:
-    """The merged files without these services, and without the `profiles` key of the others."""
-    services = _mapping(file.get("services"))
+    """Return the merged files without these services, and without the `profiles` key of the others."""
+    services = _as_mapping(file.get("services"))
     kept = {
-        name: {key: value for key, value in _mapping(service).items() if key != "profiles"}
+        name: {key: value for key, value in _as_mapping(service).items() if key != "profiles"}
         for name, service in services.items()
         if name not in names
     }
     found: dict[str, Json] = {**file, "services": kept}
-    for section in _USED:
-        gone = _used([services[name] for name in names], section) - _used(kept.values(), section)
-        if gone:
-            entries = _mapping(file.get(section))
-            gone -= {get_key_name(_mapping(entries[name])) for name in entries.keys() - gone}
-            found[section] = {name: entries[name] for name in entries if name not in gone}
+    for section in _PAYLOAD_SECTIONS:
+        unused = _list_used([services[name] for name in names], section) - _list_used(
+            kept.values(), section
+        )
+        if unused:
+            entries = _as_mapping(file.get(section))
+            unused -= {get_key_name(_as_mapping(entries[name])) for name in entries.keys() - unused}
+            found[section] = {name: entries[name] for name in entries if name not in unused}
     return found
 
 
 def _profiles(service: Json) -> Sequence[Json]:
-    found = _mapping(service).get("profiles")
+    found = _as_mapping(service).get("profiles")
     return found if isinstance(found, list) else []
 
 
-def _used(services: Iterable[Json], section: str) -> set[str]:
-    """Names of the secrets or configs that some of these services use."""
+def _list_used(services: Iterable[Json], section: str) -> set[str]:
+    """Return the names of the secrets or configs that any of these services uses."""
     found: set[str] = set()
     for service in services:
-        uses = _mapping(service).get(section)
+        uses = _as_mapping(service).get(section)
         if isinstance(uses, list):
             for use in uses:
-                found.add(str(_mapping(use).get("source")))
+                found.add(str(_as_mapping(use).get("source")))
     return found
 
 
-def _mapping(value: Json) -> Mapping[str, Json]:
+def _as_mapping(value: Json) -> Mapping[str, Json]:
     return value if isinstance(value, dict) else {}

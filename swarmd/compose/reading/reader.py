@@ -36,9 +36,9 @@ IN_DEPLOY = {
     "pids_limit": ("resources", "limits", "pids"),
     "mem_reservation": ("resources", "reservations", "memory"),
 }
-#: File and name of a service.
+#: The file and the name of a service.
 _Base = tuple[str, str]
-#: What reading a base costs, apart from its content.
+#: The cost of reading a service that another extends, apart from its content.
 _BASE_STEPS = 20
 
 
@@ -49,18 +49,18 @@ class Reader:
     environment: Variables
     is_interpolating: bool
     folder: Folder
-    #: of other files, which the files extend or include; filled while they are read
+    #: The documents of the other files that these extend or include, added while they are read.
     others: list[Document]
-    #: (folder, path) → the documents of a file that services extend; filled likewise
+    #: A cache of the documents of each file that services extend, by folder and path.
     extended: dict[tuple[str, str], tuple[Document, ...]] = field(default_factory=dict)
 
     def read(self, document: Document) -> dict[str, Json]:
-        """The file in normal form.  Raises ComposeError."""
+        """Return the file in normal form.  Raises ComposeError."""
         top = Place(document)
-        _refuse_forbidden(document, _services(document))
+        _refuse_forbidden(document, _get_services(document))
         file = dict(shapes.mapped(FILE(self._interpolated(document.values, top), top), top))
         file["services"] = {
-            name: self._service(service, top / "services" / name)
+            name: self._read_service(service, top / "services" / name)
             for name, service in section(file, "services").items()
         }
         for kind in SECTIONS[1:]:
@@ -77,8 +77,10 @@ class Reader:
     def _interpolated(self, value: Json, at: Place) -> Json:
         return interpolate(value, at, self.environment) if self.is_interpolating else value
 
-    def _service(self, service: Json, at: Place, above: Sequence[_Base] = ()) -> dict[str, Json]:
-        """`above` are the services that extend this one."""
+    def _read_service(
+        self, service: Json, at: Place, extenders: Sequence[_Base] = ()
+    ) -> dict[str, Json]:
+        """Return a service in normal form.  `extenders` are the services that extend this one."""
         found = dict(shapes.mapped(service, at))
         own = self._fill_variables(shapes.mapped(found.get("environment", {}), at), at)
         at.spend(value_steps(own) - len(own))  # the client's values may be long
@@ -90,13 +92,13 @@ class Reader:
             {**entry, "path": posixpath.join(inner, str(entry.get("path", "")))}
             for entry in entries
         ]
-        labels = self._file_labels(found.pop("label_file", []), at / "label_file")
+        labels = self._read_label_files(found.pop("label_file", []), at / "label_file")
         read: dict[str, Json] = {"environment": own, "env_file": files, "label_file": labels}
         found |= {key: value for key, value in read.items() if value}
         if not at.is_compose:
             found = self.with_files(found, at)
         if "volumes" in found:
-            found["volumes"] = self._mounts(found["volumes"], at / "volumes")
+            found["volumes"] = self._resolve_mounts(found["volumes"], at / "volumes")
         if "build" in found:
             found["build"] = build.normal(found["build"], self.folder)
         deploy = shapes.mapped(found.get("deploy", {}), at / "deploy")
@@ -104,14 +106,16 @@ class Reader:
             (at / "restart").note(
                 Severity.IGNORED, "deploy.restart_policy is given", has_remedy=False
             )
-        found = _with_all_in_deploy(found)
+        found = _move_into_deploy(found)
         if "extends" not in found:
             return found
         extends = shapes.mapped(found.pop("extends"), at / "extends")
-        return merge_service(self._base(extends, at, above), found, is_compose=at.is_compose)
+        return merge_service(
+            self._read_base(extends, at, extenders), found, is_compose=at.is_compose
+        )
 
-    def _base(self, extends: Json, at: Place, above: Sequence[_Base]) -> dict[str, Json]:
-        """The service that the one at a place extends."""
+    def _read_base(self, extends: Json, at: Place, extenders: Sequence[_Base]) -> dict[str, Json]:
+        """Return, in normal form, the service that the service at `at` extends."""
         entry = shapes.mapped(extends, at)
         where = at / "extends"
         name = str(entry["service"])
@@ -120,14 +124,14 @@ class Reader:
         document = at.document
         if file is not None:
             reader, document = self._open_extended(str(file), name, where)
-        above = (*above, (at.document.name, at.service))
-        if (document.name, name) in above:
+        extenders = (*extenders, (at.document.name, at.service))
+        if (document.name, name) in extenders:
             raise where.refusal(f"{name} extends itself, directly or indirectly")
-        if len(above) > MAX_CHAIN:
+        if len(extenders) > MAX_CHAIN:
             raise where.refusal(
                 f"a chain of more than {MAX_CHAIN} services extends {name}: shorten the chain"
             )
-        services = _services(document)
+        services = _get_services(document)
         if name not in services:
             raise where.refusal(f"{document.name} has no service {name}")
         value = services[name]
@@ -137,55 +141,59 @@ class Reader:
                 value = erased(value, path[2:])
         base = at.document.bases[at.service] = Place(document, ("services", name))
         _refuse_forbidden(document, {name: value})
-        return reader._service(SERVICE(reader._interpolated(value, base), base), base, above)  # noqa: SLF001 - its own class
+        checked = SERVICE(reader._interpolated(value, base), base)  # noqa: SLF001 - its own class
+        return reader._read_service(checked, base, extenders)  # noqa: SLF001 - its own class
 
     def _open_extended(self, path: str, name: str, at: Place) -> tuple["Reader", Document]:
-        """Another file, and who reads it; of its documents the last that has the service."""
+        """Open another file, and return its reader and the last of its documents that has the service."""
         key = (self.folder.inner, path)
         if key not in self.extended:
             self.extended[key] = self.folder.documents(path, at)
             self.others.extend(self.extended[key])
         documents = self.extended[key]
         reader = replace(self, folder=self.folder.below(posixpath.dirname(path)))
-        having = [document for document in documents if name in _services(document)]
-        return reader, (having or documents)[-1]
+        with_service = [document for document in documents if name in _get_services(document)]
+        return reader, (with_service or documents)[-1]
 
     def with_files(self, service: Mapping[str, Json], at: Place) -> dict[str, Json]:
-        """The service with its `env_file` and `label_file` below its own variables and labels.
+        """Merge a service's `env_file` and `label_file` into its variables and labels, which win.
 
-        Docker's stacks do that in each file.  Compose does it after merging, so there the paths
-        are from the first file's folder.
+        Docker's stacks do this in each file.  Compose does it after merging the files, so in that
+        dialect the paths are relative to the first file's folder.
         """
         found = dict(service)
         own = section(service, "environment")
         reader = replace(self, folder=replace(self.folder, inner="")) if at.is_compose else self
-        of_files = reader._of_files(found.pop("env_file", []), own, at)  # noqa: SLF001 - its own class
-        at.spend(value_steps(of_files) - len(of_files))
+        from_files = reader._read_env_files(found.pop("env_file", []), own, at)  # noqa: SLF001 - its own class
+        at.spend(value_steps(from_files) - len(from_files))
         labels = section(found, "label_file") | section(found, "labels")
         found.pop("label_file", None)
-        for key, both in (("environment", of_files | own), ("labels", labels)):
+        for key, both in (("environment", from_files | own), ("labels", labels)):
             if both:
                 found[key] = {name: both[name] for name in sorted(both)}
         return found
 
-    def _of_files(self, files: Json, own: Mapping[str, Json], at: Place) -> dict[str, Json]:
-        """Later files over earlier ones.  In Compose, their values may name the service's variables."""
+    def _read_env_files(self, files: Json, own: Mapping[str, Json], at: Place) -> dict[str, Json]:
+        """Read the variables of a service's env files, of which later ones win.
+
+        In Compose's dialect, their values may refer to the service's own variables.
+        """
         found: dict[str, Json] = {}
         for entry in shapes.listed(files, at):
             known = (found | dict(own)) if at.is_compose else {}
             more = {name: str(value) for name, value in known.items() if value is not None}
             reader = replace(self, environment=Variables(self.environment, more.copy))
-            found.update(reader._from_file(shapes.mapped(entry, at), at / "env_file"))  # noqa: SLF001 - its own class
+            found.update(reader._read_variables_file(shapes.mapped(entry, at), at / "env_file"))  # noqa: SLF001 - its own class
         return found
 
-    def _file_labels(self, paths: Json, at: Place) -> dict[str, Json]:
-        """The files have the form of an `env_file`.  Later ones win."""
+    def _read_label_files(self, paths: Json, at: Place) -> dict[str, Json]:
+        """Read the labels of label files, which have the syntax of an `env_file`.  Later files win."""
         found: dict[str, Json] = {}
         for path in shapes.listed(paths, at):
-            found.update(self._from_file({"path": path}, at))
+            found.update(self._read_variables_file({"path": path}, at))
         return {name: value or "" for name, value in found.items()}
 
-    def _from_file(self, entry: Mapping[str, Json], at: Place) -> dict[str, Json]:
+    def _read_variables_file(self, entry: Mapping[str, Json], at: Place) -> dict[str, Json]:
         path = str(entry.get("path", ""))
         try:
             text = self.folder.text(path, at)
@@ -205,9 +213,10 @@ class Reader:
         )
 
     def _fill_variables(self, variables: Mapping[str, Json], at: Place) -> dict[str, Json]:
-        """Variables without value take the client's, if there is one.
+        """Give each variable without a value the client's value, if there is one.
 
-        So do empty ones in Docker's stacks; but what is emptied on purpose is not filled by a file.
+        In Docker's stacks an empty variable is filled too, but only from the client's own
+        environment: a `.env` must not fill what was emptied on purpose.
         """
         fills = {} if at.is_compose else self.environment.own
         return {
@@ -215,7 +224,7 @@ class Reader:
             for name, value in variables.items()
         }
 
-    def _mounts(self, value: Json, at: Place) -> list[Json]:
+    def _resolve_mounts(self, value: Json, at: Place) -> list[Json]:
         found: list[Json] = [
             mounts.resolved(
                 shapes.mapped(mount, at / index),
@@ -229,7 +238,7 @@ class Reader:
 
 
 def variables_of(text: str, known: Mapping[str, str], name: str, at: Place) -> dict[str, str]:
-    """The variables of a file in the form of a `.env`, which the compose file names at `at`."""
+    """Parse a file in the syntax of a `.env`, which the Compose file names at `at`."""
     budget = at.document.budget
     if not at.is_compose:
         return parse_env_file(text, known, name=name, budget=budget)
@@ -237,8 +246,8 @@ def variables_of(text: str, known: Mapping[str, str], name: str, at: Place) -> d
     return parse_as_compose(text, known, name=name, warn=warn, budget=budget)
 
 
-def _with_all_in_deploy(service: dict[str, Json]) -> dict[str, Json]:
-    """The service with other words for what `deploy` says put there; `deploy` itself counts."""
+def _move_into_deploy(service: dict[str, Json]) -> dict[str, Json]:
+    """Move keys such as `scale` and `mem_limit` into `deploy`, whose own values win."""
     own = {key: value for key, value in service.items() if key not in IN_DEPLOY}
     for key, path in IN_DEPLOY.items():
         if key in service:
@@ -250,14 +259,14 @@ def _with_all_in_deploy(service: dict[str, Json]) -> dict[str, Json]:
 
 
 def section(file: Mapping[str, Json], key: str) -> dict[str, Json]:
-    """`services`, `networks` … of a file in normal form."""
+    """Return a section, such as `services` or `networks`, of a file in normal form."""
     found = file.get(key, {})
     assert isinstance(found, dict)  # FILE made it
     return found
 
 
-def _services(document: Document) -> Mapping[str, Json]:
-    """As they are written; none, if that is no mapping."""
+def _get_services(document: Document) -> Mapping[str, Json]:
+    """Return a document's services as written, or none if `services` is not a mapping."""
     services = document.values.get("services")
     return services if isinstance(services, dict) else {}
 
@@ -272,11 +281,11 @@ def _refuse_forbidden(document: Document, services: Mapping[str, Json]) -> None:
                 path = ("services", name, key)
                 found.append((document.line(path), path))
     if found:
-        raise _forbidden(document, sorted(found))
+        raise _make_forbidden_error(document, sorted(found))
 
 
-def _forbidden(document: Document, found: Sequence[tuple[int, Path]]) -> ComposeError:
-    """Docker's text, with every place."""
+def _make_forbidden_error(document: Document, found: Sequence[tuple[int, Path]]) -> ComposeError:
+    """Return Docker's error for forbidden keys, with the place of each."""
     lines = [
         f"{path[2]}: {FORBIDDEN[str(path[2])]} ({document.name}:{line}, service {path[1]})"
         for line, path in found

@@ -13,20 +13,20 @@ class Variables(Mapping[str, str]):
     def __init__(
         self, before: Mapping[str, str], read_file: Callable[[], Mapping[str, str]] = dict
     ) -> None:
-        #: without those of any file
+        #: The client's own environment, without the variables of any file.
         self.own: Mapping[str, str] = before.own if isinstance(before, Variables) else before
         self._before = before
         self._read_file = read_file
 
     @cached_property
-    def _of_file(self) -> Mapping[str, str]:
+    def _file_variables(self) -> Mapping[str, str]:
         return self._read_file()
 
     def __getitem__(self, name: str) -> str:
-        return self._before[name] if name in self._before else self._of_file[name]
+        return self._before[name] if name in self._before else self._file_variables[name]
 
     def __iter__(self) -> Iterator[str]:
-        return iter({**self._of_file, **self._before})
+        return iter({**self._file_variables, **self._before})
 
     def __len__(self) -> int:
-        return len({**self._of_file, **self._before})
+        return len({**self._file_variables, **self._before})
