@@ -22,6 +22,7 @@ from swarmd.compose.project.mounts import (
     find_covered_by_path,
     find_uses,
     list_ancestors,
+    list_uses,
     name_path,
 )
 
@@ -172,7 +173,7 @@ def locate_payload(section: Section, target: str) -> str:
 def mount_devices(loaded: Loaded, stays: Callable[[str], bool] = lambda _key: False) -> Loaded:
     """Write each volume whose `device` is a relative path as mounts of that path.
 
-    A volume for whose key `stays` is true is left as it is, with a note.
+    A volume for whose key `stays` is true is left as it is, with a note.  Raises ComposeError.
     """
     paths = {}
     notes = list(loaded.notes)
@@ -190,15 +191,23 @@ def mount_devices(loaded: Loaded, stays: Callable[[str], bool] = lambda _key: Fa
     if not paths:
         return loaded
     loaded = replace(loaded, model=copy.deepcopy(loaded.model))
-    for service in loaded.model["services"].values():
-        for mount in service.get("volumes", ()):
-            if mount.get("type") == "volume" and (path := paths.get(mount.get("source", ""))):
-                subpath = mount.pop("volume", {}).get("subpath", "")
-                mount["type"] = "bind"
-                mount["source"] = posixpath.normpath(f"{path}/{subpath}")
-                mount["is_relative"] = True
-                mount.setdefault("read_only", False)  # a volume is there to be written
+    for use in list_uses(loaded):
+        if use.mount.get("type") == "volume" and (path := paths.get(use.mount.get("source", ""))):
+            _mount_device(use, path)
     return loaded
+
+
+def _mount_device(use: Use, path: str) -> None:
+    mount = use.mount
+    subpath = mount.pop("volume", {}).get("subpath", "")
+    if posixpath.normpath(subpath).partition("/")[0] in ("", ".."):
+        raise use.at.refusal(
+            f"the subpath {subpath} leaves {mount['source']}: write a relative path within the volume"
+        )
+    mount["type"] = "bind"
+    mount["source"] = posixpath.normpath(f"{path}/{subpath}")
+    mount["is_relative"] = True
+    mount.setdefault("read_only", False)  # a volume is there to be written
 
 
 def _is_relative_bind(volume: model.Volume) -> bool:

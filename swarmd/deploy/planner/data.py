@@ -186,6 +186,9 @@ def plan_data(
     )
     has_volume = functools.partial(_has_data_directory, project.name, swarm)
     layout = decide_layout(loaded, project.name, swarm, disk, has_volume)
+    # These are sent by a scan, which confines nothing, and no mount may have named them.
+    for path in (*layout.payloads, *(folder.path for folder in layout.folders)):
+        confine(project.root, path)
     choose_mode = functools.partial(_choose_mode, project, DeployedMounts(project.name, swarm))
 
     def make_plan(source: compose.Loaded) -> DataPlan:

@@ -4,16 +4,19 @@ import cProfile
 import json
 import re
 from collections.abc import Collection, Mapping
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from swarmd.compose import ComposeError
 from swarmd.compose.project.data import Swarm
+from swarmd.compose.project.mounts import name_folder_volume
 from swarmd.compose.render import render
 from swarmd.deploy.planner.data import DataPlan, plan_data
 from swarmd.deploy.planner.folders import FolderPlanner
 from swarmd.deploy.project import Project
+from swarmd.errors import SwarmError
 from tests.unit.compose.helpers.planned_paths import plan_folder
 from tests.unit.compose.helpers.project_data import container, fill, specs_of
 from tests.unit.compose.helpers.random_projects import make_project
@@ -296,3 +299,21 @@ def count_calls(folder: Path, services: Mapping) -> int:
 def test_ten_times_the_mounts_cost_at_most_twelve_times_the_planning(folder, shape: str) -> None:
     count_calls(folder, SHAPES[shape](1))  # it imports what is needed
     assert count_calls(folder, SHAPES[shape](200)) <= 12 * count_calls(folder, SHAPES[shape](20))
+
+
+@pytest.mark.parametrize("file", ["../shared/a", "../shared/missing"])
+def test_a_repository_shares_no_secret_from_outside_it(folder: Path, file: str) -> None:
+    """A volume with the name for the folder around it must not make that folder be sent."""
+    top = {"secrets": {"token": {"file": file}}}
+    project = make_files(folder, top, a={"secrets": ["token"]}, b={"profiles": ["later"]})
+    project = replace(project, root=folder)
+    there = make_swarm(volumes=[f"s_{name_folder_volume('../shared')}"])
+    with pytest.raises(SwarmError, match="leads out of the repository"):
+        plan_data(project, project.load()[0], there)
+
+
+@pytest.mark.parametrize("subpath", ["../conf", "a/../..", "/etc"])
+def test_the_subpath_of_a_device_stays_inside_it(folder: Path, subpath: str) -> None:
+    mount = {"type": "volume", "source": "store", "target": "/s", "volume": {"subpath": subpath}}
+    with pytest.raises(ComposeError, match="write a relative path within the volume"):
+        plan(folder, top=STORE, a={"volumes": [mount]})
