@@ -1,5 +1,6 @@
 """The volumes of a sticky slot, and the nodes that could take the slot.  Pure."""
 
+import posixpath
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import product
@@ -17,7 +18,11 @@ from swarmd.model.scheduling.autoscale import scaled
 from swarmd.model.service import Service
 from swarmd.model.settings import BACKUP_COMMAND, home_label, home_service, is_one_off, is_sticky
 from swarmd.model.spec import Mount, ServiceSpec
-from swarmd.model.storage.coverage import describe_unsaved_mounts, list_dumped_mounts
+from swarmd.model.storage.coverage import (
+    describe_unsaved_mounts,
+    list_data_mounts,
+    list_dumped_mounts,
+)
 from swarmd.model.storage.folders import is_folder_volume
 from swarmd.model.storage.homes import volumes_of
 from swarmd.model.storage.operation import SlotVolume
@@ -237,11 +242,37 @@ def list_dumped_volumes(
     view: View, service: Service, slot: int, node: Node
 ) -> tuple[str, ...] | None:
     """The slot's volumes that its dump covers; None if the service does not say."""
+    if _find_dumped_subpath(view, service):
+        return ()
     spec = view.spec(service)
     if not spec.labels.get(DUMP_COVERS):
         return None
     mounts = (mount for mount in list_dumped_mounts(spec) if mount.type == "volume")
     return tuple(expanded(mount.source, spec, service, slot, node) for mount in mounts)
+
+
+def _find_dumped_subpath(view: View, service: Service) -> Mount | None:
+    """A writable mount of a subpath, in a volume that the service's dump would stand for.
+
+    Such a volume may hold files that the dump lacks, and a new one lacks the subpath.  The dump then
+    covers no volume at all, since a database cannot start on some of its files.
+    """
+    spec = view.spec(service)
+    if not spec.labels.get(BACKUP_COMMAND):
+        return None
+    if not spec.labels.get(DUMP_COVERS):
+        own = list_data_mounts(spec)
+        return own[0] if own and all(map(get_subpath, own)) else None
+    dumped = {mount.source for mount in list_dumped_mounts(spec)}
+    specs = map(view.spec, sharers(view, service, 1))
+    mounts = (mount for other in specs for mount in list_data_mounts(other))
+    return next((mount for mount in mounts if mount.source in dumped and get_subpath(mount)), None)
+
+
+def get_subpath(mount: Mount) -> str:
+    """The normal path in its volume that is mounted; empty for the whole volume."""
+    subpath = posixpath.normpath(mount.volume_options.subpath if mount.volume_options else "")
+    return "" if subpath == "." else subpath
 
 
 def describe_unsaved_data(view: View, service: Service) -> Iterator[str]:
@@ -251,6 +282,13 @@ def describe_unsaved_data(view: View, service: Service) -> Iterator[str]:
         yield from describe_unsaved_mounts(spec, is_owner=spec.name == service.name)
     for name in list_read_only_volumes(view, service):
         yield f"backups leave out volume {name}: it is only mounted read-only"
+    if mount := _find_dumped_subpath(view, service):
+        yield (
+            f"the dump of {service.name} cannot stand for volume {mount.source}, of which "
+            f"{get_subpath(mount)} is mounted by itself. So backups also copy the database's files "
+            "while they change, and a restore loads the dump over those. For a consistent copy, "
+            f"remove {BACKUP_COMMAND}: backups then stop the tasks"
+        )
 
 
 def list_read_only_volumes(view: View, service: Service) -> list[str]:

@@ -137,7 +137,9 @@ class KernelState:
                 self.link(bridge)
                 self._put(replace(link, master=bridge, is_up=True))
             case _:
-                raise OSError(f"link set {' '.join(words)}: not simulated; add it to sim/fakes/kernel.py")
+                raise OSError(
+                    f"link set {' '.join(words)}: not simulated; add it to sim/fakes/kernel.py"
+                )
 
     def _change_entry(self, words: Sequence[str]) -> None:
         table = self.neighbours if words[0] == "neigh" else self.forwarding
