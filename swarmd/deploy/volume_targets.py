@@ -22,7 +22,7 @@ from swarmd.deploy.project import Project, local_files
 from swarmd.deploy.volume_copies import Target
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.settings import is_sticky
-from swarmd.model.storage.folders import FILE_SUFFIX, is_folder_volume
+from swarmd.model.storage.folders import check_import_target
 from swarmd.model.storage.volumes import expand_slot, home_slot, volumes
 from swarmd.model.storage.writers import is_system_path
 
@@ -54,8 +54,6 @@ def resolve_target(client: Client, project: Project, asked: Target, source: str 
     full_name = name_in(project.name, name)
     if deployed := swarm.services.get(full_name):
         path = mounts[0]["target"] if len(mounts) == 1 else wanted
-        if source:
-            _check_whole(deployed, path)
         if len(mounts) != 1 or _find_volume(deployed, path):
             return replace(
                 asked, slot=f"{full_name}.{number}" if number else full_name, volume=path
@@ -110,22 +108,12 @@ def _find_volume(spec: api.ServiceSpec, path: str) -> str:
     return ""
 
 
-def _check_whole(spec: api.ServiceSpec, path: str) -> None:
-    """An import fills a whole volume.  `path` is a target, or empty for the service's only volume."""
+def _check_whole(spec: api.ServiceSpec, target: str) -> None:
+    """Check an import for a service that is not deployed, whose mounts the leader does not know."""
     for mount in spec["TaskTemplate"]["ContainerSpec"].get("Mounts", ()):
-        volume = mount.get("Source", "")
-        subpath = mount.get("VolumeOptions", {}).get("Subpath")
-        is_part = subpath and is_folder_volume(volume) and not volume.endswith(FILE_SUFFIX)
-        is_meant = not path or posixpath.normpath(path) in (
-            posixpath.normpath(mount["Target"]),
-            volume,
-        )
-        if is_part and is_meant:
-            raise InvalidArgumentError(
-                f"{mount['Target']} of {spec['Name']} is only the part {subpath} of volume {volume}, "
-                "and an import fills all of that: import the whole folder, for a service that "
-                "mounts it"
-            )
+        if posixpath.normpath(mount["Target"]) == posixpath.normpath(target):
+            subpath = mount.get("VolumeOptions", {}).get("Subpath", "")
+            check_import_target(spec["Name"], target, mount.get("Source", ""), subpath)
 
 
 def _plan_target(

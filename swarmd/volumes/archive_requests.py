@@ -26,7 +26,7 @@ from swarmd.model.spec import (
     ServiceSpec,
     TaskSpec,
 )
-from swarmd.model.storage.folders import is_store
+from swarmd.model.storage.folders import check_import_target, is_store
 from swarmd.model.storage.operation import (
     INCOMING_INFIX,
     KEPT_SUFFIX,
@@ -43,6 +43,7 @@ from swarmd.volumes.slots import (
     best_node,
     expanded,
     find_slot,
+    get_subpath,
     refusal,
     slot_volumes,
     split_slot,
@@ -91,6 +92,18 @@ def select_volume(view: View, reference: str, wanted: str, node: Node) -> SlotVo
         choices = " or ".join(f"{reference}:{target}" for target in mounts)
         raise InvalidArgumentError(f"name one volume of {reference}: write {choices}")
     return by_name[names.pop()]
+
+
+def check_whole(view: View, reference: str, wanted: str, volume: str) -> None:
+    """Refuse an import that names a mount of only a part of the selected volume.
+
+    The arguments are those of `select_volume`, and its result.  A volume's name means all of it.
+    """
+    if service := view.service_named(split_slot(reference)[0]):
+        for mount in view.spec(service).mounts:
+            is_meant = not wanted or posixpath.normpath(wanted) == posixpath.normpath(mount.target)
+            if is_meant and mount.source == volume:
+                check_import_target(service.name, mount.target, volume, get_subpath(mount))
 
 
 def select_node(view: View, operation: Operation, constraints: Sequence[str]) -> Node:

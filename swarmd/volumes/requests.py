@@ -181,6 +181,8 @@ def _request_archive(view: View, request: Request, run: str, now: Timestamp) -> 
         if unmounted
         else archive_requests.select_volume(view, reference, request.volume, node)
     )
+    if not (is_export or unmounted):
+        archive_requests.check_whole(view, reference, request.volume, volume.name)
     operation = msgspec.structs.replace(operation, node_id=node.id, volumes=(volume,))
     if archive_requests.reads_old_copy(view, operation):
         # In any other mode, it would keep the slot from starting at its home.

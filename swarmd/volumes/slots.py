@@ -23,7 +23,7 @@ from swarmd.model.storage.coverage import (
     list_data_mounts,
     list_dumped_mounts,
 )
-from swarmd.model.storage.folders import is_folder_volume
+from swarmd.model.storage.folders import SUBPATH_ENGINE, is_folder_volume, lacks_subpaths
 from swarmd.model.storage.homes import volumes_of
 from swarmd.model.storage.operation import SlotVolume
 from swarmd.model.storage.volumes import (
@@ -400,6 +400,8 @@ def _make_placement_check(
         for member in list_placed_members(view, service, slot)
     ]
 
+    members = [view.spec(member) for _, member, _ in pipelines]
+
     def find_refusal(node: Node) -> str:
         for filters, member, counts in pipelines:
             needs = Needs.of(view.spec(member))
@@ -407,9 +409,18 @@ def _make_placement_check(
             if (first := first_no(filters, option)) is not None:
                 text = filters[first].tell(option).text
                 return text if member is service else f"{text} ({member.name})"
-        return _find_name_conflict(view, service, slot, node)
+        return _describe_old_engine(node, members) or _find_name_conflict(view, service, slot, node)
 
     return find_refusal
+
+
+def _describe_old_engine(node: Node, specs: Iterable[ServiceSpec]) -> str:
+    """Why the node's engine could not start these specs; empty if it could."""
+    if node.description and lacks_subpaths(node.description.engine.engine_version):
+        for spec in specs:
+            if any(map(get_subpath, spec.mounts)):
+                return f"has an engine before {SUBPATH_ENGINE}, and {spec.name} mounts a subpath"
+    return ""
 
 
 def list_placed_members(view: View, service: Service, slot: int) -> list[Service]:

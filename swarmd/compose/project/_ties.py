@@ -7,9 +7,9 @@ from typing import NamedTuple
 from swarmd.compose import model
 from swarmd.compose.dialects.relations import name_in
 from swarmd.compose.project.data import Swarm
-from swarmd.compose.project.folders import SUBPATH_ENGINE
 from swarmd.compose.project.mounts import Use
 from swarmd.model.settings import CANARY, MOVE_AFTER, STICKY, is_autoscaled, move_after
+from swarmd.model.storage.folders import SUBPATH_ENGINE, lacks_subpaths
 from swarmd.model.storage.volumes import SHARED_HOME, home_slot
 
 
@@ -60,7 +60,7 @@ class Ties:
     def _old_node(self) -> str:
         for key, node in self._swarm.nodes.items():
             version = node.get("Description", {}).get("Engine", {}).get("EngineVersion", "")
-            if (major := version.partition(".")[0]).isdecimal() and int(major) < SUBPATH_ENGINE:
+            if lacks_subpaths(version):
                 return self._swarm.names({key})
         return ""
 

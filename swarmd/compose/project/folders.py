@@ -11,9 +11,6 @@ from swarmd.compose.load import Loaded
 from swarmd.compose.project.mounts import Folder
 from swarmd.model.storage.folders import STORE_SUFFIX, UNKNOWN_VERSION, make_store_target
 
-#: The first engine that can mount a file or a subfolder of a volume.
-SUBPATH_ENGINE = 26
-
 
 def mount_versions(
     loaded: Loaded, stack: str, versions: Mapping[str, str], uncopied: Collection[str]

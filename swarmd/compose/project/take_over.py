@@ -16,7 +16,6 @@ from swarmd.compose.data_notes import pins
 from swarmd.compose.dialects.relations import name_in
 from swarmd.compose.load import Loaded
 from swarmd.compose.project.data import Swarm
-from swarmd.compose.project.folders import SUBPATH_ENGINE
 from swarmd.compose.project.mounts import (
     BIND_KEY,
     find_uses,
@@ -28,7 +27,12 @@ from swarmd.errors import PreconditionError
 from swarmd.lib.printable import one_line
 from swarmd.model.features import HANDOVER_LEVEL
 from swarmd.model.settings import home_label, is_sticky
-from swarmd.model.storage.folders import FILE_SUFFIX, is_folder_volume
+from swarmd.model.storage.folders import (
+    FILE_SUFFIX,
+    SUBPATH_ENGINE,
+    is_folder_volume,
+    lacks_subpaths,
+)
 from swarmd.model.storage.places import Assumption
 from swarmd.model.storage.take_over import Copy, Installation
 from swarmd.model.storage.volumes import expand_slot, home_slot
@@ -339,8 +343,7 @@ class Origin:
 
     def _check_copy(self, use: Use, copy: Copy, swarm: Swarm) -> None:
         engine = swarm.nodes[self.node_id].get("Description", {}).get("Engine", {})
-        major = engine.get("EngineVersion", "").partition(".")[0]
-        if copy.file_name and major.isdecimal() and int(major) < SUBPATH_ENGINE:
+        if copy.file_name and lacks_subpaths(engine.get("EngineVersion", "")):
             raise self.refuse(
                 f"the writable file {use.title} needs Engine {SUBPATH_ENGINE}: upgrade that. If the "
                 "file is only read, add :ro"

@@ -7,6 +7,8 @@ version by the path at which it mounts the store, so a rollback names the former
 import posixpath
 from collections.abc import Collection
 
+from swarmd.errors import InvalidArgumentError
+
 #: The prefix of a data directory's volume, after the stack's name.
 DATA_DIRECTORY = "dir."
 STORE_SUFFIX = "..sent"
@@ -14,6 +16,8 @@ STORE_SUFFIX = "..sent"
 UNKNOWN_VERSION = "unknown"
 #: The suffix of the volume of a single file.
 FILE_SUFFIX = "..file"
+#: The first engine that can mount a file or a subfolder of a volume.
+SUBPATH_ENGINE = 26
 #: The directory in a store that keeps the application's files which a user has overwritten.
 REPLACED = "replaced"
 #: macOS writes this file whenever somebody looks at a folder, so it is not part of a project.
@@ -59,6 +63,22 @@ def is_folder_volume(name: str) -> bool:
 def is_store(name: str) -> bool:
     """Whether the volume is a folder's store."""
     return is_folder_volume(name) and name.endswith(STORE_SUFFIX)
+
+
+def lacks_subpaths(engine_version: str) -> bool:
+    """Whether an engine is known to be too old to mount a subpath."""
+    major = engine_version.partition(".")[0]
+    return major.isdecimal() and int(major) < SUBPATH_ENGINE
+
+
+def check_import_target(service: str, target: str, volume: str, subpath: str) -> None:
+    """Raise InvalidArgumentError for a mount of a folder's part: an import fills the whole volume."""
+    if subpath and is_folder_volume(volume) and not volume.endswith(FILE_SUFFIX):
+        raise InvalidArgumentError(
+            f"{target} of {service} is only the part {subpath} of volume {volume}, and an import "
+            "fills all of that: import the whole folder, for a service that mounts it or by the "
+            "volume's name"
+        )
 
 
 def make_store_target(volume: str, version: str) -> str:

@@ -109,6 +109,17 @@ def test_an_import_into_a_part_does_not_replace_the_whole(project: Project) -> N
         project.ok(command)
 
 
+def test_the_leader_refuses_an_import_into_a_part_by_any_name(project: Project) -> None:
+    write(Path("old"), {"row": "1"})
+    project.ok(UP)
+    project.write_row()
+    for name in ("blog_db", "blog_db.1", "blog_db:/db/", "db:/db"):
+        assert "only the part db" in project.refused(f"swarmd volume import --replace {name} ./old")
+    assert project.tree.read("db/row", 9) == b"kept"
+    for name in ("blog_app", VOLUME, f"blog_db:{VOLUME}"):
+        project.ok(f"swarmd volume import --replace {name} ./old")
+
+
 def test_an_edit_in_the_console_keeps_parts_and_modes_and_adds_no_part(project: Project) -> None:
     write(Path(), {"data/token": "1", "site/page": "1"})
     Path("site").chmod(0o711)

@@ -3,11 +3,13 @@
 import json
 
 import pytest
+from msgspec.structs import replace
 
 from swarmd.model import settings
+from swarmd.model.node import EngineDescription
 from swarmd.model.storage.volumes import DUMP_COVERS
 from swarmd.sim.workloads.data import LOCATION
-from swarmd.volumes.slots import describe_unsaved_data
+from swarmd.volumes.slots import describe_unsaved_data, refusal
 from tests.unit.volumes.helpers.dumps import run, write
 from tests.unit.volumes.helpers.sharing import SHARING, nodes
 from tests.unit.volumes.scene import DUMPS, Scene
@@ -54,5 +56,25 @@ def test_a_dump_does_not_stand_for_the_files_of_other_services(
         warnings = "".join(describe_unsaved_data(scene.view, scene.view.service_named("app")))
         assert ("cannot stand for volume data" in warnings) is is_copied
         assert not (await run(scene, "restore")).warnings
+
+    scene.play(story)
+
+
+@pytest.mark.parametrize(
+    ("engine", "subpath", "is_refused"),
+    [("25.0.5", "db", True), ("25.0.5", "", False), ("26.0.0", "db", False)],
+)
+def test_a_new_home_needs_an_engine_with_subpaths(
+    engine: str, subpath: str, is_refused: bool
+) -> None:
+    scene = Scene()
+
+    async def story() -> None:
+        await deploy(scene, {}, [mount("data", "/data")], [mount("data", "/db", subpath)])
+        node = scene.view.node(scene.home.node_id)
+        description = replace(node.description, engine=EngineDescription(engine_version=engine))
+        node = replace(node, description=description)
+        reason = refusal(scene.view, scene.view.service_named("app"), 1, node)
+        assert reason == "has an engine before 26, and worker mounts a subpath" * is_refused
 
     scene.play(story)
