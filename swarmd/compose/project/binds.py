@@ -18,6 +18,7 @@ from swarmd.compose.convert import StackSpecs
 from swarmd.compose.data_notes import pins
 from swarmd.compose.dialects.relations import name_in
 from swarmd.compose.load import Loaded
+from swarmd.compose.notes import Note, Severity
 from swarmd.compose.project.data import Group, Swarm
 from swarmd.compose.project.mounts import (
     BIND_KEY,
@@ -25,12 +26,16 @@ from swarmd.compose.project.mounts import (
     Use,
     find_all_uses,
     find_covered,
+    list_ancestors,
+    list_uses,
     name_path,
     read_bound_paths,
+    show_path,
 )
 from swarmd.compose.project.take_over import Origin
+from swarmd.compose.project.trees import find_payload_uses
 from swarmd.errors import PreconditionError
-from swarmd.model.storage.writers import is_within
+from swarmd.model.storage.writers import is_system_path, is_within
 
 #: No setting.  As JSON: a path's name → its host, and the target of its mount.
 _BINDS_LABEL = "io.swarmd.project.binds"
@@ -211,8 +216,10 @@ def keep_binds(
                     f"to go on with them, list it in {BIND_KEY}"
                 )
     sources = (of_compose, remembered) if is_take_over else (remembered, of_compose)
+    locations = {name: sources[0].get(name) or sources[1].get(name) for name in chosen}
+    loaded = note_copies(loaded, chosen, locations)
     for name, uses in chosen.items():
-        location = sources[0].get(name) or sources[1].get(name)
+        location = locations[name]
         for use in uses:
             if location and (location.is_writable or not _is_written(uses)):
                 use.mount["source"] = location.path
@@ -226,6 +233,43 @@ def keep_binds(
             use.mount.pop("is_relative", None)
             use.mount["is_on_node"] = True
     return loaded, Binds(mounts, warnings)
+
+
+def note_copies(
+    loaded: Loaded, chosen: Mapping[str, Sequence[Use]], locations: Locations
+) -> Loaded:
+    """Add a note for each secret or config whose file lies in a bind mount, and yet is sent.
+
+    Those are the `chosen` mounts, before they get their `locations`, and the written paths of the node.
+    """
+    travelling = find_all_uses(loaded)
+    bound: dict[str, Location | None] = {}
+    for use in list_uses(loaded):
+        path = posixpath.normpath(use.mount.get("source", ""))
+        is_data = _is_written([use]) and not is_system_path(path)
+        if use.mount.get("type") == "bind" and is_data and path not in travelling:
+            bound[path] = None
+    for name, uses in chosen.items():
+        bound[posixpath.normpath(uses[0].mount["source"])] = locations.get(name)
+    notes = [
+        _note_copy(loaded, use, folder, bound[folder])
+        for path, uses in find_payload_uses(loaded).items()
+        if (folder := next((p for p in (path, *list_ancestors(path)) if p in bound), ""))
+        for use in uses
+    ]
+    return replace(loaded, notes=(*loaded.notes, *notes))
+
+
+def _note_copy(loaded: Loaded, use: Use, folder: str, location: Location | None) -> Note:
+    path = use.mount["source"]
+    source = location.path + path.removeprefix(folder) if location else path
+    text = (
+        f"{show_path(loaded, path)} is a copy from this machine, without what is written to the "
+        f"bind mount {show_path(loaded, folder)}. If the file changes there, mount "
+        f"`{source}:{use.mount['target']}:ro` instead, and keep {use.name} on "
+        f"{location.host if location else 'that node'}. If not, move it out of that folder"
+    )
+    return use.at.remark(Severity.DIFFERENT, text)
 
 
 def _check_apart(outer: Folder, chosen: Mapping[str, Sequence[Use]]) -> None:

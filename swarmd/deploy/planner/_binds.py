@@ -21,7 +21,7 @@ def plan_binds(
     remembered = binds.read_locations(swarm.services.values())
     candidates = binds.list_candidates(loaded)
     if not (candidates or remembered):
-        return loaded, binds.Binds()
+        return binds.note_copies(loaded, {}, {}), binds.Binds()
     removed = {name_in(stack, name) for name in loaded.model["services"]} - swarm.services.keys()
     if removed and candidates - remembered.keys():
         former = binds.read_locations(facts.find_last_specs(stack, removed).values())

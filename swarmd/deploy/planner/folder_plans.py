@@ -2,12 +2,12 @@
 
 import re
 import shlex
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from swarmd.compose.notes import Remark
 from swarmd.compose.project.mounts import BIND_KEY, Folder, Part
-from swarmd.compose.project.versions import Scan, Update
+from swarmd.compose.project.versions import Scan, Update, select_within
 from swarmd.errors import PreconditionError
 from swarmd.lib.golang import size_text
 from swarmd.lib.printable import one_line
@@ -139,6 +139,23 @@ def describe_parts(item: FolderPlan) -> Iterator[str]:
         yield (
             f"a service that starts earlier has to create {item.join(names)}, which this machine "
             "lacks. If it is meant as an empty folder, create that here"
+        )
+
+
+def describe_exposure(item: FolderPlan, subpaths: Mapping[str, Collection[str]]) -> Iterator[str]:
+    """Yield a line on the services to which the store shows more files than their `subpaths`."""
+    if not item.parts:
+        return
+    files = [path for path, entry in item.scan.entries.items() if not is_directory(entry)]
+    names = [
+        name
+        for name, mounted in subpaths.items()
+        if not all(select_within([path], mounted) for path in files)
+    ]
+    if names:
+        yield (
+            f"root in {', '.join(names)} can read all files that are sent for {item.folder.shown}, "
+            "also outside the mounted parts. Keep private files out of that folder"
         )
 
 

@@ -32,6 +32,7 @@ from swarmd.deploy.planner.folder_plans import (
     describe_changes,
     describe_conflicts,
     describe_exchange,
+    describe_exposure,
     describe_lacking,
     describe_omissions,
     describe_parts,
@@ -236,7 +237,18 @@ class FolderPlanner:
         for item in self.items:
             yield describe_volume(item)
             yield from describe_parts(item)
+            yield from describe_exposure(item, self._map_new_subpaths(item.folder))
             yield from (f"  {line}" for line in describe_changes(item))
+
+    def _map_new_subpaths(self, folder: Folder) -> dict[str, list[str]]:
+        """For each service that does not mount the folder's store yet, what it mounts of the folder."""
+        deployed = self._deployed_versions.get(folder.volume, {})
+        subpaths: dict[str, list[str]] = {}
+        for use in self._uses[folder.volume]:
+            if not deployed.get(name_in(self.plan.stack, use.name)):
+                subpath = use.mount.get("volume", {}).get("subpath") or ROOT
+                subpaths.setdefault(use.name, []).append(subpath)
+        return subpaths
 
     def list_warnings(self) -> Iterator[str]:
         """Yield a warning for the project's files that are not sent."""

@@ -266,6 +266,13 @@ CASES = {
         {"up": edit({"ini": "1"})},
         difference=Difference("ini", {"up": "1"}),
     ),
+    "the owner and mode of an uploaded file": Case(
+        "",
+        shell("reader", "stat -c %a /ini"),
+        {"up": "664"},
+        {"up": lambda runner: (runner.folder / "ini").chmod(0o664)},
+        difference=Difference("ini", {"up": "444"}),
+    ),
     "a failed service without `restart`": Case(
         f"""
         worker:

@@ -10,9 +10,11 @@ from pathlib import Path
 import pytest
 
 from swarmd.compose import ComposeError
+from swarmd.compose.project.binds import Location, keep_binds
 from swarmd.compose.project.data import Swarm
 from swarmd.compose.project.mounts import name_folder_volume
 from swarmd.compose.render import render
+from swarmd.deploy.planner._binds import plan_binds
 from swarmd.deploy.planner.data import DataPlan, plan_data
 from swarmd.deploy.planner.folders import FolderPlanner
 from swarmd.deploy.project import Project
@@ -317,3 +319,37 @@ def test_the_subpath_of_a_device_stays_inside_it(folder: Path, subpath: str) -> 
     mount = {"type": "volume", "source": "store", "target": "/s", "volume": {"subpath": subpath}}
     with pytest.raises(ComposeError, match="write a relative path within the volume"):
         plan(folder, top=STORE, a={"volumes": [mount]})
+
+
+@pytest.mark.parametrize(("inner", "is_exposed"), [("./conf/in:/in", True), ("./conf:/c", False)])
+def test_the_plan_says_who_can_read_more_than_a_part(folder, inner: str, is_exposed: bool) -> None:
+    made = plan(folder, a="./conf:/c ./conf/in:/in", b=inner)
+    lines = [line for line in FolderPlanner(None, made, {}).describe() if "root in" in line]
+    expected = "root in b can read all files that are sent for ./conf"
+    assert [line.partition(",")[0] for line in lines] == [expected] * is_exposed
+
+
+def bind(project: Project, locations: Mapping = {}) -> DataPlan:
+    loaded, _ = keep_binds(project.load()[0], locations, {}, is_take_over=False)
+    return plan_data(project, loaded, make_swarm())
+
+
+def test_a_secret_in_a_bound_folder_is_a_copy_with_a_remedy(folder: Path) -> None:
+    top = {"x-swarmd-bind": ["./keys"]}
+    locations = {"./keys": Location("n1", "/srv/keys", is_writable=True)}
+    made = bind(make_files(folder, top | TOKEN, a="./keys:/k", b={"secrets": ["token"]}), locations)
+    assert "./keys/token is a copy from this machine" in list_notes(made)
+
+    (advised,) = re.findall("mount `(.*)` instead, and keep b on n1", list_notes(made))
+    made = bind(make_files(folder, top, a="./keys:/k", b=advised), locations)
+    (mount,) = container(made, "s_b")["Mounts"]
+    assert (mount["Source"], mount["Target"]) == ("/srv/keys/token", "/run/secrets/token")
+    assert "is a copy" not in list_notes(made)
+
+
+@pytest.mark.parametrize(("mode", "is_noted"), [("rw", True), ("ro", False)])
+def test_a_secret_in_a_written_path_of_the_node_is_noted(folder, mode: str, is_noted: bool) -> None:
+    top = {"secrets": {"token": {"file": "/srv/keys/token"}}}
+    project = make_files(folder, top, a=f"/srv/keys:/k:{mode}", b={"secrets": ["token"]})
+    loaded, _ = plan_binds(None, "s", project.load()[0], make_swarm())
+    assert any("`/srv/keys/token:" in note.text for note in loaded.notes) is is_noted
