@@ -177,6 +177,7 @@ OLD_NAMES = {
     "compose.ports": "compose.format.ports",
     "compose.profiles": "compose.reading.profiles",
     "compose.project.folders:FolderChooser": "legacy.paths:FolderChooser",
+    "compose.project.folders:SUBPATH_ENGINE": "model.storage.folders:SUBPATH_ENGINE",
     "compose.project.mounts:carried": "legacy.paths:carried",
     "compose.project_data": "compose.project.data",
     "compose.project_mounts": "compose.project.mounts",
