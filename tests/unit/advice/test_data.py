@@ -193,7 +193,9 @@ def test_the_old_copy_stays_if_the_slot_does_not_start(
     site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     first, _, _ = site.form(managers=1)
-    monkeypatch.setattr("swarmd.cli.commands.volume.operations._start_problem", lambda *_: "failed")
+    monkeypatch.setattr(
+        "swarmd.cli.commands.volume.operations._wait_for_start", lambda *_: "failed"
+    )
     ran = site.user.run(first, "swarmd volume move db.1 h3")
     assert (ran.code, find_commands(ran.out)) == (1, [])
     assert "h2 keeps the old copy" in ran.out

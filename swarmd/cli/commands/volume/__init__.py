@@ -1,10 +1,13 @@
 """The commands of `swarmd volume`.
 
+The commands only ask and report: the leader and the nodes carry out each operation, so a move,
+backup or restore goes on if its command is interrupted.  Only `pool` changes this host directly.
+
 lists       ls, ps and backups
 operations  moves, backups and restores, and `node drain`
 copy        import and export
 pool        the pool of this host
 protect     `swarmd protect`
-_backup_keys  the keys that it takes, and its file for a rebuild
+_backup_keys  the bucket's keys that `protect` takes, and the file that it writes for a rebuild
 remove      rm
 """

@@ -1,4 +1,4 @@
-"""The bucket's keys in the user's environment, and the file that has them for a rebuild."""
+"""Reads the bucket's keys from the user's environment, and keeps them in a file for a rebuild."""
 
 import hashlib
 import os
@@ -34,19 +34,22 @@ KEYS = "/swarmd/backups/keys"
 class Renewal(NamedTuple):
     """What differs between the swarm's credentials and this machine's."""
 
-    #: without keys if only the file is out of date
+    #: the new credentials; they have no keys if only the file is out of date
     new: NewKeys
     #: sentences for the user; none if there is nothing to do
     lines: list[str]
 
 
 def locate_file(swarm_id: str) -> Path:
-    """Not in the project's folder, from which it would reach git or an image."""
+    """Return the path of the file with the swarm's backup credentials on this machine.
+
+    It is not in the project's folder, from where it could get into git or an image.
+    """
     return Path(remembered.file(f"backups-{re.sub('[^a-z0-9]', '', swarm_id)}")).with_suffix(".env")
 
 
 def has_exported_keys(location: str) -> bool:
-    """Whether the environment has anything of the keys that this location needs."""
+    """Return whether the environment has any of the keys that this location needs."""
     return location.startswith("s3:") and any(map(os.environ.get, LASTING_KEYS))
 
 
@@ -61,7 +64,10 @@ def _read_exported_keys() -> dict[str, str]:
 
 
 def make_first_credentials(file: Path, location: str) -> str:
-    """The text of a new repository's secret.  An earlier run's password may be in use, so it stays."""
+    """Return the text of a new repository's secret.
+
+    The password from an earlier run is kept, because it may be in use.
+    """
     earlier = _parse(_read_file(file))
     if file.exists() and not earlier:
         raise PreconditionError(f"{file} has no valid line {PASSWORD}=…: move that file away")
@@ -82,12 +88,16 @@ def _compare(client: Client, file: Path, keys: Mapping[str, str]) -> KeyComparis
 
 
 def is_file_outdated(client: Client, file: Path) -> bool:
-    """Whether this machine has a file with other credentials than the swarm's."""
+    """Return whether this machine has a file with other credentials than the swarm's."""
     return file.exists() and not _compare(client, file, {}).is_file_current
 
 
 def plan_renewal(client: Client, file: Path, location: str) -> Renewal:
-    """Compare by digests: keys that are meant for something else stay on this machine."""
+    """Work out what has to change in the swarm's keys and in the file.
+
+    The keys are compared by digests, so that keys meant for something else never leave this
+    machine.
+    """
     keys = _read_exported_keys() if has_exported_keys(location) else {}
     found = _compare(client, file, keys)
     writing = f"Write the backups' password and keys to {file}, for a rebuild."
@@ -106,7 +116,7 @@ def plan_renewal(client: Client, file: Path, location: str) -> Renewal:
 
 
 def fetch_checked_credentials(client: Client, new: NewKeys) -> str:
-    """The swarm's password with the new keys, if those work.  Raises SwarmError."""
+    """Return the swarm's password with the new keys, after checking them.  Raises SwarmError."""
     body = msgspec.to_builtins(new)
     if new.keys:
         client.post(f"{KEYS}/check", body)
@@ -114,7 +124,10 @@ def fetch_checked_credentials(client: Client, new: NewKeys) -> str:
 
 
 def keep_other_password(file: Path, text: str) -> Path | None:
-    """Copy a file that has another password than `text`, since it may open earlier backups."""
+    """Copy the file if its password differs from that in `text`, and return the copy's path.
+
+    That password may open earlier backups.
+    """
     data = _read_file(file)
     if not data or _parse(data).get(PASSWORD) == _parse(text.encode())[PASSWORD]:
         return None
@@ -131,7 +144,7 @@ def _read_file(file: Path) -> bytes:
 
 
 def _parse(data: bytes) -> dict[str, str]:
-    """Nothing for a file with which no rebuild would work."""
+    """Parse a credentials file.  One with which no rebuild would work gives an empty result."""
     try:
         return read_credentials(data, "the file")
     except InvalidArgumentError:
@@ -139,7 +152,7 @@ def _parse(data: bytes) -> dict[str, str]:
 
 
 def save_privately(file: Path, data: bytes) -> None:
-    """For its owner alone, and whole or not at all.  Raises PreconditionError."""
+    """Write the file atomically, readable only by its owner.  Raises PreconditionError."""
     new = file.with_suffix(".new")
     try:
         file.parent.mkdir(0o700, parents=True, exist_ok=True)

@@ -92,7 +92,10 @@ def _make_display() -> OnProgress:
 
 @contextlib.contextmanager
 def _create_archive(name: str) -> Iterator[Callable[[bytes], object]]:
-    """The file gets its name only when it is complete.  Only its owner can read it."""
+    """Yield a function that writes to the archive, which is a new file or standard output.
+
+    The file gets its name only when it is complete.  Only its owner can read it.
+    """
     if name == _STDOUT:
         if sys.stdout.isatty():
             raise InvalidArgumentError(

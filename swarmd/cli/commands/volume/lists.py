@@ -13,7 +13,7 @@ from swarmd.client.operations import OPERATIONS, local_time
 from swarmd.lib.golang import size_text
 from swarmd.lib.printable import one_line
 
-_HEADINGS = {
+_VOLUME_HEADINGS = {
     "Name": "NAME",
     "Node": "NODE",
     "Driver": "DRIVER",
@@ -22,7 +22,7 @@ _HEADINGS = {
     "UsedBy": "USED BY",
     "LastBackup": "LAST BACKUP",
 }
-_OF_BACKUPS = {
+_BACKUP_HEADINGS = {
     "ID": "ID",
     "Slot": "SLOT",
     "Time": "TIME",
@@ -36,13 +36,14 @@ _WRITERS = {
     "twin": "a twin of this swarm",
     "other": "another swarm",
 }
-_OF_OPERATIONS = {
+_OPERATION_HEADINGS = {
     "Slot": "SLOT",
     "Action": "ACTION",
     "Node": "NODE",
     "Since": "SINCE",
     "Status": "STATUS",
 }
+#: What the SLOT column shows for the swarm's own state.
 _STATE = "(swarm)"
 _LEFT_OVER = ("orphan", "old copy")
 
@@ -63,7 +64,7 @@ def ls(
         if (is_all or not volume["IsAnonymous"]) and (volume["State"] in _LEFT_OVER or not orphans)
     ]
     volumes.sort(key=lambda volume: (natural_key(volume["Name"]), natural_key(volume["Hostname"])))
-    _print([_row(volume) for volume in volumes], _HEADINGS, format_)
+    _print([_make_volume_row(volume) for volume in volumes], _VOLUME_HEADINGS, format_)
     for node in found["Missing"]:
         name = node["Hostname"] or node["NodeID"]
         if any(volume["Hostname"] == name for volume in found["Volumes"]):
@@ -89,7 +90,7 @@ def backups(session: Session, args: list[str], *, format_: str) -> None:
         }
         for backup in session.client.list("/swarmd/backups", {"of": "".join(args), "all": "1"})
     ]
-    _print(rows, _OF_BACKUPS, format_)
+    _print(rows, _BACKUP_HEADINGS, format_)
     if not args:
         click.echo(
             "These hold the swarm's state. For the backups of volumes, name a service.", err=True
@@ -124,7 +125,7 @@ def ps(session: Session, _args: list[str], *, format_: str) -> None:
         }
         for mirror in listed.get("Mirrors", ())
     )
-    _print(rows, _OF_OPERATIONS, format_)
+    _print(rows, _OPERATION_HEADINGS, format_)
 
 
 def _print(rows: Sequence[Row], headings: Mapping[str, str], format_: str) -> None:
@@ -132,7 +133,7 @@ def _print(rows: Sequence[Row], headings: Mapping[str, str], format_: str) -> No
     click.echo(listed(rows, headings, format_=format_, default=columns, is_quiet=False), nl=False)
 
 
-def _row(volume: Json) -> Row:
+def _make_volume_row(volume: Json) -> Row:
     size = volume["SizeBytes"]
     return {
         "Name": one_line(volume["Name"]),

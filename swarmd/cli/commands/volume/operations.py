@@ -1,6 +1,6 @@
 """`swarmd volume move`, `backup`, `restore` and `cancel`, and `swarmd node drain`.
 
-The leader carries an operation out.  A command only queues it, and shows how far it is.
+The leader carries out each operation.  A command only queues it, and shows its progress.
 """
 
 import json
@@ -33,18 +33,20 @@ from swarmd.model.storage.writers import build_remove_command
 AT_HELP = 'The last backup up to this time ("yesterday", "6h", "2026-12-24 18:00"), or with this id'
 _DRY_RUN = switch("--dry-run", text="Show what would happen, without doing it")
 #: The longest wait for a slot to run again.
-_START_S = 300.0
-_GOES_ON = "It goes on in the background: see `swarmd volume ps`, and `swarmd volume cancel`."
+_START_TIMEOUT_S = 300.0
+_BACKGROUND_NOTICE = (
+    "It goes on in the background: see `swarmd volume ps`, and `swarmd volume cancel`."
+)
 _HAND_OVER_TIMEOUT_S = 60.0
 
 
-def _queuing(function: Callable[..., Any]) -> Callable[..., Any]:
+def _add_queue_flags(function: Callable[..., Any]) -> Callable[..., Any]:
     return _DRY_RUN(switch("-d", "--detach", text="Do not wait for the operation to end")(function))
 
 
 @command("move", "SLOT [NODE]", count=(1, 2))
-@_queuing
-def move(session: Session, args: list[str], /, **how: bool) -> None:
+@_add_queue_flags
+def move(session: Session, args: list[str], /, **flags: bool) -> None:
     """Move a sticky slot, such as db.1, to another node with its volumes.
 
     The volumes are copied while the task runs.  Then it stops, the changes are copied, and it starts
@@ -52,13 +54,15 @@ def move(session: Session, args: list[str], /, **how: bool) -> None:
     volumes enter that node's pool, or leave it if the service has no --mirror.
     """
     slot = qualify_slot(session, args[0])
-    carry_out(session.client, [{"Action": "move", "Slot": slot, "Node": "".join(args[1:])}], **how)
+    carry_out(
+        session.client, [{"Action": "move", "Slot": slot, "Node": "".join(args[1:])}], **flags
+    )
 
 
 @command("backup", "SERVICE|SLOT [SERVICE|SLOT...]", count=(1, None))
 @switch("--allow-empty", text="Save a volume even if it has become empty, or is a new one")
-@_queuing
-def backup(session: Session, args: list[str], /, *, allow_empty: bool, **how: bool) -> None:
+@_add_queue_flags
+def backup(session: Session, args: list[str], /, *, allow_empty: bool, **flags: bool) -> None:
     """Back up the data of sticky slots now.
 
     First give the swarm a place for backups, with --backup-to and --backup-secret of `swarm update`.
@@ -69,9 +73,9 @@ def backup(session: Session, args: list[str], /, *, allow_empty: bool, **how: bo
     slots = (
         sorted(home for home in homes if home.rpartition(".")[0] == arg) or [arg] for arg in args
     )
-    unique = dict.fromkeys(slot for some in slots for slot in some)
+    unique = dict.fromkeys(slot for group in slots for slot in group)
     requests = [{"Action": "backup", "Slot": slot, "AllowEmpty": allow_empty} for slot in unique]
-    carry_out(session.client, requests, **how)
+    carry_out(session.client, requests, **flags)
 
 
 @command("restore", "[SLOT]", count=(0, 1))
@@ -80,36 +84,38 @@ def backup(session: Session, args: list[str], /, *, allow_empty: bool, **how: bo
 @switch("--lost", text="Restore every slot whose home is down or removed, each on another node")
 @switch("--mirror", text="Take the copy of the slot's mirror, on the node that has it")
 @switch("--trial", text="Only try the restore: the slot keeps running on its data")
-@_queuing
-def restore(session: Session, args: list[str], /, *, at: str, node: str, **how: bool) -> None:
+@_add_queue_flags
+def restore(session: Session, args: list[str], /, *, at: str, node: str, **flags: bool) -> None:
     """Restore a sticky slot from a backup; by default from the last one.
 
     The backup is read into new volumes.  Then the task stops, and starts on those.  The data that it
     had stays in volumes named NAME-before-TIME.
     """
-    is_lost = how.pop("lost")
-    is_trial = how.pop("trial")
+    is_lost = flags.pop("lost")
+    is_trial = flags.pop("trial")
     if is_lost == bool(args) or (is_lost and is_trial):
         raise InvalidArgumentError("name one slot, such as db.1, or give --lost without --trial")
-    if (from_mirror := how.pop("mirror")) and (is_lost or is_trial or at):
+    from_mirror = flags.pop("mirror")
+    if from_mirror and (is_lost or is_trial or at):
         raise InvalidArgumentError("--mirror takes one slot, and none of --lost, --trial and --at")
     if is_lost:
         find_target(session)  # the same swarm as with a slot
-        restore_lost(session.client, at, node, **how)
+        restore_lost(session.client, at, node, **flags)
         return
     args = [qualify_slot(session, args[0])]
     client = session.client
     if from_mirror:
         request = {"Action": "restore", "Slot": args[0], "Node": node, "Mirror": True}
-        carry_out(client, [request], **how)
+        carry_out(client, [request], **flags)
         return
     backups = client.list("/swarmd/backups", {"of": args[0], "all": "1"})
     if not backups and (hint := explain_shared_home(client, args[0])):
         raise PreconditionError(one_line(hint))
-    if len(slots := sorted({backup["Slot"] for backup in backups})) > 1:
+    slots = sorted({backup["Slot"] for backup in backups})
+    if len(slots) > 1:
         raise InvalidArgumentError(f"{args[0]} has backups of {', '.join(slots)}: name one of them")
-    request = _restoring(_choose_backup(client, backups, at, args[0]), node)
-    carry_out(client, [request | ({"Action": "trial"} if is_trial else {})], **how)
+    request = _request_backup_restore(_choose_backup(client, backups, at, args[0]), node)
+    carry_out(client, [request | ({"Action": "trial"} if is_trial else {})], **flags)
 
 
 def _choose_backup(client: Client, backups: Sequence[Json], at: str, slot: str) -> Json:
@@ -131,7 +137,7 @@ def _choose_backup(client: Client, backups: Sequence[Json], at: str, slot: str) 
 
 
 def explain_shared_home(client: Client, slot: str) -> str:
-    """Under which other name the slot's data is backed up; empty if under its own.
+    """Say under which other name the slot's data is backed up, or return "" if under its own.
 
     A manager before 0.4 lists a home's backups only under its owner's name.
     """
@@ -144,25 +150,27 @@ def explain_shared_home(client: Client, slot: str) -> str:
 
 
 def describe_mode(backup: Json) -> str:
-    """How a backup was made, in a word."""
+    """Return one word for how a backup was made."""
     return "snapshot" if backup.get("IsSnapshot") else str(backup["Mode"])
 
 
-def _restore_mirror(mirror: Json, node: str) -> Json:
+def _request_mirror_restore(mirror: Json, node: str) -> Json:
+    """Print which copy of the mirror is restored, and return the request for it."""
     copied = local_time(mirror["Time"])
     click.echo(one_line(f"{mirror['Slot']}: the mirror's copy of {copied}, on {mirror['Node']}"))
     return {"Action": "restore", "Slot": mirror["Slot"], "Node": node, "Mirror": True}
 
 
-def _restoring(found: Json, node: str) -> Json:
+def _request_backup_restore(backup: Json, node: str) -> Json:
+    """Print which backup is restored, and return the request for it."""
     click.echo(
-        f"{found['Slot']}: the backup of {local_time(found['Time'])} ({found['ID'][:8]}, {describe_mode(found)})"
+        f"{backup['Slot']}: the backup of {local_time(backup['Time'])} ({backup['ID'][:8]}, {describe_mode(backup)})"
     )
     return {
         "Action": "restore",
-        "Slot": found["Slot"],
-        "Backup": found["ID"],
-        "Mode": found["Mode"],
+        "Slot": backup["Slot"],
+        "Backup": backup["ID"],
+        "Mode": backup["Mode"],
         "Node": node,
     }
 
@@ -183,7 +191,9 @@ def restore_lost(client: Client, at: str, node: str = "", **how: bool) -> None:
         click.echo(one_line(f"WARNING: {warning}"), err=True)
     requests = []
     problems = []
-    mirrors = {m["Slot"]: m for m in listed.get("Mirrors", ()) if m["Time"] and not at}
+    mirrors = {
+        mirror["Slot"]: mirror for mirror in listed.get("Mirrors", ()) if mirror["Time"] and not at
+    }
     for slot in sorted(down | {loss["Slot"] for loss in losses if loss["IsWaiting"]}):
         try:
             request = _request_best_copy(client, slot, mirrors.get(slot), at, node)
@@ -191,7 +201,7 @@ def restore_lost(client: Client, at: str, node: str = "", **how: bool) -> None:
             client.post(OPERATIONS, request, {"dry-run": "1"})
         except SwarmError as error:
             awaited = "its node" if slot in down else "its data"
-            problems.append(f"{slot} keeps waiting for {awaited}: {_words(error)}")
+            problems.append(f"{slot} keeps waiting for {awaited}: {_get_error_text(error)}")
         else:
             requests.append(request)
     if not (requests or problems):
@@ -211,18 +221,18 @@ def restore_lost(client: Client, at: str, node: str = "", **how: bool) -> None:
 
 
 def _request_best_copy(client: Client, slot: str, mirror: Json | None, at: str, node: str) -> Json:
-    """Return the request for the newest copy of a lost slot that can be reached, and name that."""
+    """Print and return the request for the newest reachable copy of a lost slot."""
     if mirror and mirror["IsNewest"]:
-        return _restore_mirror(mirror, node)
+        return _request_mirror_restore(mirror, node)
     try:
         backup = _choose_lost_backup(client, slot, at)
     except SwarmError as error:
         if mirror is None:
             raise
-        warning = f"WARNING: only the mirror of {slot} is left to try: {_words(error)}"
+        warning = f"WARNING: only the mirror of {slot} is left to try: {_get_error_text(error)}"
         click.echo(one_line(warning), err=True)
-        return _restore_mirror(mirror, node)
-    return _restoring(backup, node)
+        return _request_mirror_restore(mirror, node)
+    return _request_backup_restore(backup, node)
 
 
 def _choose_lost_backup(client: Client, slot: str, at: str) -> Json:
@@ -276,7 +286,11 @@ def cancel(session: Session, args: list[str]) -> None:
     args = [qualify_slot(session, args[0])]
     listed = session.client.get(OPERATIONS)["Operations"]
     own = (operation for operation in listed if _concerns(operation, args[0]))
-    found = [op for op in own if op["Phase"] not in ("done", "failed") or op.get("IsRetried")]
+    found = [
+        candidate
+        for candidate in own
+        if candidate["Phase"] not in ("done", "failed") or candidate.get("IsRetried")
+    ]
     if not found:
         raise PreconditionError(f"nothing works on the data of {args[0]}").with_steps(
             NextStep("list the latest operations", ("swarmd", "volume", "ps"))
@@ -287,7 +301,7 @@ def cancel(session: Session, args: list[str]) -> None:
 
 
 def _concerns(operation: Json, reference: str) -> bool:
-    """Whether the reference is the operation's slot or service, or one that shares its home."""
+    """Return whether the reference is the operation's slot or service, or one that shares its home."""
     slot = operation["Slot"]
     sharers = operation.get("Sharers", ())
     return reference in (slot, slot.rpartition(".")[0]) or reference.partition(".")[0] in sharers
@@ -377,7 +391,7 @@ def _wait_for_hand_over(client: Client, name: str) -> None:
 
 
 def _plan_moves(client: Client, slots: Sequence[str]) -> list[Json]:
-    """Requests that name each slot's node, chosen as if the slots before it had moved."""
+    """Return move requests that name each slot's node, chosen as if the earlier slots had moved."""
     moves: list[Json] = [{"Action": "move", "Slot": slot} for slot in slots]
     targets: dict[str, str] = {}
     if len(moves) > 1:
@@ -399,7 +413,7 @@ def carry_out(
     detach: bool,
     is_for_drain: bool = False,
 ) -> bool:
-    """Queue operations, all or none, and follow them.  False if it does not wait for them.
+    """Queue operations, all or none, and follow them.  Returns False if it does not wait for them.
 
     Raises SwarmError if one is refused or fails.
     """
@@ -407,19 +421,19 @@ def carry_out(
     for warning in (warning for plan in plans for warning in plan["Warnings"]):
         click.echo(f"WARNING: {warning}", err=True)
     if dry_run:
-        click.echo("".join(f"{_plan_text(plan['Operation'])}\n" for plan in plans), nl=False)
+        click.echo("".join(f"{_describe_plan(plan['Operation'])}\n" for plan in plans), nl=False)
         return True
     begun = [
         plan["Operation"] | _post(client, request, {"drain": "1"} if is_for_drain else {})
         for plan, request in zip(plans, requests, strict=True)
     ]
     if detach:
-        click.echo(_GOES_ON)
+        click.echo(_BACKGROUND_NOTICE)
         return False
     try:
         _follow(client, begun)
     except KeyboardInterrupt:
-        click.echo(_GOES_ON)
+        click.echo(_BACKGROUND_NOTICE)
         raise
     return True
 
@@ -429,7 +443,7 @@ def _post(client: Client, request: Json, query: dict[str, str]) -> Json:
     return found
 
 
-def _plan_text(operation: Json) -> str:
+def _describe_plan(operation: Json) -> str:
     where = (
         f"from {operation['Source']} to"
         if operation["Source"] not in ("", operation["Node"])
@@ -462,16 +476,17 @@ def report_outcomes(client: Client, ended: Sequence[Json]) -> None:
         if operation["Phase"] == "failed"
     ]
     for operation in (operation for operation in ended if operation["Phase"] == "done"):
-        problem = _start_problem(client, operation["Slot"]) if operation["StopsTask"] else ""
-        click.echo("\n".join(_outcome(client, operation, has_started=not problem)))
+        problem = _wait_for_start(client, operation["Slot"]) if operation["StopsTask"] else ""
+        click.echo("\n".join(_describe_outcome(client, operation, has_started=not problem)))
         for warning in operation.get("Warnings", ()):
             click.echo(f"WARNING: {warning}", err=True)
-        problems += [problem] if problem else []
+        if problem:
+            problems.append(problem)
     if problems:
         raise SeveralError(problems)
 
 
-def _outcome(client: Client, operation: Json, *, has_started: bool) -> Iterator[str]:
+def _describe_outcome(client: Client, operation: Json, *, has_started: bool) -> Iterator[str]:
     slot = operation["Slot"]
     node = operation["Node"]
     volumes = " ".join(operation["Volumes"])
@@ -511,7 +526,10 @@ def _describe_move(client: Client, move: Json, *, has_started: bool) -> Iterator
 
 
 def _list_holders(client: Client, move: Json) -> list[str]:
-    """The stopped containers outside the swarm, such as Compose's, that have a move's old copies."""
+    """List the stopped containers outside the swarm that mount a move's old copies.
+
+    Compose's containers are an example.
+    """
     try:
         volumes = in_values(client.get("/swarmd/volumes"))["Volumes"]
     except SwarmError:
@@ -526,25 +544,25 @@ def _list_holders(client: Client, move: Json) -> list[str]:
     return sorted(names)
 
 
-def _start_problem(client: Client, slot: str) -> str:
-    """Wait until the slot runs again; returns why it does not."""
+def _wait_for_start(client: Client, slot: str) -> str:
+    """Wait until the slot runs again.  Returns why it does not, or "" if it does."""
     service, _, number = slot.rpartition(".")
     wanted = filters({"service": [service], "desired-state": ["running", "ready"]})
-    first = ""
+    first_task_id = ""
     advice = f"see `swarmd service explain {service}`"
     for listed in poll(
         lambda: client.list("/tasks", wanted),
-        timeout_s=_START_S,
+        timeout_s=_START_TIMEOUT_S,
         advice=f"The operation is done, but {slot} may not have started: {advice}",
     ):
         task = next((task for task in listed if str(task.get("Slot")) == number), None)
         if task is None or task["Status"]["State"] == "running":
             return ""
-        first = first or task["ID"]
-        if task["ID"] != first:
+        first_task_id = first_task_id or task["ID"]
+        if task["ID"] != first_task_id:
             break
     return f"{slot} has not started: {advice}"
 
 
-def _words(error: SwarmError) -> str:
+def _get_error_text(error: SwarmError) -> str:
     return one_line(getattr(error, "message", str(error)).rpartition(" desc = ")[2])

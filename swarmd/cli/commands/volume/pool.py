@@ -45,24 +45,24 @@ _size_option = click.option(
 
 @contextlib.contextmanager
 def _open_engine_root(session: Session, *words: str, size: int | None = None) -> Iterator[Path]:
-    """The data directory of the engine, which has to run on this very host.
+    """Yield the data directory of the engine, which has to run on this host.
 
     `words` and `size` are the subcommand as given, which a refusal repeats.
     """
     session.pin_host()
     flags = () if size is None else ("--size", _format_size(size))
     line = one_line(shlex.join(("sudo", "swarmd", "volume", "pool", *words, *flags)))
-    other_way = f", or {_NAME_NODE}" if words == ("grow",) else ""
+    alternative = f", or {_NAME_NODE}" if words == ("grow",) else ""
     if not session.client.host.startswith("unix://"):
         raise PreconditionError(
-            f"a pool belongs to one host: log in there, and run `{line}`{other_way}"
+            f"a pool belongs to one host: log in there, and run `{line}`{alternative}"
         )
     if os.geteuid():
-        raise NotPermittedError(f"only root can see or change the pool: run `{line}`{other_way}")
+        raise NotPermittedError(f"only root can see or change the pool: run `{line}`{alternative}")
     root = Path(session.client.get("/info")["DockerRootDir"])
     if not (root / "volumes").is_dir():
         raise PreconditionError(
-            f"the engine's directory {root} is not here: run this on its host{other_way}"
+            f"the engine's directory {root} is not here: run this on its host{alternative}"
         )
     try:
         yield root
@@ -71,7 +71,7 @@ def _open_engine_root(session: Session, *words: str, size: int | None = None) ->
 
 
 def _format_size(size: int) -> str:
-    """The size in the largest unit that is exact."""
+    """Format the size in the largest unit that divides it exactly."""
     units = (("T", 1 << 40), ("G", 1 << 30), ("M", 1 << 20))
     return next((f"{size // unit}{name}" for name, unit in units if not size % unit), str(size))
 
@@ -124,7 +124,8 @@ def grow(session: Session, args: list[str], *, size: int | None) -> None:
         if info is None:
             raise PreconditionError(f"this host has no pool: {_NAME_NODE}")
         _check_usable(info)
-        pool_setup.grow(root, chosen := choose_requested_size(info, size))
+        chosen = choose_requested_size(info, size)
+        pool_setup.grow(root, chosen)
         _print_state(root)
     file = info.file
     if size is None and file and chosen == file.size_bytes and not file.unfinished_bytes:

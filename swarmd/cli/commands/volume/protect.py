@@ -28,10 +28,11 @@ from swarmd.model.storage.protection import Options, Plan, Status
 class _Swarm(NamedTuple):
     """What the command needs to know of the swarm."""
 
+    #: the swarm's feature level
     level: int
-    #: of its backups; empty if it has none
+    #: where the swarm keeps its backups; empty if it has no such place
     location: str
-    #: where this machine keeps their password
+    #: where this machine keeps the password of the backups
     file: Path
 
 
@@ -97,13 +98,16 @@ def protect(session: Session, args: list[str], /, **flags: Any) -> None:
     elif flags["off"]:
         _turn_off(client, stack, is_accepted=flags["yes"])
     elif flags["dry_run"]:
-        _show(client, swarm, stack, flags)
+        _show_dry_run(client, swarm, stack, flags)
     else:
         _turn_on(client, swarm, stack, flags)
 
 
 def _inspect(client: Client) -> _Swarm:
-    """Raises PreconditionError if the swarm is too old, or the user's rights too few."""
+    """Fetch what the command needs to know of the swarm.
+
+    Raises PreconditionError if the swarm is too old, or the user lacks the rights.
+    """
     level = (client.find("/swarmd/versions") or {}).get("FeatureLevel", 0)
     if level < PROTECTION_LEVEL:
         raise PreconditionError("this needs swarmd 0.5: run `swarmd node upgrade --all`")
@@ -165,7 +169,7 @@ def _turn_on(client: Client, swarm: _Swarm, stack: str, flags: Mapping[str, Any]
 def _renew_keys(client: Client, swarm: _Swarm, flags: Mapping[str, Any]) -> bool:
     """Bring the swarm's keys and the file up to date, and return whether there was anything to do.
 
-    Only a user who names the swarm's location means the keys in the environment.
+    The keys in the environment are used only if the user names the swarm's location.
     """
     given = flags["backup_to"]
     if not given or LOCATION.parse("--backup-to", given) != swarm.location:
@@ -207,8 +211,11 @@ def _describe_file(client: Client, swarm: _Swarm) -> None:
         _say(f"The password of the backups is in {swarm.file}.")
 
 
-def _show(client: Client, swarm: _Swarm, stack: str, flags: Mapping[str, Any]) -> None:
-    """Only the plan needs other hosts than the leader, so it comes last, and may be missing."""
+def _show_dry_run(client: Client, swarm: _Swarm, stack: str, flags: Mapping[str, Any]) -> None:
+    """Print the status of the protection, and then what a run would do.
+
+    Only the plan needs other hosts than the leader, so it comes last, and may be missing.
+    """
     options = _read_options(flags)
     status = steps.fetch_status(client, stack)
     if not status.is_protected:

@@ -32,7 +32,8 @@ def rm(session: Session, names: list[str], /, *, node: str, **flags: bool) -> No
     if flags["old_copies"] == bool(names):
         raise InvalidArgumentError("name volumes from `swarmd volume ls`, or give --old-copies")
     client = session.client
-    # Only a leader answers these.  A manager that is cut off may take the current copy for an old one.
+    # Only a leader answers these requests.  A manager that is cut off might mistake the current
+    # copy for an old one.
     nodes = [client.get(path("nodes", node))] if node else client.list("/nodes")
     node_ids = {found["ID"] for found in nodes}
     listed = client.get("/swarmd/volumes")
@@ -73,7 +74,7 @@ def _describe(volume: Json) -> str:
 
 
 def _select_copies(name: str, volumes: Sequence[Json]) -> list[Json]:
-    """The old copies of that name; if there are none, its only copy.  Raises SwarmError."""
+    """Return the old copies with this name, or else its only copy.  Raises SwarmError."""
     copies = [volume for volume in volumes if volume["Name"] == name]
     if not copies:
         raise NotFoundError("volume", name, hint="write its name as `swarmd volume ls` shows it")
