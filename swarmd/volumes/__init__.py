@@ -1,10 +1,17 @@
-"""The volumes of all nodes: lists, moves, backups and restores.  `dispatcher` decides where a slot runs.
+"""Lists, moves, backs up and restores the volumes of all nodes.
+
+The invariant is that an operation never leaves a slot on partial data.  A node fills only new
+volumes (`steps`), and switches to them at the end, keeping the old data under another name
+(`local`).  The leader changes the slot's home in the commit that ends the last phase (`phases`).
+Until then a failure leaves the slot on the data that it had, and a switch that has begun keeps the
+slot stopped until it is finished or a user cancels it.  If the old home is down, the leader first
+waits for its lease to end (`_leases`).  `dispatcher` decides where a slot runs.
 
 Decide (no I/O):
 
     states      tells from the records who uses each volume, and which are left over
     lookups     finds homes and nodes in the records
-    slots       the volumes of a sticky slot, and the nodes that could take it
+    slots       finds the volumes of a sticky slot, and the nodes that could take it
     requests    checks what a client asks for, and queues it
     archive_requests  finds the volume and the node of an import or export
     schedule    queues the backups, prunes and trial restores that are due
@@ -12,31 +19,31 @@ Decide (no I/O):
     lost_saves  keeps the records of saves true when a node deletes or renames their copies
     failover    grants leases, and queues the restore of a slot whose host has died
     recovery    forecasts how a slot's data comes back after a disaster
-    _outages    since when a dead host cannot serve, and until when it has taken writes
-    _leases     until when it may still run the slot, for which every restore waits
+    _outages    computes when a home's outage began, and until when it has taken writes
+    _leases     computes until when a home that is down may still run a slot
     renewals    renews leases outside a session
-    departure   what becomes of the slots of a node that leaves the swarm
+    departure   decides what becomes of the slots of a node that leaves the swarm
     phases      takes each operation through its phases
-    _turns      which operations wait for others
-    scratch     the service into which a dump is loaded
+    _turns      decides which operations wait for others
+    scratch     builds the temporary service into which a dump is loaded
     trial       starts a project's services on the volumes of a trial
     protection  plans and judges the protection of a whole project
-    orders      what the leader tells a node of an operation, and what it accepts from it
-    messages    the types of those orders and reports
-    repository  where backups are, and the password of each service
+    orders      builds the leader's orders for a node, and records the node's reports
+    messages    defines the types of those orders and reports
+    repository  locates the backups, and derives the password of each service
     ancestry    tells the swarm's own backups from those of its twins
     drains        finishes a drain with data
     former_names  lets backups follow their volumes when a service is renamed
-    status      an operation as users see it, and what is wrong with the backups
+    status      describes an operation to users, and finds what is wrong with the backups
 
 Act:
 
     loop        the leader's loop around `schedule`, `failover` and `phases`
     runner      a node runs the operations that its session names
     dump_errors  hides a task's secrets in the errors of its dump commands
-    steps       its work in each phase
-    images      it fetches and holds the images of a slot that may come to it
-    local       its volumes: checks, new ones, the switch
+    steps       does a node's work in each phase
+    images      fetches and holds the images of a slot that may come to this node
+    local       checks this node's volumes, creates new ones, and switches to those
     anonymous   gives a task's anonymous volume a name
     transfer    copies volumes from one node to another
     archives    carries an import or export between a manager and the node
@@ -45,8 +52,8 @@ Act:
     take_over   a node hands the data of Docker Compose's containers to a stack, and back
     catalog     a manager creates the repository, and lists backups
     repository_watch  the leader notices a repository that is gone, or keys that are refused
-    report      a node lists or removes its volumes, and a manager asks for that
+    report      a node lists or removes its volumes at a manager's request
     hosts       a node checks its disk and a repository, or makes its pool
-    restic      the Archive port
-    volume_files  the VolumeFiles port: rsync
+    restic      implements the Archive port with restic
+    volume_files  implements the VolumeFiles port, and copies with rsync
 """

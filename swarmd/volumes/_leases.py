@@ -1,10 +1,11 @@
-"""Until when a slot may still run on a home that is down.  Pure.
+"""Computes until when a slot may still run on a home that is down.  Pure.
 
 A node that is down may only be cut off, and then serves its own clients until its lease ends.  So
 no operation gives the slot another home before that, whoever has asked for it.
 
-Removing the node, or restoring the swarm without it, says that its host is off.  That ends the wait
-for a long lease, which could keep a site down for hours.  A short one is awaited all the same.
+By removing the node, or restoring the swarm without it, a user declares that its host is off.  That
+ends the wait for a long lease, which could keep a site down for hours.  The leader still waits for
+a short lease.
 """
 
 from swarmd.dispatcher.control.homes import LEASE_MARGIN, leases_on
@@ -28,7 +29,7 @@ def find_confirmed_fence(view: View, label: str, home: Node) -> Lease | None:
 
 
 def is_source_fenced(view: View, restore: Operation) -> bool:
-    """Whether the former home can have taken no write since this restore of a mirror has begun."""
+    """Return whether the former home was fenced before this restore of a mirror began."""
     if restore.is_failover:
         return True
     source = view.node(restore.source)
@@ -39,7 +40,7 @@ def is_source_fenced(view: View, restore: Operation) -> bool:
 
 
 def describe_lease_wait(view: View, operation: Operation, now: Timestamp) -> str:
-    """Say why the operation must not give its slot another home yet; empty if it may."""
+    """Say why the operation must not give its slot another home yet, or return "" if it may."""
     end = _find_lease_end(view, operation)
     if end <= now:
         return ""

@@ -1,4 +1,7 @@
-"""Since when a slot's home cannot serve, and until when it may have taken writes.  Pure."""
+"""Computes when the outage of a slot's home began, and until when it may have taken writes.
+
+Pure.
+"""
 
 from msgspec.structs import replace
 
@@ -14,19 +17,20 @@ from swarmd.store.entry import level_of
 from swarmd.store.losses import find_last_backup, find_mirror_copy
 from swarmd.store.view import View
 
-#: A mirror's limit is so short that the time to notice a death counts.
+#: The time that the leader usually takes to notice a dead host.  It counts because the loss limit
+#: of a mirrored slot is short.
 _USUAL_DETECTION_TIME = 20 * SECOND
-#: The longest that a node waits before it calls its pool failed.
+#: The longest that a node waits before it reports that its pool has failed.
 _MAX_POOL_DETECTION_TIME = 60 * SECOND
 
 
 def find_outage_start(record: Failover | None, home: Node) -> Timestamp:
-    """When the home's pool failed, or else when its node went down or came up."""
+    """Return when the home's pool failed, or else when its node last went down or came up."""
     return (record and record.pool_failed_at) or home.status.since
 
 
 def find_last_write(record: Failover | None, home: Node, copy: Backup, now: Timestamp) -> Timestamp:
-    """Until when the home's writes count as lost, if the slot goes on from this copy."""
+    """Return the time until which the home's writes are lost if the slot resumes from `copy`."""
     if record and record.pool_failed_at:
         return record.pool_failed_at
     if home.status.state is not NodeState.DOWN:
@@ -38,10 +42,11 @@ def find_last_write(record: Failover | None, home: Node, copy: Backup, now: Time
 def note_silence(
     view: View, service: Service, record: Failover, cold_start_at: Timestamp
 ) -> Failover:
-    """Return the record of a home that has a lease, and that the leader has not heard yet.
+    """Update the record of a home that has a lease, and that this leader has not heard from yet.
 
-    A leader withdraws a lease when the copy gets too old.  So no leader has heard the home after
-    that, however long the swarm had none: it was fenced, or off.
+    A leader withdraws a lease when the copy gets too old.  The lease is still there, so no leader
+    has heard from the home after that time, however long the swarm was without one.  The home was
+    therefore fenced or off by then.
     """
     find_copy = find_mirror_copy if record.is_for_mirror else find_last_backup
     copy = find_copy(view, (record.service, record.slot))
@@ -53,7 +58,7 @@ def note_silence(
 
 
 def track_pool(view: View, record: Failover, home: Node, now: Timestamp) -> Failover:
-    """Return the record with the time since which the slot's pool has taken no write, or without."""
+    """Return the record with `pool_failed_at` set if the slot's pool has failed, or else cleared."""
     mirror = view.mirrors().get(record.id)
     delay = home.description and home.description.pool_failure
     is_pooled = mirror and mirror.copy and mirror.source == home.id

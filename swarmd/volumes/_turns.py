@@ -1,4 +1,4 @@
-"""Which operations wait for others, and for how long.  Pure."""
+"""Decides which operations wait for others, and for how long.  Pure."""
 
 from swarmd.dispatcher.control.restart import may_run
 from swarmd.model.cluster import HOUR
@@ -8,7 +8,8 @@ from swarmd.ports import Timestamp
 from swarmd.store.view import View
 from swarmd.volumes.requests import WaitError
 
-#: The longest that a release or a stopped stack waits for a home.  A fail-over takes less.
+#: The longest that a release or a stopped stack waits for a home: two minutes.  A fail-over takes
+#: less.
 _MAX_STACK_WAIT = HOUR // 30
 _ACTION_ORDER = list(Action)
 
@@ -27,7 +28,7 @@ def make_wait_error(operation: Operation, other: Operation) -> WaitError:
 
 
 def priority_key(operation: Operation) -> tuple[bool, bool, int, Timestamp, str]:
-    """Sorts operations in the order in which they advance."""
+    """Return the key that sorts operations in the order in which they advance."""
     return (
         not operation.is_under_way,
         not operation.is_requested,
@@ -38,13 +39,13 @@ def priority_key(operation: Operation) -> tuple[bool, bool, int, Timestamp, str]
 
 
 def has_waited_too_long(operation: Operation, error: WaitError, now: Timestamp) -> bool:
-    """Whether a stack waits for the operation, and that for something which may never come."""
+    """Return whether the operation has held up a stack too long for something that may never come."""
     is_stuck = operation.phase in (Phase.QUEUED, Phase.ONLINE) and not isinstance(error, TurnError)
     return bool(operation.revision) and is_stuck and now - operation.since > _MAX_STACK_WAIT
 
 
 def may_overtake(operation: Operation, running: Operation) -> bool:
-    """Whether a snapshot, or its restore, need not wait for an operation of its service."""
+    """Return whether a snapshot, or its restore, need not wait for an operation of its service."""
     if not operation.stays_on_node:
         return False
     if running.slot != operation.slot or running.action in (Action.PRUNE, Action.TRIAL):
@@ -53,11 +54,18 @@ def may_overtake(operation: Operation, running: Operation) -> bool:
 
 
 def check_undo(view: View, undo: Operation) -> None:
-    """Raise TurnError while it must not enter its next phase.  No home switches until all can."""
+    """Raise TurnError while an undo must not enter its next phase.
+
+    No home of the stack switches to its restored data until all of them can.
+    """
     if undo.phase is Phase.QUEUED:
         # A service that the rollback has removed is no sharer, but may still use the volumes.
-        removed = (i for i in view.services_with_tasks() if view.service(i) is None)
-        for task in (task for i in removed for task in view.tasks_of(i).values()):
+        removed = (
+            service_id
+            for service_id in view.services_with_tasks()
+            if view.service(service_id) is None
+        )
+        for task in (task for service_id in removed for task in view.tasks_of(service_id).values()):
             if may_run(view, task) and view.spec_of(task).labels.get(SHARED_HOME) == undo.service:
                 raise TurnError("a task of the later release is stopping")
     elif undo.ahead[:1] == (Phase.SWITCHING,):
@@ -68,6 +76,6 @@ def check_undo(view: View, undo: Operation) -> None:
 
 
 def are_one_undo(first: Operation, second: Operation) -> bool:
-    """Whether one rollback has queued both.  Each would wait for the other's end in vain."""
+    """Return whether one rollback has queued both operations, which must not wait for each other."""
     keys = {(operation.revision, operation.queued_at) for operation in (first, second)}
     return first.is_undo and second.is_undo and len(keys) == 1

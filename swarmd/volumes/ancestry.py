@@ -24,13 +24,15 @@ MODE_TAG = "mode="
 class Writer(StrEnum):
     """Who has written a backup, as one swarm sees it."""
 
+    #: This swarm wrote the backup in its current epoch.
     SELF = "self"
-    #: this swarm, before a recovery or restore
+    #: This swarm wrote it before a recovery or restore.
     ANCESTOR = "ancestor"
-    #: it has no mark, as before 0.6, and this swarm may have written it
+    #: The backup has no mark, as before 0.6, and this swarm may have written it.
     UNKNOWN = "unknown"
+    #: Another swarm with the same id wrote it.
     TWIN = "twin"
-    #: a swarm with another id
+    #: A swarm with another id wrote it.
     OTHER = "other"
 
     @property
@@ -42,12 +44,13 @@ class Writer(StrEnum):
 class Ancestry(Record, frozen=True, kw_only=True):
     """The epochs that have led to a swarm as it is now."""
 
+    #: the swarm's id and its current epoch, joined by a dot
     mark: str
     #: when the swarm was founded, or last recovered or restored
     since: Timestamp = 0
-    #: by the mark of each former epoch, when this swarm left it
+    #: when this swarm left each former epoch, by that epoch's mark
     ancestors: Mapping[str, Timestamp] = {}
-    #: the swarm has marked all its backups since then; 0 if that is not known
+    #: since when the swarm has marked all its backups, or 0 if that is not known
     marked_since: Timestamp = 0
 
     @property
@@ -106,7 +109,8 @@ def list_deletable_snapshots(
 ) -> Sequence[Snapshot]:
     """List the snapshots of a repository that this swarm may delete.
 
-    If another swarm has written there, it may also need those from before the two parted.
+    If another swarm has written there, that swarm may also need the snapshots from before the two
+    parted.  Then only those with this swarm's current mark may be deleted.
     """
     if ancestry is None or not list_foreign_snapshots(ancestry, snapshots):
         return snapshots
@@ -116,8 +120,8 @@ def list_deletable_snapshots(
 def find_foreign_ids(ancestry: Ancestry, backups: Sequence[Backup]) -> set[str]:
     """Return the ids of the backups that a restore takes only if they are named.
 
-    A new swarm may take over from one with another id.  So what that wrote before this swarm's
-    first backup is not among them.  `backups` are oldest first.
+    A new swarm may take over from a swarm with another id.  So the backups which that swarm wrote
+    before this swarm's first backup do not count as foreign.  `backups` are oldest first.
     """
     foreign = set()
     has_own = False

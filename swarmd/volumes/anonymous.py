@@ -45,5 +45,5 @@ async def name_volume(engine: Engine, files: VolumeFiles, order: NameOrder) -> s
 
 
 async def was_named(files: VolumeFiles, volume: Volume) -> bool:
-    """Whether `name_volume` has moved this volume's files away, leaving only its entry."""
+    """Return whether `name_volume` has moved this volume's files away, leaving only its entry."""
     return await files.is_marked(volume.path) and await files.has_files(volume.path) is None

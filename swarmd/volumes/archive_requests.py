@@ -62,7 +62,9 @@ def parse_undeployed(reference: str, volume: str) -> tuple[str, int]:
 
 
 def select_volume(view: View, reference: str, wanted: str, node: Node) -> SlotVolume:
-    """The volume that a slot's reference names, or that its service mounts.  Raises SwarmError.
+    """Return the volume that a slot's reference names, or that its service mounts.
+
+    Raises SwarmError.
 
     `wanted` is a name or a mount's target, and may be empty if the service has one volume.
     """
@@ -152,7 +154,10 @@ def _find_home(view: View, operation: Operation) -> Node | None:
 
 
 def reads_old_copy(view: View, operation: Operation) -> bool:
-    """Whether the operation exports a copy that a move, fail-over or mirror left off the home."""
+    """Return whether the operation exports an old copy on a node that is not the slot's home.
+
+    A move, a fail-over or a mirror leaves such copies behind.
+    """
     node = view.node(operation.node_id)
     name = operation.volumes[0].name
     is_old = bool(KEPT_SUFFIX.search(name) or (node and name in node.old_copies))

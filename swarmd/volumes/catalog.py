@@ -35,7 +35,8 @@ class Catalog:
     def __init__(self, ports: Ports) -> None:
         self._archive = ports.archive
         self._crypto = ports.crypto
-        #: Each restic takes about 100 MiB to check a password.
+        #: Limits how many restic processes run at once.  Each takes about 100 MiB to check a
+        #: password.
         self._restic_limit = asyncio.Semaphore(2)
 
     async def create(self, view: View, location: str, secret: str) -> None:
@@ -50,10 +51,10 @@ class Catalog:
             await self._archive.open(repository, creates=True)
 
     async def backups(self, view: View, reference: str) -> tuple[str, list[Backup]]:
-        """The service that a reference means, and the backups of it or its slot, oldest first.
+        """Return the service that a reference names, and its or its slot's backups, oldest first.
 
-        The service may be gone.  One that shares a home stands for the home's owner.  An empty
-        reference means the swarm's state.
+        The service may have been removed.  A service that shares a home stands for the home's
+        owner.  An empty reference means the swarm's state.
         """
         service, slot = split_slot(reference)
         if existing := view.service_named(service):

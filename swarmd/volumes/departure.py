@@ -1,7 +1,7 @@
 """Decides what becomes of a node's data when the node leaves the swarm, or reboots.  Pure.
 
-A home is refused.  If it leaves by force, its mirrored slots move first, which sends a last copy.
-The other slots stay on its disk, and do not fail over.
+A node that is the home of a slot may leave only by force.  Its mirrored slots then move first,
+which sends a last copy.  The other slots stay on its disk, and do not fail over.
 """
 
 from collections.abc import Iterator, Sequence
@@ -30,8 +30,10 @@ from swarmd.volumes.requests import Request, planned, requested
 from swarmd.volumes.slots import tasks_in
 from swarmd.volumes.stamps.switches import forecast_switch
 
-#: A hypervisor or a UPS may cut the power soon, and the tasks have yet to stop.
+#: How long a host that is shutting down waits for a move's copy.  A hypervisor or a UPS may cut the
+#: power soon, and the tasks have yet to stop.
 _MAX_EVACUATION_COPY = 30 * SECOND
+#: How long such a move waits for a backup or prune of its slot before it interrupts that.
 _MAX_BACKUP_WAIT = 10 * SECOND
 #: A move that has been unable to go on for this long is given up.
 _MAX_MOVE_WAIT = 60 * SECOND
@@ -57,12 +59,12 @@ def plan_departure(
         try:
             move = _find_move(view, slot, id_from(run, *slot), now)
         except SwarmError as error:
-            warnings.append(_describe_stay(view, slot, str(error), now))
+            warnings.append(_describe_unmoved_slot(view, slot, str(error), now))
             continue
         if move is None or move.has_ended:
-            warnings.append(_describe_stay(view, slot, move.problem if move else "", now))
+            warnings.append(_describe_unmoved_slot(view, slot, move.problem if move else "", now))
         elif move.problem and _is_stalled(view, node, now):
-            warnings.append(_describe_stay(view, slot, move.problem, now))
+            warnings.append(_describe_unmoved_slot(view, slot, move.problem, now))
             changes += () if move.must_finish else failed(view, move, move.problem, now)
         else:
             target = view.node(move.node_id)
@@ -76,7 +78,7 @@ def plan_departure(
 def plan_evacuation(
     view: View, node: Node, run: str, now: Timestamp
 ) -> tuple[Departure, list[Change]]:
-    """Move the running slots of a host that is about to stop, where their mirrors make that quick."""
+    """Move the running slots off a host that is about to stop, if their mirrors make that quick."""
     moves = list[str]()
     changes = list[Change]()
     for _, mirror in sorted(view.mirrors().items()):
@@ -93,9 +95,9 @@ def plan_evacuation(
                 changes += failed(view, move, reason, now)
         elif move and move.run == own_run:
             continue
-        elif quick := _find_quick_move(view, mirror, own_run, now):
-            moves.append(quick.subject)
-            changes.append(PutOperation(record=quick))
+        elif quick_move := _find_quick_move(view, mirror, own_run, now):
+            moves.append(quick_move.subject)
+            changes.append(PutOperation(record=quick_move))
     return Departure(moves=tuple(moves)), changes
 
 
@@ -110,7 +112,7 @@ def _interrupt_backups(view: View, move: Operation, now: Timestamp) -> Iterator[
 
 
 def _find_quick_move(view: View, mirror: Mirror, run: str, now: Timestamp) -> Operation | None:
-    """A move that sends only the last changes, to a node that has the slot's images."""
+    """Return a move that sends only the last changes to a node with the slot's images, or None."""
     service = view.service_named(mirror.service)
     if service is None or mirror.copy is None or mirror.is_late(now) or mirror.image_problem:
         return None
@@ -124,7 +126,7 @@ def _find_quick_move(view: View, mirror: Mirror, run: str, now: Timestamp) -> Op
 
 
 def forecast_moves(view: View, node: Node, now: Timestamp) -> list[Change]:
-    """For a plan: give the slots that a forced leave moves their new homes at once."""
+    """Return the changes that a forced leave would make to homes and volumes, for use in a plan."""
     nodes = {node.id: view.nodes()[node.id]}
     changes: list[Change] = []
     for slot in list_stranded_slots(view, node):
@@ -145,9 +147,9 @@ def _format_slot(slot: Slot) -> str:
 
 
 def _find_move(view: View, slot: Slot, run: str, now: Timestamp) -> Operation | None:
-    """The slot's open move, the one of this `run`, or a new one if it has a mirror.
+    """Return the slot's open move, its move of this `run`, or a new one if the slot has a mirror.
 
-    Raises SwarmError if it cannot move.
+    Returns None if there is no such move.  Raises SwarmError if the slot cannot move.
     """
     move = view.operations().get(operation_id(*slot, Action.MOVE))
     if move and (not move.has_ended or move.run == run):
@@ -160,7 +162,7 @@ def _find_move(view: View, slot: Slot, run: str, now: Timestamp) -> Operation | 
 
 
 def _is_stalled(view: View, node: Node, now: Timestamp) -> bool:
-    """Whether no operation on the node's slots has made progress for a while."""
+    """Return whether no operation on the node's slots has made progress for a while."""
     return all(
         (operation.has_ended or operation.problem) and now - operation.since > _MAX_MOVE_WAIT
         for operation in view.operations().values()
@@ -170,7 +172,7 @@ def _is_stalled(view: View, node: Node, now: Timestamp) -> bool:
 
 
 def _describe_refusal(view: View, node: Node, slots: Sequence[Slot]) -> str:
-    """Why the node may leave only by force; empty if it may leave."""
+    """Return why the node may leave only by force, or "" if it may leave."""
     if conflict := advise_on_conflict_at(view, node):
         return f"This node {conflict}. To give this copy up, add --force."
     if mirrors := list_last_mirrors(view, node):
@@ -193,8 +195,8 @@ def _describe_refusal(view: View, node: Node, slots: Sequence[Slot]) -> str:
     )
 
 
-def _describe_stay(view: View, slot: Slot, problem: str, now: Timestamp) -> str:
-    """What becomes of a slot that does not move; `problem` is why it could not."""
+def _describe_unmoved_slot(view: View, slot: Slot, problem: str, now: Timestamp) -> str:
+    """Say what becomes of a slot that does not move.  `problem` is why it could not."""
     service = view.service_named(slot[0])
     name = _format_slot(slot)
     cause = f"{name} cannot move ({problem}), so its data" if problem else f"the data of {name}"

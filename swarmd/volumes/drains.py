@@ -1,7 +1,7 @@
 """Finishes a drain with data, whether or not its client is still there.  Pure.
 
-A drain consists of moves that have `Operation.is_for_drain`.  The last one drains the node, and a
-failed or cancelled one leaves it as it is.
+A drain consists of moves that have `Operation.is_for_drain` set.  The node is drained when the last
+of them is done.  If one fails or is cancelled, the node keeps its availability.
 """
 
 from collections.abc import Iterator
@@ -20,7 +20,10 @@ from swarmd.volumes.slots import bound_slots
 
 
 def continue_drain(view: View, move_id: str, now: Timestamp) -> Iterator[Change]:
-    """After a step of an operation: if that has ended a drain's move, queue the others or drain."""
+    """If a drain's move has just finished, queue the remaining moves, or drain the node.
+
+    The leader calls this after each step of any operation.
+    """
     move = view.operations().get(move_id)
     if move is None or not (move.is_for_drain and move.phase is Phase.DONE):
         return

@@ -11,7 +11,8 @@ from swarmd.agent.masking import HIDDEN, mask
 from swarmd.errors import ProgramError
 from swarmd.ports import MemoryFiles
 
-#: What `swarmd pipe` writes before the last bytes that the command printed, and a cut character.
+#: Matches what `swarmd pipe` writes before the last bytes of the command's output, and the remains
+#: of a character that was cut in two.
 _BEFORE_OUTPUT = re.compile(r"( exited with -?[0-9]+: )\ufffd*")
 
 ListTasks = Callable[[], Sequence[Local]]
@@ -43,7 +44,10 @@ async def _find_secrets(
 
 
 def _mask_error(text: str, secrets: Collection[bytes] | None) -> str:
-    """The output is masked on its own, because it may begin in the middle of a secret."""
+    """Mask the secrets in an error, or hide the command's whole output if they are unknown.
+
+    The output is masked on its own, because it may begin in the middle of a secret.
+    """
     match = _BEFORE_OUTPUT.search(text)
     if match is None:
         return mask(text, secrets or ())

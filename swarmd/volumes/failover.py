@@ -1,13 +1,13 @@
 """Restores a slot on another node when its host has died, if its service asks for that.  Pure.
 
-    a fail-over is possible        the slot's record gets a lease, which the home's session carries
-    the home has set its fences    its description names that lease
-    the home is down, and the lease that it has named has ended
-                                   the mirror or the last backup is restored, as by `volume restore --lost`
+    1. While a fail-over is possible, the leader gives the slot a lease in the session of its home.
+    2. Once the home has set its fences, its node description names that lease.
+    3. When the home is down and the lease that it has named has ended, the mirror or the last
+       backup is restored, as by `volume restore --lost`.
 
-A record's lease changes only while its home is up, and each has an id.  So a slot leaves no node
-that might not know of its lease.  If the home is up and its pool has failed, the lease is revoked,
-and the mirror is restored when the home has named that one.
+A record's lease changes only while its home is up, and each lease has an id.  So a slot never
+leaves a node that might not know of its lease.  If the home is up and its pool has failed, the
+lease is revoked, and the mirror is restored once the home has confirmed the revocation.
 """
 
 from collections.abc import Iterator, Sequence
@@ -73,16 +73,18 @@ _MINUTE = 60 * SECOND
 #: The delay of a fail-over from a backup, without `--move-after`.
 #: A short partition must not discard all writes since the last backup.
 _DEFAULT_DELAY = 5 * _MINUTE
-#: Clients wait out the grace period, and mirrored data must withstand a power cut anyway.
+#: The longest stop grace period in the lease of a mirrored slot.  Clients wait out that period, and
+#: mirrored data must withstand a power cut anyway.
 _MAX_MIRROR_GRACE = 5 * SECOND
 #: The delay for a host that has stopped its tasks in order, as before a reboot.
 _REBOOT_DELAY = 30 * _MINUTE
-#: After a power cut a host may boot late, or check its disks.  From a backup, the delay is a reboot's.
+#: The delay for a mirrored slot after a power cut, when a host may boot late or check its disks.  A
+#: fail-over from a backup waits for `_REBOOT_DELAY` instead.
 _COLD_START_DELAY = 5 * _MINUTE
 _RETRY_DELAY = _MINUTE
-#: Between two looks at a home that the leader has not heard.
+#: The time between two checks of a home that the leader has not heard from.
 _SILENCE_INTERVAL = 2 * SECOND
-#: Longer than the leader takes to mark a dead node down.
+#: This is longer than the leader takes to mark a dead node down.
 _DETECTION_TIME = _MINUTE
 #: Other runtimes, such as gVisor and Kata, may bring a network stack of their own.
 _FENCED_RUNTIMES = ("", "runc", "io.containerd.runc.v2", "crun", "nvidia")
@@ -91,7 +93,7 @@ _FENCED_RUNTIMES = ("", "runc", "io.containerd.runc.v2", "crun", "nvidia")
 class Forecast(NamedTuple):
     """What becomes of a slot whose home is down, or would if it went down now."""
 
-    #: why it does not fail over, and what to do; the other fields are empty then
+    #: why the slot does not fail over, and what to do; if this is set, there is no copy or delay
     obstacle: str = ""
     #: the copy from which it is restored: see `find_mirror_copy`
     backup: Backup | None = None
@@ -109,12 +111,18 @@ _FULL_CONTACT = Contact()
 def list_failover_slots(
     view: View, labels: Sequence[str] | None = None
 ) -> Iterator[tuple[Service, int, Node]]:
-    """Each slot that asks for a fail-over, with its home.  `labels` selects slots by home label."""
+    """Iterate over the slots that ask for a fail-over, each as its service, number and home.
+
+    `labels` selects slots by their home labels.
+    """
     return (place for place in select_bound_slots(view, labels) if asks_for_failover(view, *place))
 
 
 def asks_for_failover(view: View, service: Service, slot: int, home: Node) -> bool:
-    """Whether the slot is to leave this home if that dies.  A drained home has stopped its slots."""
+    """Return whether the slot should leave this home if the home dies.
+
+    A slot does not leave a drained home, which has stopped its slots already.
+    """
     if not (failover_max_loss(view.spec(service).labels) and follows_schedule(view, service, slot)):
         return False
     is_only_home = len(homes_of(view, home_label(service.name, slot))) == 1
@@ -130,8 +138,9 @@ def plan_failovers(
 ) -> Step:
     """Grant and withdraw leases, and queue the restores that are due.
 
-    `cold_start_at` is for the first pass after all managers were off.  `labels` limits the plan to
-    the slots with these home labels: no slot's plan depends on another's.
+    `cold_start_at` is set only in the first pass after all managers were off.  `labels` limits the
+    plan to the slots with these home labels, which is safe because no slot's plan depends on
+    another's.
     """
     if level_of(view.cluster) < FAILOVER_LEVEL:
         return Step()
@@ -165,7 +174,7 @@ def _store_records(
         if record is None or label in records:
             continue
         if _is_home_down(view, record):
-            records[label] = record  # it may be scaled up or activated again
+            records[label] = record  # the service may be scaled up or activated again
         elif record.lost_writes:
             records[label] = record.without_home()
         else:
@@ -182,8 +191,10 @@ def _is_home_down(view: View, record: Failover) -> bool:
 
 
 def _has_just_lost_node(view: View, now: Timestamp) -> bool:
-    statuses = (node.status for node in view.nodes().values())
-    return any(s.state is NodeState.DOWN and now - s.since < _DETECTION_TIME for s in statuses)
+    return any(
+        node.status.state is NodeState.DOWN and now - node.status.since < _DETECTION_TIME
+        for node in view.nodes().values()
+    )
 
 
 def _plan_live_home(
@@ -195,7 +206,7 @@ def _plan_live_home(
         return record, Step()
     tracked = replace(track_pool(view, record, home, now), served_until=0, cold_start_at=0)
     if tracked.pool_failed_at != record.pool_failed_at:
-        return tracked, Step()  # the forecast reads it from the store
+        return tracked, Step()  # commit this first: the forecast reads it from the store
     prediction = forecast(view, service, record.slot, home, now)
     if prediction.backup is None:
         # The home may have died together with the others, and is only yet to be marked down.
@@ -214,6 +225,7 @@ def _plan_live_home(
 
 
 def _give_lease(record: Failover, home: Node, lease: Lease, now: Timestamp) -> Failover:
+    """Return the record with this lease under a new id, unless the home has such a lease already."""
     if record.lease and record.node_id == home.id and replace(record.lease, fence_id="") == lease:
         return record
     fence_id = id_from("fence", record.id, now)
@@ -226,19 +238,22 @@ def _give_lease(record: Failover, home: Node, lease: Lease, now: Timestamp) -> F
 def _plan_evacuation(
     view: View, service: Service, record: Failover, home: Node, now: Timestamp
 ) -> Step:
-    """Restore a slot whose pool has failed, once its fences are closed.  Its tasks may never end."""
+    """Restore a slot whose pool has failed, once its home has confirmed the revoked lease.
+
+    The slot's tasks may never exit, so they are marked as failed.
+    """
     if not (record.is_revoked and record.find_enforced_lease(home) == record.lease):
         return Step()
     step = _plan_restore(view, service, record.slot, home, now)
     if not step.changes:
         return step
-    ends = (
+    task_failures = (
         PatchTask(id=task.id, status=_describe_cut_off(task, now))
         for member, number in slots_at_home(view, service, record.slot)
         for task in tasks_in(view, member, number)
         if task.node_id == home.id and may_run(view, task)
     )
-    return Step(changes=(*ends, *step.changes))
+    return Step(changes=(*task_failures, *step.changes))
 
 
 def _describe_cut_off(task: Task, now: Timestamp) -> TaskStatus:
@@ -277,11 +292,14 @@ def _plan_restore(view: View, service: Service, slot: int, home: Node, now: Time
         is_failover=True,
         uses_snapshots=prediction.backup is not None and prediction.backup.is_mirror,
     )
-    return Step(changes=(*_stop_spared(view, service, slot, home), PutOperation(record=restore)))
+    task_changes = _mark_fenced_tasks_unready(view, service, slot, home)
+    return Step(changes=(*task_changes, PutOperation(record=restore)))
 
 
-def _stop_spared(view: View, service: Service, slot: int, home: Node) -> Iterator[Change]:
-    """Take the traffic from the tasks that have stayed on a host which answers: they are fenced."""
+def _mark_fenced_tasks_unready(
+    view: View, service: Service, slot: int, home: Node
+) -> Iterator[Change]:
+    """Take the traffic away from the fenced tasks that were left running on a host that answers."""
     for member, number in slots_at_home(view, service, slot):
         for task in tasks_in(view, member, number):
             if task.node_id == home.id and is_serving_unattended(view, task):
@@ -290,7 +308,7 @@ def _stop_spared(view: View, service: Service, slot: int, home: Node) -> Iterato
 
 
 def find_restore(view: View, service: Service, slot: int, home: Node) -> Operation | None:
-    """The slot's restore that is open, or was queued since its home went down or its pool failed."""
+    """Return the slot's restore if it is open, or was queued since the home's outage began."""
     restore = view.operations().get(operation_id(service.name, slot, Action.RESTORE))
     since = find_outage_start(view.failovers().get(home_label(service.name, slot)), home)
     is_current = restore and (not restore.has_ended or restore.queued_at >= since)
@@ -316,7 +334,7 @@ def forecast(view: View, service: Service, slot: int, home: Node, now: Timestamp
     has_failed_pool = record and record.pool_failed_at and home.status.state is not NodeState.DOWN
     if backup is None or has_failed_pool:  # only its mirror replaces a failed pool
         return from_mirror
-    # A backup takes far longer, which the writes of one round do not make up for.
+    # Restoring a backup takes far longer, so being newer by one round is not enough to prefer it.
     is_outdated = mirror is not None and mirror.is_late(backup.at)
     prefers_backup = is_outdated and not is_damaged(view, service.name, slot)
     if not (from_mirror.obstacle or prefers_backup):
@@ -326,7 +344,7 @@ def forecast(view: View, service: Service, slot: int, home: Node, now: Timestamp
 
 
 def _advise_backup(view: View, service: Service, slot: int, home: Node) -> str:
-    """Empty if that would be refused."""
+    """Return the advice to back up the slot, or "" if a backup would be refused."""
     if home.status.state is NodeState.DOWN or home_label(service.name, slot) in view.losses():
         return ""
     return f": run `swarmd volume backup {service.name}.{slot}`"
@@ -347,9 +365,12 @@ def _forecast_copy(
     if home.feature_level < FAILOVER_LEVEL:
         return Forecast(f"{name_of(home)} runs an older swarmd: upgrade it")
     has_failed_pool = bool(record and record.pool_failed_at)
-    check = (
-        _check_dead_home if is_down else _check_orders if has_failed_pool else _check_other_nodes
-    )
+    if is_down:
+        check = _check_dead_home
+    elif has_failed_pool:
+        check = _check_user_actions
+    else:
+        check = _check_other_nodes
     obstacles = chain(check(view, service, slot, home), _check_mirror_node(view, service, copy))
     if obstacle := next(obstacles, ""):
         return Forecast(obstacle, lacks_nodes=not (is_down or has_failed_pool))
@@ -373,13 +394,13 @@ def _forecast_delay(
     if delay < _REBOOT_DELAY and _has_vacated(view, service, slot, home):
         return Forecast(backup=copy, delay=_REBOOT_DELAY, is_rebooting=True)
     if record.cold_start_at:
-        patience = _COLD_START_DELAY if copy.is_mirror else _REBOOT_DELAY
-        delay = max(delay, record.cold_start_at + patience - home.status.since)
+        cold_start_delay = _COLD_START_DELAY if copy.is_mirror else _REBOOT_DELAY
+        delay = max(delay, record.cold_start_at + cold_start_delay - home.status.since)
     return Forecast(backup=copy, delay=delay)
 
 
 def describe_passed_over_mirror(view: View, service: Service, backup: Backup) -> str:
-    """Why a fail-over takes this backup, although the slot's mirror is newer; empty if it is not."""
+    """Say why a fail-over takes this backup instead of a newer mirror, or return "" if none is newer."""
     copy = find_mirror_copy(view, (service.name, backup.slot))
     is_newer = copy is not None and copy.at > backup.at
     return next(_check_mirror_node(view, service, copy), "") if copy and is_newer else ""
@@ -431,7 +452,7 @@ def list_spec_obstacles(
 
 
 def _find_gap(view: View, service: Service, slot: int, home: Node, backup: Backup) -> str:
-    """Why the backup is not of the data that the slot has now; empty if it is."""
+    """Return why the backup does not match the slot's current data, or "" if it does."""
     if not backup.is_mirror:
         for action in (Action.RESTORE, Action.IMPORT):
             change = view.operations().get(operation_id(service.name, slot, action))
@@ -466,10 +487,10 @@ def _check_dead_home(view: View, service: Service, slot: int, home: Node) -> Ite
         yield f"the swarm was restored or recovered, so {name_of(home)} may still run it"
     if find_fence(view, service, slot, home) is None:
         yield f"{name_of(home)} had no fence for it, and may still run it"
-    yield from _check_orders(view, service, slot, home)
+    yield from _check_user_actions(view, service, slot, home)
 
 
-def _check_orders(view: View, service: Service, slot: int, home: Node) -> Iterator[str]:
+def _check_user_actions(view: View, service: Service, slot: int, home: Node) -> Iterator[str]:
     """Yield what a user has done that holds a fail-over back."""
     if (restore := find_restore(view, service, slot, home)) and not restore.is_failover:
         yield "a user has asked for a restore, or cancelled the fail-over"
@@ -478,12 +499,12 @@ def _check_orders(view: View, service: Service, slot: int, home: Node) -> Iterat
 
 
 def find_fence(view: View, service: Service, slot: int, home: Node) -> Lease | None:
-    """The slot's lease, if the home has said that it enforces it."""
+    """Return the slot's lease, if the home has said that it enforces it."""
     return find_confirmed_fence(view, home_label(service.name, slot), home)
 
 
 def _has_vacated(view: View, service: Service, slot: int, home: Node) -> bool:
-    """Whether the last task of one of the home's slots was stopped in order, for a reboot."""
+    """Return whether the last task of one of the home's slots was stopped in order, for a reboot."""
     for member, number in slots_at_home(view, service, slot):
         tasks = [task for task in tasks_in(view, member, number) if task.node_id == home.id]
         if tasks and max(tasks, key=lambda task: task.created_at).status.err == VACATED:

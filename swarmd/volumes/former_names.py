@@ -1,8 +1,8 @@
 """Lets backups follow their volumes when a shared home gets another owner, as by a rename.  Pure.
 
-The new owner inherits the record of the last backup, which then names the former owner.  So all that
-asks for a slot's last backup finds it.  New backups go to the new name's repository, and the former
-ones are only read.
+The new owner inherits the record of the last backup, which then names the former owner.  So any
+code that asks for a slot's last backup finds it.  New backups go to the repository of the new name.
+The repositories of former names are only read.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -28,7 +28,7 @@ _MAX_FORMER_NAMES = 8
 
 
 def find_former_names(view: View, service: str, slot: int) -> Mapping[str, str]:
-    """The slot's `Backup.former_names`, without those whose repository now serves other data."""
+    """Return the slot's `Backup.former_names`, without those whose repository now serves other data."""
     owner = view.service_named(service)
     backup = find_last_backup(view, (service, slot))
     if owner is None or backup is None:
@@ -43,7 +43,7 @@ def find_former_names(view: View, service: str, slot: int) -> Mapping[str, str]:
 def inherit_backups(
     view: View, owner: Service, is_of_stack: Callable[[str], bool], now: Timestamp
 ) -> Iterator[Change]:
-    """The changes that give the owner of a shared home the backups of its volumes.
+    """Yield the changes that give the owner of a shared home the backups of its volumes.
 
     `is_of_stack` tells whether the name of a removed service belongs to the owner's stack.
     """
@@ -65,9 +65,10 @@ def inherit_backups(
 
 
 def _should_inherit(backup: Backup, current: Operation | None) -> bool:
-    """Whether `backup` should replace the slot's current record.
+    """Return whether `backup` should replace the slot's current record.
 
-    A slot keeps its own last backup, unless it has its former name back and that backup is older.
+    A slot keeps its own last backup, unless it has returned to a former name and its own backup is
+    the older one.
     """
     if current is None or current.backup is None:
         return current is None or current.has_ended
@@ -118,7 +119,10 @@ def _transfer_loss(view: View, former: Operation, owner: Service) -> Iterator[Ch
 
 
 def _has_other_data(view: View, name: str, owner: Service) -> bool:
-    """Whether the name is in use for more than the owner's home, whose node must not read that."""
+    """Return whether the name is in use for data outside the owner's home.
+
+    The owner's node must not be able to read the backups of such data.
+    """
     volumes = _list_home_volumes(view, owner)
     if service := view.service_named(name):
         labels = view.spec(service).labels
@@ -133,7 +137,10 @@ def _has_other_data(view: View, name: str, owner: Service) -> bool:
 
 
 def _list_saved_volumes(record: Operation) -> set[str]:
-    """The volumes of a backup's record.  Before it begins, only those that last had files."""
+    """Return the names of the volumes in the record of a backup.
+
+    Before the backup begins, the record has only those that had files the last time.
+    """
     filled = record.backup.filled if record.backup else ()
     return {*filled, *(volume.name for volume in record.volumes)}
 

@@ -20,9 +20,9 @@ from swarmd.ports.volumes import Repository
 from swarmd.volumes.mirrors.pool import NO_POOL
 from swarmd.wire.packed import pack, unpack
 
-#: restic would retry for many minutes.
+#: Without a timeout, restic would retry for many minutes.
 _REPOSITORY_TIMEOUT_S: Seconds = 40.0
-#: Formatting a device discards all its blocks.
+#: This is long because formatting a device discards all its blocks.
 CALL_TIMEOUT_S: Seconds = 300.0
 
 
@@ -30,25 +30,27 @@ class HostRequest(msgspec.Struct, frozen=True, kw_only=True):
     """What a node is to check, or to make."""
 
     repository: Repository | None = None
-    #: to be measured
+    #: the names of the volumes to measure
     volumes: Sequence[str] = ()
-    #: the pool is made on the device, or in a file of that size, or else in one that grows
+    #: Create the pool on `device`, or in a file of `size_bytes`, or else in a file that grows.
     creates_pool: bool = False
     device: str = ""
     size_bytes: int = 0
-    #: the pool is enlarged to that size, or else as it needs; from `POOL_GROWTH_LEVEL` on
+    #: Enlarge the pool to `size_bytes`, or else as far as it needs.  Nodes know this from
+    #: `POOL_GROWTH_LEVEL` on.
     grows_pool: bool = False
 
 
 class HostFacts(msgspec.Struct, frozen=True, kw_only=True):
-    """A node's answer."""
+    """A node's answer to a `HostRequest`."""
 
     disk: DiskSpace = DiskSpace()
     pool: PoolInfo | None = None
     device_bytes: int = 0
     sizes: Mapping[str, int] = {}
-    #: why it could not make or enlarge a pool, and why it cannot use the repository
+    #: why the node could not create or enlarge a pool
     pool_problem: str = ""
+    #: why the node cannot use the repository
     repository_problem: str = ""
     has_pool_grown: bool = False
 
@@ -56,7 +58,10 @@ class HostFacts(msgspec.Struct, frozen=True, kw_only=True):
 async def ask_host(
     ports: Ports, identity: Identity, peers: ConnectionPool, node: Node, request: HostRequest
 ) -> HostFacts:
-    """Raises SwarmError."""
+    """Send the request to a node, which may be this one, and return its answer.
+
+    Raises SwarmError.
+    """
     if node.id == identity.node_id:
         return unpack(await answer_host(ports, Peer(), pack(request)), HostFacts)
     if node.feature_level < PROTECTION_LEVEL:
@@ -127,7 +132,7 @@ async def _grow_pool(pool: Pool, maker: PoolMaker, root: str, size_bytes: int | 
 
 
 async def count_backups(ports: Ports, repository: Repository) -> int:
-    """How many snapshots a repository has, which need not exist.  Raises SwarmError."""
+    """Count the snapshots in a repository, which need not exist.  Raises SwarmError."""
     try:
         async with asyncio.timeout(_REPOSITORY_TIMEOUT_S):
             return len(await ports.archive.snapshots(repository, skips_unreadable=True))

@@ -15,7 +15,7 @@ from swarmd.model.names import BUILT, short_image
 from swarmd.model.storage.mirror import NOT_ARRIVED
 from swarmd.ports import Seconds
 
-#: A check asks only the engine and the leader.
+#: A check is cheap, because it asks only the engine and the leader.
 _CHECK_INTERVAL_S: Seconds = 10.0
 #: The delay after a failed attempt doubles, because each may cost a registry's quota.
 _FIRST_RETRY_S: Seconds = 20.0
@@ -23,14 +23,14 @@ _MAX_PULL_RETRY_S: Seconds = 600.0
 _MAX_COPY_RETRY_S: Seconds = 60.0
 _PULL_TIMEOUT_S: Seconds = 1200.0
 
-#: Returns why the node lacks the image, or "".  Raises SwarmError.
+#: Pulls an image, and returns why the node still lacks it, or "" on success.  Raises SwarmError.
 PrePull = Callable[[Pull], Awaitable[str]]
 #: For each image, the pulls to try in turn.
 _Images = Sequence[Sequence[Pull]]
 
 
 class ImageHolder(Protocol):
-    """See `images.holding.HeldImages`."""
+    """Protects images from being pruned.  `images.holding.HeldImages` implements it."""
 
     async def hold(self, owner: str, pulls: Sequence[Pull]) -> list[bool]:
         """Replace the owner's images, and return which of them are here.  Raises EngineError."""
@@ -41,7 +41,7 @@ class ImageHolder(Protocol):
         ...
 
     def describe_failure(self, owner: str) -> str:
-        """Why a prune could take one of the owner's images; empty if none can be taken."""
+        """Return why a prune could delete one of the owner's images, or "" if it cannot."""
         ...
 
 
@@ -68,10 +68,10 @@ class StandbyImages:
         self._pre_pull = pre_pull
         self._holder = holder
         self._owner = owner
-        #: None until the leader has named them
+        #: the images to keep, or None until the leader has named them
         self._images: _Images | None = None
-        #: the first pulls of the images that the engine lacks under that reference
-        self._lacking: list[Pull] = []
+        #: the first pull of each image that the engine does not have under that pull's reference
+        self._missing: list[Pull] = []
         #: why the last attempt at each pull's image failed
         self._failures: dict[Pull, str] = {}
         self._is_checked = False
@@ -99,12 +99,14 @@ class StandbyImages:
                     retry_s = _FIRST_RETRY_S
                 await self._check()
                 for pulls in self._images or ():
-                    if self._holder is None or pulls[0] in self._lacking:
+                    if self._holder is None or pulls[0] in self._missing:
                         self._failures |= dict.fromkeys(pulls, await self._fetch(pulls))
                 await self._check()
-                delay_s = retry_s if self._lacking else _MAX_PULL_RETRY_S
-                is_free = all(map(_needs_no_registry, self._lacking))
-                retry_s = min(2 * retry_s, _MAX_COPY_RETRY_S if is_free else _MAX_PULL_RETRY_S)
+                delay_s = retry_s if self._missing else _MAX_PULL_RETRY_S
+                needs_no_registry = all(map(_needs_no_registry, self._missing))
+                retry_s = min(
+                    2 * retry_s, _MAX_COPY_RETRY_S if needs_no_registry else _MAX_PULL_RETRY_S
+                )
         finally:
             if self._holder:
                 self._holder.release(self._owner)
@@ -115,12 +117,12 @@ class StandbyImages:
         `report` takes the problem, or None if it is unknown, and returns the images to keep.
         """
         while True:
-            with contextlib.suppress(SwarmError):  # a leader before 0.6 hears it with the rounds
+            with contextlib.suppress(SwarmError):  # a leader before 0.6 gets this with each round
                 self.update(await report(self.problem if self._is_checked else None))
             if not await self._report_bell.wait(_CHECK_INTERVAL_S):
-                known = self._lacking
+                known = self._missing
                 await self._check()
-                if not set(self._lacking) <= set(known):
+                if not set(self._missing) <= set(known):
                     self._fetch_bell.ring()
 
     async def _fetch(self, pulls: Sequence[Pull]) -> str:
@@ -134,7 +136,7 @@ class StandbyImages:
             return str(error)
 
     async def _check(self) -> None:
-        """Hold the images that are here, and note what lacks."""
+        """Hold the images that are present, and record which ones are missing."""
         async with self._checking:
             images = self._images
             if images is None:
@@ -144,7 +146,7 @@ class StandbyImages:
             except EngineError as error:
                 problem = f"its engine did not list its images ({error.message})"
             else:
-                self._lacking = [pulls[0] for pulls in images if pulls[0] not in present]
+                self._missing = [pulls[0] for pulls in images if pulls[0] not in present]
                 absent = (pulls[0] for pulls in images if present.isdisjoint(pulls))
                 problem = next(map(self._describe_absence, absent), "")
                 if self._holder and not problem:

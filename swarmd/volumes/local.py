@@ -38,7 +38,8 @@ class LocalVolumes:
     async def own(self, operation: Operation, *, may_run: tuple[str, ...] | None) -> list[Volume]:
         """Return the slot's volumes, after checking that they exist and are usable.
 
-        Only containers whose names begin with a prefix in `may_run` may be running with them.
+        Only containers whose names begin with a prefix in `may_run` may be running with them.  If
+        `may_run` is None, no container may.
         """
         existing = await self._index_volumes()
         volumes = []
@@ -76,7 +77,9 @@ class LocalVolumes:
         paths = [
             existing[volume.name].path for volume in operation.volumes if volume.name in existing
         ]
-        return sum([await self._files.size(p) for p in paths if await self._files.has_files(p)])
+        return sum(
+            [await self._files.size(path) for path in paths if await self._files.has_files(path)]
+        )
 
     async def check_unused(self, operation: Operation, *, may_run: tuple[str, ...] | None) -> None:
         """Raise if an existing volume of the slot could not be set aside."""
@@ -95,8 +98,8 @@ class LocalVolumes:
     ) -> list[str]:
         """Make a new volume for each of the slot's, if there is room.  Returns their paths.
 
-        They are empty, or have the files of a snapshot.  What an interrupted attempt has left may
-        not have reached the disk whole, so it is removed.
+        The new volumes are empty, or have the files of `snapshot`.  Volumes that an interrupted
+        attempt has left are removed first, because they may not have reached the disk completely.
         """
         await self.check_unused(operation, may_run=may_run)
         pool = await LocalPool.find(self._ports) if operation.is_pooled else None
@@ -120,7 +123,10 @@ class LocalVolumes:
         return paths
 
     async def check_room(self, path: str, size_bytes: int) -> None:
-        """Raise unless `size_bytes` and a reserve fit on the file system of `path`, or can be made to."""
+        """Raise unless `size_bytes` and a reserve fit on the file system of `path`.
+
+        If the path is in the pool, try to make room there first.
+        """
         needed = size_bytes + SPARE_BYTES
         if f"/{POOL_NAME}/" in path:
             await make_room(self._ports, needed)
@@ -160,7 +166,8 @@ class LocalVolumes:
     async def switch(self, operation: Operation) -> tuple[str, ...]:
         """Give the slot's volumes the new data.  Returns the volumes that now have the old data.
 
-        It may be repeated after a crash: a new volume without its directory is switched already.
+        It is safe to repeat this after a crash: a new volume without its directory has been
+        switched already.
         """
         incoming = await self.incoming(operation)
         existing = await self._index_volumes()
@@ -176,7 +183,8 @@ class LocalVolumes:
             has_files = await self._files.has_files(new.path)
             if has_files is None and new.link and not await self._was_left_out(operation, new):
                 raise PreconditionError(describe_missing_files(new))
-            # A dump has nothing of a volume that it left empty.  One that came as files is marked.
+            # A dump does not restore a volume that it leaves empty.  A volume that was restored
+            # from files beside the dump is marked.
             is_restored = not operation.reads_dump or await self._files.is_marked(new.path)
             is_old_copy = operation.source != operation.node_id
             if has_files or (has_files is not None and (is_restored or is_old_copy)):
@@ -192,7 +200,8 @@ class LocalVolumes:
                     kept.append(kept_name)
                 renames.append((new.mountpoint, live.mountpoint))
                 await self._files.mark(new.path if new.link else live.mountpoint)
-            kept += [kept_name] if kept_name in existing and kept_name not in kept else []
+            if kept_name in existing and kept_name not in kept:
+                kept.append(kept_name)
         await self._files.rename(renames)
         labels = {volume.name: volume.labels for volume in operation.volumes}
         for stamp in operation.new_stamps:
@@ -201,13 +210,16 @@ class LocalVolumes:
         return tuple(kept)
 
     async def _was_left_out(self, operation: Operation, new: Volume) -> bool:
-        """Whether a new volume in the pool has no files because the backup lacks it."""
+        """Return whether a new volume in the pool has no files because the backup lacks it."""
         if operation.action is not Action.RESTORE or self._ports.pool is None:
             return False
         return bool(await self._ports.pool.list_names(posixpath.dirname(new.path)))
 
     async def tidy(self, is_open: Callable[[str], bool]) -> Sequence[str]:
-        """Remove the new volumes of operations that have ended.  Returns those that a container still has."""
+        """Remove the new volumes of operations that have ended.
+
+        Returns the names of those that stay because a container still uses them.
+        """
         in_use = []
         for volume in (await self._index_volumes()).values():
             run = volume.labels.get(OPERATION_LABEL)

@@ -11,29 +11,29 @@ from swarmd.store.find import refer_to_node
 from swarmd.store.marks import MANAGING
 from swarmd.store.view import View
 
-#: With fewer, one manager's death would stop the data on all other hosts too.
+#: With fewer voters, one manager's death would stop the data on all other hosts too.
 _MIN_VOTERS = 3
 
 
 def name_of(node: Node) -> str:
-    """The node's display name: its hostname, or else its id."""
+    """Return the node's display name: its hostname, or else its id."""
     return node.hostname or node.id
 
 
 def homes_of(view: View, service: str, slot: int) -> list[Node]:
-    """The slot's homes."""
+    """Return the nodes that are homes of the slot."""
     return homes.homes_of(view, home_label(service, slot))
 
 
 def sharers(view: View, service: Service, slot: int) -> list[Service]:
-    """The service, and then the others that share the home of this slot."""
+    """Return the service, followed by the other services that share the home of this slot."""
     if (view.spec(service).labels.get(SHARED_HOME), slot) != (service.name, 1):
         return [service]
     return [service, *(other for other in view.sharers(service.name) if other.id != service.id)]
 
 
 def absence(node: Node) -> str:
-    """Why the node cannot work on volumes now, as a phrase like "is down"; empty if it can."""
+    """Return why the node cannot work on volumes now, such as "is down", or "" if it can."""
     if node.status.state is not NodeState.READY:
         return f"is {node.status.state}"
     if node.feature_level < OPERATIONS_LEVEL:
@@ -42,7 +42,7 @@ def absence(node: Node) -> str:
 
 
 def describe_unavailability(view: View, node: Node) -> str:
-    """That the node is drained or paused, as a phrase with the remedy; empty if it takes tasks."""
+    """Say that the node is drained or paused, and how to end that.  Returns "" if it is active."""
     if node.spec.availability is Availability.ACTIVE:
         return ""
     state = "drained" if node.spec.availability is Availability.DRAIN else "paused"
@@ -51,7 +51,10 @@ def describe_unavailability(view: View, node: Node) -> str:
 
 
 def describe_idle_pool(view: View, home: Node) -> str:
-    """Name another node that is up and has a pool, but takes no tasks; empty if there is none."""
+    """Name another node that is up and has a pool, but takes no tasks.
+
+    Returns "" if there is none.
+    """
     for node in view.nodes().values():
         is_candidate = node.id != home.id and node.pool and not absence(node)
         if is_candidate and (state := describe_unavailability(view, node)):
@@ -60,24 +63,27 @@ def describe_idle_pool(view: View, home: Node) -> str:
 
 
 def describe_full_pool(view: View, node_id: str) -> str:
-    """Why the node's pool takes no copy, and may refuse a task's writes; empty if it has room."""
+    """Say that the node's pool is full, or return "" if it has room.
+
+    A full pool takes no copy, and may refuse a task's writes.
+    """
     node = view.node(node_id)
     return f"the pool of {name_of(node)} is full" if node and node.pool is PoolState.FULL else ""
 
 
 def is_lost(view: View, home: Node, service: str, slot: int) -> bool:
-    """Whether the slot's home cannot work, or has had its lease revoked."""
+    """Return whether the slot's home cannot work, or has had its lease revoked."""
     record = view.failovers().get(home_label(service, slot))
     return bool(absence(home) or (record and record.is_revoked))
 
 
 def list_voters(view: View) -> list[Node]:
-    """The managers that count for the quorum."""
+    """Return the managers that count for the quorum."""
     return [node for node in view.nodes_marked(MANAGING) if node.is_voter]
 
 
 def has_quorum_without(view: View, node: Node) -> bool:
-    """Whether most managers would still be up if this node were down."""
+    """Return whether most managers would still be up if this node were down."""
     voters = list_voters(view)
     survivors = [
         voter for voter in voters if voter.id != node.id and voter.status.state is NodeState.READY
@@ -86,5 +92,5 @@ def has_quorum_without(view: View, node: Node) -> bool:
 
 
 def has_enough_managers(view: View) -> bool:
-    """Whether the swarm outlives any one of its hosts."""
+    """Return whether the swarm has enough managers to survive the loss of any one host."""
     return len(list_voters(view)) >= _MIN_VOTERS

@@ -1,4 +1,7 @@
-"""The leader's loop around `schedule`, `mirrors.plan`, `failover` and `phases`, and its answers to the nodes."""
+"""Runs the leader's loop for volume operations, and answers the nodes' requests.
+
+The loop commits what `schedule`, `mirrors.plan`, `failover` and `phases` decide.
+"""
 
 import asyncio
 import logging
@@ -43,10 +46,12 @@ log = logging.getLogger(__name__)
 
 _PRINCIPAL = "volume operations"
 _MINUTE = 60 * SECOND
-#: The minimum pause between passes, however much changes, and the pause after a failed commit.
+#: The minimum pause between two passes, however much changes.
 _MIN_PASS_INTERVAL_S: Seconds = 0.05
+#: The pause after a failed commit.
 _RETRY_INTERVAL_S: Seconds = 0.5
-#: A slot takes about a millisecond, mostly for the scheduler's filters.
+#: How many slots are planned in one turn of the event loop.  A slot takes about a millisecond,
+#: mostly for the scheduler's filters.
 _SLOTS_PER_TURN = 10
 _FULL_CONTACT = Contact()
 _Decide = Callable[[View, Timestamp], Sequence[Change]]
@@ -56,7 +61,7 @@ _PlanDeparture = Callable[[View, Node, str, Timestamp], tuple[Departure, list[Ch
 class Operations:
     """Drives volume operations during one leadership term.  The operations outlast it.
 
-    `advance_saves` sees each step in the commit that makes it.
+    `advance_saves` is called with the result of each step, and its changes go into the same commit.
     """
 
     def __init__(
@@ -67,7 +72,7 @@ class Operations:
         advance_saves: _Decide = nothing,
     ) -> None:
         self._advance_saves = advance_saves
-        #: an undo is open, which also waits for tasks
+        #: whether an undo is open; it also waits for tasks, so any change wakes the loop
         self._is_undoing = False
         self._store = store
         self._crypto = crypto
@@ -132,7 +137,9 @@ class Operations:
 
     async def _fail_over(self, now: Timestamp) -> None:
         time = self._store.time
-        is_cold = now - time.cold_start_at < _MINUTE  # else a later term of the same process
+        is_cold = (
+            now - time.cold_start_at < _MINUTE
+        )  # otherwise this is a later term of the process
         plan = partial(
             plan_failovers,
             contact=self._contact,
@@ -145,7 +152,7 @@ class Operations:
     async def _split_into_turns(self, recorded: Iterable[str]) -> AsyncIterator[Sequence[str]]:
         """Yield the nodes' home labels and the `recorded` ones, a few in each turn of the event loop.
 
-        A change meanwhile makes another pass due.
+        A change that happens in between makes another pass due.
         """
         nodes = self._store.glance().nodes().values()
         bound = (label for node in nodes for label in node.homes)
@@ -156,7 +163,11 @@ class Operations:
             yield labels[start : start + _SLOTS_PER_TURN]
 
     async def _carry_out(self, plan: Callable[[View, Timestamp], Step]) -> None:
-        """Most plans change nothing.  One that does is made again, on the state that it is written to."""
+        """Run the plan, and commit its changes if it has any.
+
+        Most plans change nothing.  One that does is computed again in the commit, on the state to
+        which it is written.
+        """
         step = plan(self._store.view(), self._store.now())
         self._due_at = min(self._due_at, step.wake_at or self._due_at)
         if step.changes:
@@ -165,7 +176,8 @@ class Operations:
 
     def _advance(self, view: View, now: Timestamp) -> Sequence[Change]:
         draft = Draft(view, now)
-        draft.add(changes := advance(view, now, NodeID(self._store.node_id)))
+        changes = advance(view, now, NodeID(self._store.node_id))
+        draft.add(changes)
         return [*changes, *self._advance_saves(draft.after, now)]
 
     async def _commit(self, decide: _Decide) -> None:
@@ -242,13 +254,16 @@ class Operations:
 
     async def depart(self, peer: Peer, payload: bytes) -> bytes:
         """Answer a node that wants to leave with a `Departure`.  The payload is its `run`."""
-        return await self._see_off(plan_departure, peer, payload)
+        return await self._commit_departure(plan_departure, peer, payload)
 
     async def evacuate(self, peer: Peer, payload: bytes) -> bytes:
-        """The same for a node whose host is about to stop."""
-        return await self._see_off(plan_evacuation, peer, payload)
+        """Answer a node whose host is about to stop with a `Departure`.
 
-    async def _see_off(self, plan: _PlanDeparture, peer: Peer, payload: bytes) -> bytes:
+        The payload is its `run`.
+        """
+        return await self._commit_departure(plan_evacuation, peer, payload)
+
+    async def _commit_departure(self, plan: _PlanDeparture, peer: Peer, payload: bytes) -> bytes:
         departure = Departure()
         run = payload.decode("ascii", "replace")
 
@@ -264,7 +279,10 @@ class Operations:
 
 
 def _concerns_copies(view: View, change: Touched) -> bool:
-    """Whether a mirror, a fail-over or a save may have to change.  Most rounds change none."""
+    """Return whether the change may affect a mirror, a fail-over or a save.
+
+    Most rounds of a mirror affect none of them.
+    """
     if change.kind is Kind.STACK:
         return find_data(view, stack_in(change.id)) != NO_DATA
     if change.kind is Kind.MIRROR:

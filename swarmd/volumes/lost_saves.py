@@ -17,7 +17,7 @@ from swarmd.volumes.messages import LostSaves
 
 
 def forget_copies(data: StackData, node_id: str, names: Collection[str]) -> StackData:
-    """The record without the node's snapshots and old copies that have these names."""
+    """Return the record without the node's snapshots and old copies that have these names."""
 
     def forget(home: SavedHome) -> SavedHome:
         is_lost = any(name in names for name in (home.snapshot, *home.old_copies.values()))
@@ -29,7 +29,10 @@ def forget_copies(data: StackData, node_id: str, names: Collection[str]) -> Stac
 
 
 def accept_removals(view: View, node_id: str, names: Collection[str]) -> list[Change]:
-    """The changes after which no undo counts on these snapshots or volumes of a node."""
+    """Return the changes that remove these snapshots or volumes of a node from all saves.
+
+    Afterwards, no undo relies on them.
+    """
     names = frozenset(names) - {""}  # a node may send any number
     if not names:
         return []
@@ -44,7 +47,7 @@ def accept_removals(view: View, node_id: str, names: Collection[str]) -> list[Ch
 def accept_lost_saves(
     view: View, node_id: str, report: LostSaves, now: Timestamp
 ) -> Sequence[Change]:
-    """The changes that forget the snapshots, and say so in the history of their stacks."""
+    """Return the changes that forget the snapshots, and say so in the history of their stacks."""
     warnings = list(_add_warnings(view, node_id, report))
     draft = Draft(view, now)
     draft.add(warnings)
@@ -71,9 +74,10 @@ def _add_warnings(view: View, node_id: str, report: LostSaves) -> Iterator[Chang
 
 
 def follow_old_copies(view: View, home: SavedHome) -> SavedHome:
-    """The home with the names that its old copies have now.  It must see each step of a switch.
+    """Return the home with the names that its old copies have now.
 
-    A volume that an undo has left under its own name gets another when the slot returns there.
+    A volume that an undo has left under its own name is renamed when the slot returns to that node.
+    So this function must be called for each step of a switch.
     """
     if not home.old_copies:
         return home

@@ -10,7 +10,7 @@ from swarmd.volumes.ancestry import Ancestry
 
 
 class FormerRepository(Record, frozen=True, kw_only=True):
-    """Where a slot's backups are from before its service was renamed."""
+    """The repository that has a slot's backups from before its service was renamed."""
 
     service: str
     #: the id of the last backup there that is the slot's
@@ -26,15 +26,16 @@ class Order(Record, frozen=True, kw_only=True):
     source_address: str = ""
     #: the command that makes or loads a dump
     command: tuple[str, ...] = ()
+    #: the retention policy: how many backups to keep, by restic's unit, such as `last`
     keep: Mapping[str, int] = {}
     stack: str = ""
-    #: the volumes that a dump covers; None if the service does not say
+    #: the volumes that a dump covers, or None if the service does not say
     dumped: tuple[str, ...] | None = None
     #: for each image that a move or a mirror needs, the pulls to try in turn; from `ROLLOUT_LEVEL` on
     images: tuple[tuple[Pull, ...], ...] = ()
-    #: the leader stores the warnings of a report
+    #: whether the leader stores the warnings of a report
     keeps_warnings: bool = False
-    #: where else the backup to restore may be; from `FORMER_NAMES_LEVEL` on
+    #: other repositories that may have the backup to restore; from `FORMER_NAMES_LEVEL` on
     former: tuple[FormerRepository, ...] = ()
     #: the service has inherited backups, and so may have no repository of its own yet
     is_renamed: bool = False
@@ -43,7 +44,7 @@ class Order(Record, frozen=True, kw_only=True):
 
 
 class Report(Record, frozen=True, kw_only=True):
-    """A node's progress in one phase.  It also asks for that phase's order."""
+    """A node's progress in one phase.  A node also sends one to ask for that phase's order."""
 
     id: str
     run: str
@@ -54,15 +55,16 @@ class Report(Record, frozen=True, kw_only=True):
     error: str = ""
     #: the snapshot that a backup has made
     backup: Backup | None = None
+    #: the names of the volumes in which a switch has kept the old data
     kept: tuple[str, ...] = ()
     warnings: tuple[str, ...] = ()
-    #: the error is a restart of swarmd
+    #: whether the error is that swarmd has restarted
     is_interrupted: bool = False
     #: what the backup of the state lacks
     unsaved: str = ""
     #: see `Operation.has_last_round`
     has_last_round: bool = False
-    #: the error is damage that a prune's check has found
+    #: whether the error is damage that a prune's check has found
     has_found_damage: bool = False
 
 
@@ -71,27 +73,27 @@ class Round(Record, frozen=True, kw_only=True):
 
     id: str
     run: str
-    #: the volumes of the snapshot that it has stored
+    #: the volumes of the snapshot that the target has stored
     volumes: tuple[str, ...] = ()
     volume_ids: tuple[str, ...] = ()
     absent: tuple[str, ...] = ()
-    #: the nanoseconds since it asked for that snapshot
+    #: the nanoseconds since the target asked for that snapshot
     age: int = 0
     problem: str = ""
     is_refused: bool = False
     needs_move: bool = False
-    #: only for a leader that does not know `ImageReport`
+    #: This is sent only for a leader that does not know `ImageReport`.
     image_problem: str = ""
     #: the rounds have failed for so long that another node should try
     keeps_failing: bool = False
-    #: the name of the snapshot that it has stored
+    #: the name of the snapshot that the target has stored
     snapshot: str = ""
-    #: the home sends this one: see `Mirror.has_conflict`
+    #: Only the home sets this: see `Mirror.has_conflict`.
     has_conflict: bool = False
 
 
 class ImageReport(Record, frozen=True, kw_only=True):
-    """What a node with a mirror reports of its images, however seldom or slow its rounds are."""
+    """What a node with a mirror reports about the slot's images, independently of its rounds."""
 
     id: str
     #: see `Mirror.image_problem`; None if the node only asks for the images
@@ -103,14 +105,14 @@ class LostSaves(Record, frozen=True, kw_only=True):
 
     #: see `SavedHome.snapshot`
     snapshots: tuple[str, ...]
-    #: the pool is full
+    #: whether the saves are deleted because the pool is full
     is_for_room: bool = False
 
 
 class Departure(Record, frozen=True, kw_only=True):
     """What becomes of the data of a node that leaves the swarm."""
 
-    #: why it may leave only by force, and what to do instead
+    #: why the node may leave only by force, and what to do instead
     refusal: str = ""
     #: the moves that a forced leave waits for, such as `db.1 to host3`
     moves: tuple[str, ...] = ()

@@ -1,4 +1,4 @@
-"""What the leader tells a node of an operation, and what it accepts from the node.  Pure.
+"""Builds the leader's orders for a node, and records the node's reports.  Pure.
 
 The session names a node's operations.  The node asks for the order of a phase when it begins the
 work, so credentials go only to a node that needs them now.
@@ -50,7 +50,7 @@ _MAX_PROBLEM_CHARS = 600
 _MAX_NAME_CHARS = 255
 _MAX_WARNINGS = 5
 _MAX_BYTES = 1 << 62
-#: A node before 0.5 knows no prune that only checks.  This policy leaves it nothing to delete.
+#: A node before 0.5 cannot run a prune that only checks.  This policy leaves it nothing to delete.
 _KEEP_ALL = {"last": (1 << 31) - 1}
 
 
@@ -108,7 +108,10 @@ def order_for(view: View, crypto: Crypto, node_id: str, report: Report) -> Order
 
 
 def make_mirror_order(view: View, crypto: Crypto, node_id: str, mirror_id: str) -> Order:
-    """The images that the node is to keep ready, if it is that mirror's target or has its copy."""
+    """Build the order with the images that the node keeps ready for a mirror.
+
+    It lists images only if the node is the mirror's target or has its copy.
+    """
     mirror = view.mirrors().get(mirror_id)
     versions = list_mirrored_versions(view, mirror, node_id) if mirror else ()
     return Order(images=tuple(_list_pulls(view, crypto, stored) for stored in versions))
@@ -146,7 +149,7 @@ def _list_pulls(view: View, crypto: Crypto, stored: StoredSpec) -> tuple[Pull, .
 
 
 def accepted(view: View, node_id: str, report: Report, now: Timestamp) -> Sequence[Change]:
-    """Return the changes that record a report; none if its phase is over."""
+    """Return the changes that record a report.  There are none if the report's phase is over."""
     operation = _find_pending(view, node_id, report)
     node = view.node(node_id)
     if operation is None or node is None:
@@ -219,7 +222,7 @@ def _record_report(
 
 
 def _has_lost_task(view: View, operation: Operation) -> bool:
-    """Whether the task that makes or loads the operation's dump was stopped, as by an update."""
+    """Return whether the task that makes or loads the operation's dump was stopped, as by an update."""
     return bool(operation.container_id) and not any(
         task.is_wanted and task.status.container.container_id == operation.container_id
         for task in view.tasks_on(operation.node_id).values()

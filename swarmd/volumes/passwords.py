@@ -1,6 +1,7 @@
 """Saves the swarm's state before any data that depends on its new generated secrets.  Pure.
 
-Nobody else has those secrets, so a rebuilt swarm could not open such a backup.
+A generated secret exists only in the swarm's state.  Without it, a rebuilt swarm could not use the
+data in such a backup.
 """
 
 from collections.abc import Iterator
@@ -30,7 +31,10 @@ def check_passwords_saved(view: View, operation: Operation) -> None:
 
 
 def are_passwords_due(view: View, state: Operation) -> bool:
-    """Whether to save the state now.  After a failure, only a waiting backup hastens the retry."""
+    """Return whether the swarm's state should be saved now because of new generated secrets.
+
+    After a failed attempt, that is true only if a backup has begun to wait for the secrets since.
+    """
     if state.phase is not Phase.FAILED:
         return any(_find_unsaved_secrets(view))
     return any(
@@ -40,7 +44,10 @@ def are_passwords_due(view: View, state: Operation) -> bool:
 
 
 def _needs_unsaved_secret(view: View, operation: Operation) -> bool:
-    """All secrets of the stack count: one service may encrypt what another one stores."""
+    """Return whether the operation is a backup that depends on a secret which is not saved yet.
+
+    All secrets of the stack count, because one service may encrypt what another one stores.
+    """
     service = view.service_named(operation.service)
     if service is None or operation.action is not Action.BACKUP:
         return False

@@ -1,12 +1,12 @@
 """Takes each operation through its phases.  Pure.
 
     move            online → stopping → offline → switching
-    backup          online; a stopped copy goes on: stopping → offline
+    backup          online → (in stopped mode: stopping → offline)
     restore         online → (a dump: loading → unloading) → stopping → switching
     trial restore   online → (a dump: loading → unloading) → (if asked: starting)
     prune           online
     import          online → stopping → switching
-    export          as a backup, and so is a snapshot
+    export, snapshot  the same phases as a backup
 
 A node fills only new volumes, and the home changes in the commit that ends the last phase.  So an
 operation that fails leaves the slot on the data that it had.  The exception is `must_finish`.
@@ -76,19 +76,21 @@ from swarmd.volumes.stamps.switches import accept_saved, record_switch, with_sta
 
 #: The longest that one phase keeps a slot stopped.
 HOLD_LIMIT = HOUR
-#: The longest phase of a scheduled operation, and the longest start of a scratch service.
+#: The longest that one phase of a scheduled operation may take.
 _PHASE_TIMEOUT = 24 * HOUR
+#: The longest that a scratch service may take to start.
 _START_TIMEOUT = HOUR // 4
 #: The longest that a dump's command, which may hang, keeps the operations of other services waiting.
 _MAX_COMMAND_WAIT = HOUR // 60
-#: Longer than the leader takes to notice a silent host.  A later silence may be a reboot that mends it.
+#: How long a restore waits for a supposedly lost home to fall silent.  This is longer than the
+#: leader takes to notice a silent host.  A later silence may be a reboot that repairs the host.
 _MAX_SILENCE_WAIT = 15 * SECOND
 _MAX_RETRIES = 3
 replace = msgspec.structs.replace
 
 
 class _InterruptedError(PreconditionError):
-    """Something else has happened to the swarm, and another attempt may well succeed."""
+    """Another event in the swarm has interrupted the operation, and a new attempt may succeed."""
 
 
 def advance(view: View, now: Timestamp, leader: NodeID) -> list[Change]:
@@ -105,7 +107,7 @@ def advance(view: View, now: Timestamp, leader: NodeID) -> list[Change]:
             changes = retry_or_fail(draft.after, operation, str(error), now)
         except SwarmError as error:
             changes = failed(draft.after, operation, str(error), now)
-        except Exception as error:  # its bug must not hold up the others, nor keep its slot stopped
+        except Exception as error:  # a bug must not block other operations or this slot
             changes = fail_or_hold(draft.after, operation, f"on the leader: {log_bug(error)}", now)
         draft.add(change for change in changes if change != PutOperation(record=operation))
         draft.add(list(continue_drain(draft.after, operation.id, now)))
@@ -127,9 +129,15 @@ def fail_or_hold(view: View, operation: Operation, why: str, now: Timestamp) -> 
 
 
 def retry_or_fail(view: View, operation: Operation, why: str, now: Timestamp) -> list[Change]:
-    """Queue interrupted work of a schedule again, unless each attempt is an outage."""
-    is_spent = operation.retries >= _MAX_RETRIES or level_of(view.cluster) < OPERATION_RETRIES_LEVEL
-    if (operation.is_requested and not operation.is_save) or operation.has_stopped or is_spent:
+    """Queue an interrupted operation again, or fail it.
+
+    Only scheduled operations and saves are retried, and not once they have stopped the slot,
+    because each further attempt would be another outage.
+    """
+    cannot_retry = (
+        operation.retries >= _MAX_RETRIES or level_of(view.cluster) < OPERATION_RETRIES_LEVEL
+    )
+    if (operation.is_requested and not operation.is_save) or operation.has_stopped or cannot_retry:
         return fail_or_hold(view, operation, why, now)
     run = id_from("retry", operation.run, now)
     retry = queued(view, operation.action, operation.service, operation.slot, run, now)
@@ -179,7 +187,11 @@ def _advance_operation(
 
 
 def _is_moot(view: View, operation: Operation) -> bool:
-    """A routine check that `down` cuts short says nothing of the backups, so it raises no alarm."""
+    """Return whether this is a scheduled trial or prune whose service was removed, as by `down`.
+
+    Such an interruption says nothing about the backups, so the record is deleted and raises no
+    alarm.
+    """
     is_routine = operation.action in (Action.TRIAL, Action.PRUNE) and not operation.is_requested
     is_removed = bool(operation.service) and view.service_named(operation.service) is None
     return is_routine and is_removed and not operation.earlier_problem
@@ -207,7 +219,7 @@ def _begin(view: View, operation: Operation, leader: NodeID, now: Timestamp) -> 
 
 
 def _occupies_node(view: View, running: Operation, operation: Operation, now: Timestamp) -> bool:
-    """Whether the operation has to wait for one that is under way on one of its nodes."""
+    """Return whether the operation has to wait for one that is under way on one of its nodes."""
     # A client sets the pace of an archive, so no other service waits for one.
     # A mirror's copy is restored within a second, while clients wait.
     if running.has_archive or operation.reads_mirror or operation.stays_on_node:
@@ -223,7 +235,10 @@ def _occupies_node(view: View, running: Operation, operation: Operation, now: Ti
 
 
 def _excludes(view: View, running: Operation, operation: Operation, now: Timestamp) -> bool:
-    """A service and its repository run one operation at a time, and the swarm one prune."""
+    """Return whether a running operation keeps this one from beginning, on whichever node.
+
+    A service and its repository run one operation at a time, and the swarm runs one prune.
+    """
     if running.service != operation.service:
         return running.action is operation.action is Action.PRUNE
     if may_overtake(operation, running):
@@ -248,20 +263,23 @@ def _plan(view: View, operation: Operation, now: Timestamp) -> Operation:
 
 
 def _list_phases(operation: Operation) -> tuple[Phase, ...]:
-    loads = (Phase.LOADING, Phase.UNLOADING) if operation.reads_dump and operation.volumes else ()
-    copies = (Phase.STOPPING, Phase.OFFLINE)
-    rest = {
-        Action.MOVE: (*copies, Phase.SWITCHING),
-        Action.BACKUP: copies if operation.mode is Mode.STOPPED else (),
-        Action.RESTORE: (*loads, Phase.STOPPING, Phase.SWITCHING),
-        Action.TRIAL: (*loads, Phase.STARTING) if operation.starts_services else loads,
+    load_phases = (
+        (Phase.LOADING, Phase.UNLOADING) if operation.reads_dump and operation.volumes else ()
+    )
+    copy_phases = (Phase.STOPPING, Phase.OFFLINE)
+    later_phases = {
+        Action.MOVE: (*copy_phases, Phase.SWITCHING),
+        Action.BACKUP: copy_phases if operation.mode is Mode.STOPPED else (),
+        Action.RESTORE: (*load_phases, Phase.STOPPING, Phase.SWITCHING),
+        Action.TRIAL: (*load_phases, Phase.STARTING) if operation.starts_services else load_phases,
         Action.PRUNE: (),
-        Action.SNAPSHOT: copies if operation.mode is Mode.STOPPED else (),
+        Action.SNAPSHOT: copy_phases if operation.mode is Mode.STOPPED else (),
         Action.IMPORT: (Phase.STOPPING, Phase.SWITCHING),
-        Action.EXPORT: copies if operation.mode is Mode.STOPPED else (),
+        Action.EXPORT: copy_phases if operation.mode is Mode.STOPPED else (),
     }
+    phases = later_phases[operation.action]
     skipped = Phase.STOPPING if operation.is_unmounted else None
-    return (Phase.ONLINE, *(phase for phase in rest[operation.action] if phase is not skipped))
+    return (Phase.ONLINE, *(phase for phase in phases if phase is not skipped))
 
 
 def _check_preconditions(view: View, operation: Operation, now: Timestamp) -> None:
@@ -277,9 +295,7 @@ def _check_preconditions(view: View, operation: Operation, now: Timestamp) -> No
     for participant in filter(None, needed):
         if participant.status.state is NodeState.DOWN:
             raise _InterruptedError(f"{name_of(participant)} went down")
-    limit = (
-        HOLD_LIMIT if operation.holds_slot else None if operation.is_requested else _PHASE_TIMEOUT
-    )
+    limit = _choose_time_limit(operation)
     if limit and now - operation.since > limit:
         is_copy = operation.holds_slot and operation.action is Action.BACKUP
         advice = ": use --backup-command, or --backup-mode live" if is_copy else ""
@@ -288,6 +304,13 @@ def _check_preconditions(view: View, operation: Operation, now: Timestamp) -> No
         _check_slot(view, operation)
     elif node.role is not Role.MANAGER:
         raise _InterruptedError(f"{name_of(node)} is no longer a manager")
+
+
+def _choose_time_limit(operation: Operation) -> int | None:
+    """Return how many nanoseconds the current phase may take, or None if there is no limit."""
+    if operation.holds_slot:
+        return HOLD_LIMIT
+    return None if operation.is_requested else _PHASE_TIMEOUT
 
 
 def _check_home(view: View, operation: Operation) -> None:
@@ -320,7 +343,7 @@ def _check_slot(view: View, operation: Operation) -> None:
         raise _InterruptedError(
             f"another service shares the home of {operation.subject} now: try again"
         )
-    # Its next task would run while the operation waits for it to stop.
+    # The next task of a former sharer would run while the operation waits for it to stop.
     if any(view.service_named(name) for name in set(operation.sharers) - sharing):
         raise _InterruptedError(f"a service has left the home of {operation.subject}: try again")
     if operation.volumes and not operation.has_archive:
@@ -330,7 +353,7 @@ def _check_slot(view: View, operation: Operation) -> None:
 
 
 def _with_scratch_task(view: View, operation: Operation, now: Timestamp) -> Operation:
-    """The operation with the container of its scratch service, once that is healthy."""
+    """Return the operation with the container of its scratch service, once that is healthy."""
     service_id = scratch.scratch_id(operation)
     problem = ""
     if view.service(service_id) is None:
@@ -351,12 +374,14 @@ def _with_scratch_task(view: View, operation: Operation, now: Timestamp) -> Oper
 
 
 def _has_stopped(view: View, operation: Operation) -> bool:
-    """Whether what the phase waits for has ended: the scratch service, or the slot."""
+    """Return whether the tasks that the phase waits for have ended.
+
+    These are the scratch service's in the unloading phase, and otherwise the slot's.
+    """
     if operation.phase is Phase.UNLOADING:
-        return not any(
-            may_run(view, t) for t in view.tasks_of(scratch.scratch_id(operation)).values()
-        )
-    # By name, because a task may belong to a service that was removed and created again.
+        tasks = view.tasks_of(scratch.scratch_id(operation)).values()
+        return not any(may_run(view, task) for task in tasks)
+    # Tasks are matched by name, because their service may have been removed and created again.
     return not any(
         f"{view.spec_of(task).name}.{task.slot}.".startswith(operation.task_prefixes)
         and may_run(view, task)
@@ -406,9 +431,10 @@ def _enter_next_phase(view: View, operation: Operation, now: Timestamp) -> Itera
 
 
 def _needs_lease_end(operation: Operation, phase: Phase) -> bool:
-    """Whether the phase must not begin while a home that is down may still run the slot.
+    """Return whether the phase must not begin while a home that is down may still run the slot.
 
-    A backup is read meanwhile.  A mirror is read afterwards, when it has all that the home could send.
+    A backup is read while the lease runs out.  A mirror is read only afterwards, when it has all
+    that the home could send.
     """
     if phase is Phase.ONLINE:
         return operation.reads_mirror
@@ -453,16 +479,16 @@ def _stop_slot(
         old = max(placed, key=lambda task: task.created_at)
         yield PutTask(record=successor(view, service, old, now), reason=reason)
     elif not wanted and is_restored and slot <= view.scaled_spec(service).replicas:
-        # Its restart policy had given it up.
+        # The restart policy had given up on the slot, so it needs a new task.
         yield PutTask(record=new_task(view, service, now, slot=slot), reason=reason)
 
 
 def _find_stop_obstacle(view: View, operation: Operation, service: Service) -> str:
-    """Why the service cannot spare the slot's task now; empty if it can.
+    """Return why the service cannot spare the slot's task now, or "" if it can.
 
     Without `swarmd.min-running`, the last running task waits for others that are starting.
     """
-    if operation.sharers:  # all its tasks have this home, so waiting for others would not help
+    if operation.sharers:  # all tasks have this home, so waiting for others would not help
         return _describe_one_off(view, sharers(view, service, operation.slot))
     spec = view.scaled_spec(service)
     wanted = [task for task in view.tasks_of(service.id).values() if task.is_wanted]
@@ -477,7 +503,10 @@ def _find_stop_obstacle(view: View, operation: Operation, service: Service) -> s
 
 
 def _describe_one_off(view: View, services: Sequence[Service]) -> str:
-    """Name a running `swarmd run` command, if any: it may be a migration that nothing resumes."""
+    """Name a running `swarmd run` command, or return "" if there is none.
+
+    Such a command must not be stopped, because it may be a migration that nothing resumes.
+    """
     for service in services:
         if is_one_off(view.spec(service).labels) and any(
             task.desired_state is TaskState.RUNNING and may_run(view, task)

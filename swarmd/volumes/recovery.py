@@ -60,7 +60,7 @@ from swarmd.volumes.status import overdue
 class Disaster(Enum):
     """What happens to the hosts."""
 
-    #: or stays down, if it is down already
+    #: The slot's home goes down, or stays down if it is down already.
     HOME_DIES = auto()
     ALL_HOSTS_LOST = auto()
 
@@ -68,13 +68,13 @@ class Disaster(Enum):
 class Method(Enum):
     """What brings the data back."""
 
-    #: the leader does
+    #: The leader restores the slot by itself.
     FAILOVER = auto()
-    #: `swarmd volume restore --lost`
+    #: A user runs `swarmd volume restore --lost`.
     RESTORE = auto()
-    #: `swarmd restore --from`
+    #: A user runs `swarmd restore --from`.
     REBUILD = auto()
-    #: there is no copy
+    #: Nothing does, because there is no copy.
     NONE = auto()
 
 
@@ -83,10 +83,11 @@ class Recovery(NamedTuple):
 
     method: Method
     copy: Backup | None = None
-    #: of a fail-over: from the moment at which the home is marked down
+    #: how long a fail-over waits from the moment at which the home is marked down
     delay: int = 0
-    #: the span of writes that the copy lacks, and the most that the method accepts without a person
+    #: the span of writes that the copy lacks
     expected_loss: int = 0
+    #: the longest span of lost writes that the method accepts without asking a person
     max_loss: int = 0
     #: why the method may not bring the services back with all their data
     risk: str = ""
@@ -106,14 +107,14 @@ class Recovery(NamedTuple):
     is_after_restore: bool = False
     #: why a fail-over takes the backup, although the mirror is newer
     passed_over_mirror: str = ""
-    #: of a rebuild: why the last backup is not of the slot's present volumes
+    #: for a rebuild: why the last backup does not match the slot's current volumes
     outdated_backup: str = ""
-    #: of a rebuild: the constraints of the slot's services that the first new host does not meet
+    #: for a rebuild: the constraints of the slot's services that the first new host does not meet
     unmet_constraints: Sequence[str] = ()
 
 
 class _Slot(NamedTuple):
-    """The arguments that the functions on slots take after the view."""
+    """A slot with its home, in the order in which functions on slots take them after the view."""
 
     service: Service
     number: int
@@ -161,7 +162,7 @@ def _forecast_death(view: View, slot: _Slot, now: Timestamp) -> Recovery:
         return _forecast_restore(view, slot, now)._replace(obstacle=obstacle, is_after_restore=True)
     failure = _describe_copy_failure(view, slot, plan.backup)
     risk = failure or _describe_copy_limit(view, slot, plan.backup)
-    if is_down:  # while the home lives, that is an obstacle
+    if is_down:  # while the home is up, a lack of nodes is an obstacle instead
         risk = risk or _describe_lack_of_nodes(view, slot)
     return Recovery(
         Method.FAILOVER,
@@ -199,7 +200,11 @@ def _forecast_restore(view: View, slot: _Slot, now: Timestamp) -> Recovery:
 
 
 def _estimate_loss(view: View, slot: _Slot, copy: Backup, now: Timestamp) -> int:
-    """A round begins one interval after the last, and normally takes less than another."""
+    """Estimate the span of writes that the copy lacks, in nanoseconds.
+
+    For a mirror that is at least two intervals: a round begins one interval after the last, and
+    normally takes less than another.
+    """
     age = max(now - copy.at, 0)
     mirror = view.mirrors().get(slot.label)
     return max(age, 2 * mirror.interval) if copy.is_mirror and mirror else age
@@ -262,9 +267,9 @@ def _forecast_rebuild(view: View, slot: _Slot, now: Timestamp) -> Recovery:
     if backup is None:
         return Recovery(Method.NONE)
     age = max(now - backup.at, 0)
-    failure = next(_list_backup_failures(view, slot, backup), "") or _describe_state_failure(
-        view, slot
-    )
+    failure = next(_list_backup_failures(view, slot, backup), "")
+    if not failure:
+        failure = _describe_state_failure(view, slot)
     return Recovery(
         Method.REBUILD,
         backup,
@@ -279,7 +284,10 @@ def _forecast_rebuild(view: View, slot: _Slot, now: Timestamp) -> Recovery:
 
 
 def _list_unmet_constraints(view: View, slot: _Slot) -> list[str]:
-    """A rebuild begins on a manager without labels.  Its platform is taken to be the home's."""
+    """List the slot's constraints that the first host of a rebuild would not meet.
+
+    That host is a manager without labels.  Its platform is assumed to be the home's.
+    """
     platform = slot.home.description.platform if slot.home.description else Platform()
     new_host = Node(
         id=NO_NODE,
@@ -293,7 +301,7 @@ def _list_unmet_constraints(view: View, slot: _Slot) -> list[str]:
 
 
 def _describe_state_failure(view: View, slot: _Slot) -> str:
-    """A rebuild finds the services in the backup of the swarm's state."""
+    """Return why the backup of the swarm's state would not bring the service back, or ""."""
     operation = view.operations().get(operation_id("", 0, Action.BACKUP))
     state = last_good(view, operation) if operation else None
     if state is None or state.at < slot.service.meta.created_at:
@@ -302,7 +310,7 @@ def _describe_state_failure(view: View, slot: _Slot) -> str:
 
 
 def lacks_last_deployment(view: View, stack: str) -> bool:
-    """Whether a rebuild would bring the stack back as it was before its last change."""
+    """Return whether a rebuild would bring the stack back as it was before its last change."""
     operation = view.operations().get(operation_id("", 0, Action.BACKUP))
     state = last_good(view, operation) if operation else None
     revisions = view.stacks().get(stack, {}).values()
@@ -310,7 +318,10 @@ def lacks_last_deployment(view: View, stack: str) -> bool:
 
 
 def list_unsaved_images(view: View, service: Service) -> list[str]:
-    """The images that the user has to load after a rebuild.  Backups have only the builds of `up`."""
+    """Return the images that the user has to load after a rebuild.
+
+    Backups have only the builds of `up`.
+    """
     versions = (stored for stored, _ in locate_images(view, service))
     return sorted({name_image(stored) for stored in versions if not built_parts(stored.spec.image)})
 
@@ -319,7 +330,10 @@ def list_unsaved_images(view: View, service: Service) -> list[str]:
 
 
 def _list_backup_failures(view: View, slot: _Slot, backup: Backup) -> Iterator[str]:
-    """Refused keys are not among them, because a rebuild can be given new ones."""
+    """Yield the reasons why the backup may not restore the slot.
+
+    Refused keys are not among them, because a rebuild can be given new ones.
+    """
     failure = describe_repository_failure(view, slot.service.name)
     if failure and failure != KEYS_REFUSED:
         yield failure

@@ -1,7 +1,8 @@
 """Renews a node's leases without a session: by way of another manager, or before it stops.  Pure.
 
-Only the leader grants a renewal, in a commit.  `NodeStatus.renewed_at` has those that end later than
-the node's being down implies, so every later leader waits for them too.
+Only the leader grants a renewal, and it does so in a commit.  If the renewal makes the leases last
+longer than the node's being down implies, it is stored in `NodeStatus.renewed_at`, so that every
+later leader waits for it too.
 """
 
 from collections.abc import Sequence
@@ -21,14 +22,18 @@ from swarmd.store.entry import Change, PutNode, level_of
 from swarmd.store.view import View
 from swarmd.volumes.failover import find_fence, forecast, list_failover_slots
 
-#: What a planned stop adds to the leases.  A restart on an overloaded host has taken 25 seconds.
+#: The most that a planned stop adds to the leases.  A restart on an overloaded host has taken 25
+#: seconds.
 _MAX_EXTENSION = 60 * SECOND
 
 
 def grant_renewal(
     view: View, node: Node | None, request: LeaseRenewal, now: Timestamp
 ) -> tuple[int, Sequence[Change]]:
-    """Return the nanoseconds that the leases get on top, and the changes.  Raises PreconditionError."""
+    """Return the nanoseconds by which the leases are extended, and the changes to commit.
+
+    Raises PreconditionError if the renewal is refused.
+    """
     if node is None or node.status.has_left or level_of(view.cluster) < RENEWALS_LEVEL:
         raise PreconditionError("this node's leases are renewed only in a session")
     _check_homes(view, node, request.labels)
@@ -53,7 +58,10 @@ def _check_homes(view: View, node: Node, labels: Sequence[str]) -> None:
 
 
 def _compute_extension(view: View, node: Node, now: Timestamp) -> int:
-    """A node that does not return must not have taken more writes than a fail-over may lose."""
+    """Return the nanoseconds that a stopping node's leases may be extended by.
+
+    If the node does not return, it must not have taken more writes than a fail-over may lose.
+    """
     extension = _MAX_EXTENSION
     for service, slot, home in list_failover_slots(view):
         if home.id == node.id and (lease := find_fence(view, service, slot, home)):

@@ -38,14 +38,15 @@ from swarmd.wire.packed import pack, unpack
 
 #: The engine reads every directory to measure a volume.  After this time, sizes are left out.
 MEASURE_S: Seconds = 15.0
-#: The longest wait for one node, and for all of them.
+#: The longest wait for one node.
 _NODE_TIMEOUT_S: Seconds = MEASURE_S + 10
+#: The longest wait for all nodes together.
 _COLLECT_TIMEOUT_S: Seconds = 60.0
-#: The engine deletes each file before it answers.
+#: This is long because the engine deletes each file before it answers.
 _REMOVE_TIMEOUT_S: Seconds = 600.0
-#: The node reads each file in question.
+#: This is long because the node reads each file in question.
 _FOLDER_TIMEOUT_S: Seconds = 600.0
-#: `status` waits for the nodes' writers.
+#: This is short because `swarmd status` waits for the nodes' lists of writers.
 _WRITERS_TIMEOUT_S: Seconds = 3.0
 
 
@@ -83,7 +84,10 @@ class VolumeReports:
         }
 
     async def collect_snapshot_slots(self, view: View) -> dict[NodeID, Sequence[str]]:
-        """The slots with snapshots in the pool of each node that answers.  An older one names none."""
+        """Return the slots that have snapshots in the pool of each node that answers.
+
+        An older node is listed with no slots.
+        """
         identity = self._identity()
         found = dict[NodeID, Sequence[str]]()
 
@@ -154,7 +158,10 @@ class VolumeReports:
         return await LocalFolders(self._engine, self._files).inspect(name, query)
 
     async def release(self, node: Node, name: str) -> None:
-        """Remove the containers of ended tasks that have a node's volume.  An older node keeps them."""
+        """Remove the containers of ended tasks that mount a node's volume.
+
+        An older node keeps them.
+        """
         identity = self._identity()
         if node.id == identity.node_id:
             await self._release_local_volume(name)

@@ -1,4 +1,4 @@
-"""Where backups are, and which password opens them.  Pure.
+"""Locates the backups, and derives the passwords that open them.  Pure.
 
 Below the swarm's location, `swarm` is the repository of its state, and `services/NAME` that of a
 service.  A service's password is derived from the swarm's, so a worker can read only what it runs.
@@ -24,14 +24,16 @@ from swarmd.store.find import find_newest
 from swarmd.store.view import View
 from swarmd.volumes.ancestry import MODE_TAG, read_mark
 
-#: No service has this name, so the password that a node gets for it opens nothing.
+#: The name of the repository that a node probes.  No service has this name, so the password that
+#: the node gets for it opens nothing.
 PROBE = ".probe"
 #: The tag of a dump that has a second snapshot.
 WITH_FILES_TAG = "with-files"
 #: The tag of a live backup that has read a snapshot of its volumes.
 SNAPSHOT_TAG = "snapshot"
-#: Tags of a dump's second snapshot: the id of its dump, and each of its volumes.
+#: The prefix of the tag that names the dump to which a second snapshot belongs.
 _DUMP_TAG = "dump="
+#: The prefix of the tags that name the volumes in a dump's second snapshot.
 _VOLUME_TAG = "volume="
 #: The `host` of the snapshots of the swarm's state.
 _STATE_HOST = "swarm"
@@ -79,12 +81,12 @@ class ArtifactBackups(Protocol):
 
 
 def state_repository(location: str, credentials: Mapping[str, str]) -> Repository:
-    """The repository of the swarm's own state."""
+    """Return the repository of the swarm's own state."""
     return Repository(location=f"{location}/swarm", environment=credentials)
 
 
 def credentials_in(view: View, crypto: Crypto, secret_name: str) -> dict[str, str]:
-    """The credentials in a secret of the swarm.  Raises SwarmError."""
+    """Return the credentials in a secret of the swarm.  Raises SwarmError."""
     if not secret_name:
         raise InvalidArgumentError("backups need a password: name its secret with --backup-secret")
     secret = find_newest(view, Kind.SECRET, secret_name)
@@ -96,31 +98,31 @@ def credentials_in(view: View, crypto: Crypto, secret_name: str) -> dict[str, st
 
 
 def location_of(view: View) -> str:
-    """Where the swarm keeps its backups; empty if it keeps none."""
+    """Return where the swarm keeps its backups, or "" if it keeps none."""
     return (view.cluster and value(view.cluster.spec.labels, BACKUP_TO)) or ""
 
 
 def last_good(view: View, operation: Operation) -> Backup | None:
-    """The last good backup that a backup's record names, unless the swarm has another location now."""
+    """Return the last good backup in a backup's record, unless the swarm's location has changed."""
     backup = operation.backup
     return backup if backup and backup.location == location_of(view) else None
 
 
 def is_damaged(view: View, service: str, slot: int) -> bool:
-    """Whether a check has found damage in the slot's repository, and none has passed since."""
+    """Return whether a check has found damage in the slot's repository, and none has passed since."""
     prune = view.operations().get(operation_id(service, slot, Action.PRUNE))
     return prune is not None and prune.has_found_damage and prune.phase is not Phase.DONE
 
 
 def find_twin_time(view: View) -> Timestamp:
-    """When another swarm was last seen to write to the swarm's location; 0 if none was."""
+    """Return when another swarm was last seen to write to the swarm's location, or 0 if none was."""
     operation = view.operations().get(operation_id("", 0, Action.BACKUP))
     state = last_good(view, operation) if operation else None
     return state.twin_at if state else 0
 
 
 def has_only_manual_backups(view: View, service: str, slot: int) -> bool:
-    """Whether a slot has a backup in the swarm's repository, and its service no schedule."""
+    """Return whether a slot has a backup in the swarm's repository, and its service no schedule."""
     record = view.service_named(service) if service else None
     last = view.operations().get(operation_id(service, slot, Action.BACKUP))
     if record is None or last is None or view.spec(record).labels.get(BACKUP):
@@ -129,37 +131,40 @@ def has_only_manual_backups(view: View, service: str, slot: int) -> bool:
 
 
 def find_secret_name(view: View) -> str:
-    """The secret with the credentials of the swarm's location; empty if none is named."""
+    """Return the name of the secret with the credentials for backups, or "" if none is set."""
     return view.cluster.spec.labels.get(BACKUP_SECRET, "") if view.cluster else ""
 
 
 def find_credentials(view: View, crypto: Crypto) -> dict[str, str]:
-    """The password and the keys of the swarm's location.  Raises SwarmError."""
+    """Return the password and the keys of the swarm's location.  Raises SwarmError."""
     if not location_of(view):
         raise PreconditionError(NO_REPOSITORY)
     return credentials_in(view, crypto, find_secret_name(view))
 
 
 def find_credentials_time(view: View) -> Timestamp:
-    """When the secret with those was made; 0 if there is none."""
+    """Return when the secret with the credentials was created, or 0 if there is none."""
     secret = find_newest(view, Kind.SECRET, find_secret_name(view))
     return secret.meta.created_at if secret else 0
 
 
 def find_access(view: View) -> str:
-    """A text that changes with the swarm's location for backups, and with its credentials."""
+    """Return a string that changes whenever the location of backups or its credentials change."""
     secret = find_newest(view, Kind.SECRET, find_secret_name(view))
     return f"{location_of(view)} {secret.id if secret else ''}"
 
 
 def find_repository_failures(view: View) -> Mapping[str, str]:
-    """Why the leader cannot open repositories, by service.  The swarm's state has the empty name."""
+    """Return why the leader cannot open repositories, by service.
+
+    The key "" is the swarm's state.
+    """
     failures = view.cluster.repository_failures if view.cluster else None
     return failures.problems if failures and failures.access == find_access(view) else {}
 
 
 def describe_repository_failure(view: View, service: str = "") -> str:
-    """Why the service's backups, or all, cannot be read now; empty if no probe has failed."""
+    """Return why the service's backups, or all backups, cannot be read, or "" if no probe failed."""
     failures = find_repository_failures(view)
     if problem := failures.get(""):
         is_refused = is_key_refusal(location_of(view), problem)
@@ -168,14 +173,18 @@ def describe_repository_failure(view: View, service: str = "") -> str:
 
 
 def repository_of(view: View, crypto: Crypto, service: str) -> Repository:
-    """The repository of a service; of the swarm's state if that is empty.  Raises SwarmError."""
+    """Return the repository of a service, or of the swarm's state if `service` is empty.
+
+    Raises SwarmError.
+    """
     return make_repository(location_of(view), find_credentials(view, crypto), service)
 
 
 def make_repository(location: str, credentials: Mapping[str, str], service: str) -> Repository:
-    """As `repository_of`, at any location."""
+    """Build the repository of a service at any location, as `repository_of` does at the swarm's."""
     state = state_repository(location, credentials)
-    # Otherwise a host without the mount would fill its own disk with backups that nobody finds.
+    # The landmark must exist.  Without that check, a host that lacks the mount would fill its own
+    # disk with backups that nobody finds.
     landmark = f"{state.location}/config" if location.startswith("/") else ""
     if not service:
         return Repository(location=state.location, environment=credentials, landmark=landmark)
@@ -188,19 +197,22 @@ def make_repository(location: str, credentials: Mapping[str, str], service: str)
 
 
 def host_of(service: str, slot: int) -> str:
-    """What restic calls the host of a snapshot: the slot, wherever it ran."""
+    """Return the host name under which restic stores a slot's snapshots, wherever the slot ran."""
     return f"{service}.{slot}" if service else _STATE_HOST
 
 
 def tags_of(mode: Mode, stack: str, disk_bytes: int) -> list[str]:
-    """The tags of a new snapshot.  restic's own size counts the holes of sparse files."""
+    """Return the tags of a new snapshot.
+
+    The size on disk is among them, because restic's own size counts the holes of sparse files.
+    """
     is_plain = re.fullmatch(r"[\w.-]+", stack, re.ASCII)
     disk = [f"disk={disk_bytes}"] if disk_bytes else []
     return [f"{MODE_TAG}{mode}", *disk, *([f"stack={stack}"] if is_plain else [])]
 
 
 def backups_among(snapshots: Sequence[Snapshot], service: str) -> Iterator[Backup]:
-    """The complete backups that swarmd has made among a repository's snapshots."""
+    """Yield the complete backups that swarmd has made among a repository's snapshots."""
     files = index_files_by_dump(snapshots)
     for snapshot in snapshots:
         if WITH_FILES_TAG in snapshot.tags and snapshot.id not in files:
@@ -209,9 +221,9 @@ def backups_among(snapshots: Sequence[Snapshot], service: str) -> Iterator[Backu
         slot = int(number[1]) if number else 0
         mode = next((mode for mode in Mode if f"{MODE_TAG}{mode}" in snapshot.tags), None)
         if mode and snapshot.host == host_of(service, slot) and SNAPSHOT_ID.fullmatch(snapshot.id):
-            size = _read_size(snapshot) + (
-                _read_size(files[snapshot.id]) if snapshot.id in files else 0
-            )
+            size = _read_size(snapshot)
+            if snapshot.id in files:
+                size += _read_size(files[snapshot.id])
             yield Backup(
                 id=snapshot.id,
                 mode=mode,
@@ -224,15 +236,22 @@ def backups_among(snapshots: Sequence[Snapshot], service: str) -> Iterator[Backu
 
 
 def list_backups_until(snapshots: Sequence[Snapshot], service: str, last_id: str) -> list[Backup]:
-    """The backups of a service's first slot up to `last_id`.  Later ones may be of other data."""
+    """Return the backups of a service's first slot up to `last_id`.
+
+    Later ones may be of other data.
+    """
     backups = [backup for backup in backups_among(snapshots, service) if backup.slot == 1]
     ids = [backup.id for backup in backups]
     return backups[: ids.index(last_id) + 1] if last_id in ids else []
 
 
 def _read_size(snapshot: Snapshot) -> int:
-    disk = (int(tag[5:]) for tag in snapshot.tags if re.fullmatch("disk=[0-9]{1,18}", tag))
-    return next(disk, snapshot.size_bytes)
+    sizes = (
+        int(tag.removeprefix("disk="))
+        for tag in snapshot.tags
+        if re.fullmatch("disk=[0-9]{1,18}", tag)
+    )
+    return next(sizes, snapshot.size_bytes)
 
 
 def _read_tags(snapshot: Snapshot, prefix: str) -> list[str]:
@@ -240,36 +259,45 @@ def _read_tags(snapshot: Snapshot, prefix: str) -> list[str]:
 
 
 def make_files_host(host: str) -> str:
-    """The restic host of the files beside a dump.  It differs, so retention counts only dumps."""
+    """Return the restic host name of the files beside a dump.
+
+    It differs from the dump's, so that the retention policy counts only dumps.
+    """
     return f"{host}-files"
 
 
 def make_files_tags(dump_id: str, volumes: Sequence[str], disk_bytes: int) -> list[str]:
-    """The tags of the files beside a dump."""
+    """Return the tags of the files beside a dump."""
     return [_DUMP_TAG + dump_id, f"disk={disk_bytes}", *(_VOLUME_TAG + name for name in volumes)]
 
 
 def list_saved_volumes(files: Snapshot | None) -> list[str]:
-    """The volumes that were saved beside a dump."""
+    """Return the volumes that were saved beside a dump."""
     return _read_tags(files, _VOLUME_TAG) if files else []
 
 
 def index_files_by_dump(snapshots: Sequence[Snapshot]) -> dict[str, Snapshot]:
-    """The snapshots of files that belong to a dump, by the id of that dump."""
+    """Return the snapshots of files that belong to a dump, by the id of that dump."""
     return {
         dump_id: snapshot for snapshot in snapshots for dump_id in _read_tags(snapshot, _DUMP_TAG)
     }
 
 
 def find_files(snapshots: Sequence[Snapshot], backup: Backup) -> Snapshot | None:
-    """The snapshot with a backup's volumes: its own, or the one beside a dump that has some."""
+    """Return the snapshot with a backup's volumes: its own, or the one beside a dump that has some."""
     if backup.mode is Mode.DUMP:
         return index_files_by_dump(snapshots).get(backup.id)
     return next(snapshot for snapshot in snapshots if snapshot.id == backup.id)
 
 
 def find_fragments(snapshots: Sequence[Snapshot], host: str) -> list[str]:
-    """The ids of a slot's dumps whose files are missing, and of its files whose dump is gone."""
-    files = index_files_by_dump([s for s in snapshots if s.host == make_files_host(host)])
-    dumps = {s.id for s in snapshots if s.host == host and WITH_FILES_TAG in s.tags}
+    """Return the ids of a slot's dumps whose files are missing, and of its files whose dump is gone."""
+    files = index_files_by_dump(
+        [snapshot for snapshot in snapshots if snapshot.host == make_files_host(host)]
+    )
+    dumps = {
+        snapshot.id
+        for snapshot in snapshots
+        if snapshot.host == host and WITH_FILES_TAG in snapshot.tags
+    }
     return sorted([*(dumps - files.keys()), *(files[key].id for key in files.keys() - dumps)])

@@ -35,31 +35,35 @@ from swarmd.volumes.repository import (
 
 log = logging.getLogger(__name__)
 
-#: These two leave time for a probe in the minute within which a failure is known.
+#: The time between two rounds of probes.  With the next delay, it leaves time for a probe within
+#: the minute in which a failure must become known.
 _INTERVAL_S: Seconds = 30.0
+#: The time after which a new failure is probed again, before it is stored.
 _CONFIRMATION_DELAY_S: Seconds = 15.0
-#: As long as a backup waits, so that a slow storage is not taken for a lost one.
+#: A probe waits as long as a backup does, so that slow storage is not mistaken for lost storage.
 _PROBE_TIMEOUT_S: Seconds = 30.0
-#: restic spends up to half a CPU second on a password, and a twentieth of that on a probe without.
+#: How often a probe also tries the password.  restic spends up to half a CPU second on that, and a
+#: twentieth as much on a probe without it.
 _PASSWORD_INTERVAL_S: Seconds = 600.0
-#: So the cost does not grow with the swarm.
+#: A round probes only a few services, so that its cost does not grow with the swarm.
 _SERVICES_PER_ROUND = 3
 _MAX_PROBLEM_CHARS = 600
-#: In place of a service's name.
+#: This stands for the swarm's state where a service's name is expected.
 _STATE = ""
 
 
 class RepositoryWatch:
-    """Runs during one leadership term."""
+    """Probes the backup repositories during one leadership term."""
 
     def __init__(self, store: Store, ports: Ports) -> None:
         self._store = store
         self._ports = ports
         self._clock = asyncio.get_running_loop().time
-        #: by service
+        #: when each service's repository was last probed
         self._probed_at: dict[str, Seconds] = {}
-        #: the `find_access` whose password has opened the state's repository, and when to try it again
+        #: the value of `find_access` with which the password last opened the state's repository
         self._opened_access = ""
+        #: when the password is tried again
         self._password_due_at: Seconds = -math.inf
 
     async def run(self) -> None:
@@ -79,7 +83,7 @@ class RepositoryWatch:
         if level_of(view.cluster) < REPOSITORY_PROBES_LEVEL:
             return
         used = _list_used_repositories(view)
-        answers = await self._ask(view, used) if used else {}
+        answers = await self._probe_and_confirm(view, used) if used else {}
         if not _record_answers(self._store.glance(), find_access(view), answers):
             return
         write = Write(
@@ -92,8 +96,11 @@ class RepositoryWatch:
         except SwarmError as error:  # the next round finds the same
             log.info("could not store the state of the repositories", extra={"reason": str(error)})
 
-    async def _ask(self, view: View, used: set[str]) -> dict[str, str]:
-        """Return the problem of each repository that was probed, if any.  A new one must recur."""
+    async def _probe_and_confirm(self, view: View, used: set[str]) -> dict[str, str]:
+        """Probe some repositories, and return the problem of each, or "" for one that works.
+
+        A new problem counts only if a second probe fails too.
+        """
         known = find_repository_failures(view)
         services = self._choose_services(used - {_STATE}, known)
         began = self._clock()
@@ -105,20 +112,27 @@ class RepositoryWatch:
         return {name: problem for name, problem in second.items() if not problem or first.get(name)}
 
     def _choose_services(self, services: set[str], known: Mapping[str, str]) -> list[str]:
-        """Those that have waited longest.  The failed ones have a queue of their own, to clear soon."""
+        """Choose the services that have waited longest for a probe.
+
+        The failed ones have a queue of their own, so that their recovery is noticed soon.
+        """
         self._probed_at = {name: self._probed_at.get(name, -math.inf) for name in sorted(services)}
         failed = [name for name in self._probed_at if name in known]
-        sound = [name for name in self._probed_at if name not in known]
+        healthy = [name for name in self._probed_at if name not in known]
         chosen = [
             name
-            for queue in (failed, sound)
+            for queue in (failed, healthy)
             for name in heapq.nsmallest(_SERVICES_PER_ROUND, queue, key=self._probed_at.__getitem__)
         ]
         self._probed_at.update(dict.fromkeys(chosen, self._clock()))
         return chosen
 
     async def _probe_all(self, view: View, services: Sequence[str]) -> dict[str, str]:
-        """While the state's repository fails, the failure of a service's says nothing about that one."""
+        """Probe the state's repository and those of the services, and return their problems by name.
+
+        If the state's repository fails, only that is reported, because the failure of a service's
+        repository then says nothing about that repository.
+        """
         if problem := await self._probe_state(view):
             return {_STATE: problem}
         answers = {_STATE: ""}
@@ -150,7 +164,10 @@ class RepositoryWatch:
 
 
 def _list_used_repositories(view: View) -> set[str]:
-    """The services that have a backup at the swarm's location; and the state, once anything has."""
+    """Return the services that have a backup at the current location.
+
+    `_STATE` is among them as soon as any backup exists there.
+    """
     used = {
         operation.service
         for operation in view.operations().values()
@@ -162,7 +179,7 @@ def _list_used_repositories(view: View) -> set[str]:
 
 
 def _record_answers(view: View, access: str, answers: Mapping[str, str]) -> Sequence[Change]:
-    """Return the change that stores what probes with this `access` have found, if that is news."""
+    """Return the change that stores what probes with this `access` have found, if anything is new."""
     if view.cluster is None or access != find_access(view):
         return ()
     location = location_of(view)

@@ -103,7 +103,10 @@ def queued(
 
 
 def _add_check(prune: Operation, last: Operation | None) -> Operation:
-    """A prune reads the next part of its repository.  After a failure, it reads the same again."""
+    """Return the prune with the part of its repository that it is to check.
+
+    That is the next part, or the same one again if the last prune did not finish.
+    """
     replace = msgspec.structs.replace
     if last and last.check_part and last.phase is not Phase.DONE:
         return replace(prune, check_part=last.check_part, has_found_damage=last.has_found_damage)
@@ -111,7 +114,7 @@ def _add_check(prune: Operation, last: Operation | None) -> Operation:
 
 
 def requested(view: View, request: Request, run: str, now: Timestamp) -> Operation:
-    """Validate a request and return its operation.  Raises SwarmError with the remedy."""
+    """Validate a request, and return its operation.  Raises SwarmError, which says what to do."""
     if request.action in (Action.IMPORT, Action.EXPORT):
         return _request_archive(view, request, run, now)
     if request.action is Action.SNAPSHOT:
@@ -157,7 +160,7 @@ def _check_no_conflict(view: View, operation: Operation) -> None:
 
 
 def _request_archive(view: View, request: Request, run: str, now: Timestamp) -> Operation:
-    """Create an import or export, with its node and volume, which the access check needs."""
+    """Create an import or export.  Its node and volume are chosen now, for the access check."""
     is_export = request.action is Action.EXPORT
     if request.backup or request.mode is Mode.DUMP:
         raise InvalidArgumentError(f"an {request.action} takes no backup and no dump: leave it out")
@@ -209,7 +212,7 @@ def _plan_archive(view: View, operation: Operation) -> Operation:
 
 
 def _is_pooled(view: View, operation: Operation, service: Service) -> bool:
-    """Whether the operation's new volumes belong in the pool."""
+    """Return whether the operation's new volumes belong in the pool."""
     replaces_data = operation.action in (Action.MOVE, Action.RESTORE, Action.IMPORT)
     return replaces_data and mirror_interval(view.spec(service).labels) is not None
 
@@ -227,7 +230,7 @@ class WaitError(PreconditionError):
 
 
 class HomeServingError(WaitError):
-    """The slot still serves clients at a home that was called lost, or has only just gone silent."""
+    """A supposedly lost home still serves the slot's clients, or has only just gone silent."""
 
 
 def planned(view: View, operation: Operation) -> Operation:
@@ -245,9 +248,9 @@ def planned(view: View, operation: Operation) -> Operation:
     home = _find_home(view, operation, service)
     node = _choose_node(view, operation, service, home)
     mode = backup_mode(view, service) if operation.action is Action.BACKUP else operation.mode
-    running = [t for t in tasks_in(view, service, slot) if t.is_wanted and t.is_running]
+    running = [task for task in tasks_in(view, service, slot) if task.is_wanted and task.is_running]
     if mode is Mode.DUMP and operation.is_save and not running:
-        mode = Mode.STOPPED  # the release may be what gets it to run
+        mode = Mode.STOPPED  # the release may be the fix that lets the task run
     operation = msgspec.structs.replace(
         operation,
         source=home.id if home else NO_NODE,
@@ -315,9 +318,13 @@ def _use_snapshots(view: View, operation: Operation, service: Service) -> Operat
 
 
 def _has_just_entered_pool(view: View, backup: Operation) -> bool:
-    """Whether a move or a restore, such as a fail-over, has put all these volumes into the pool."""
-    ids = (operation_id(backup.service, backup.slot, a) for a in (Action.MOVE, Action.RESTORE))
-    done = [op for op in map(view.operations().get, ids) if op and op.phase is Phase.DONE]
+    """Return whether a move or a restore, such as a fail-over, has put all these volumes into the pool."""
+    ids = (
+        operation_id(backup.service, backup.slot, action)
+        for action in (Action.MOVE, Action.RESTORE)
+    )
+    latest = filter(None, map(view.operations().get, ids))
+    done = [operation for operation in latest if operation.phase is Phase.DONE]
     last = max(done, key=lambda operation: operation.since, default=None)
     if last is None or not last.is_pooled or last.node_id != backup.source:
         return False
@@ -326,7 +333,7 @@ def _has_just_entered_pool(view: View, backup: Operation) -> bool:
 
 
 def describe_outdated_node(view: View, operation: Operation, node: Node) -> str:
-    """Why the node would leave out the volumes beside a dump; empty if it would not."""
+    """Return why the node is too old to handle the volumes beside a dump, or "" if it is not."""
     service = view.service_named(operation.service)
     if service is None or node.feature_level >= DUMP_FILES_LEVEL:
         return ""
@@ -342,13 +349,13 @@ def describe_outdated_node(view: View, operation: Operation, node: Node) -> str:
 
 
 def sharer_names(view: View, service: Service, slot: int) -> tuple[str, ...]:
-    """The names of all services that share the slot's home; empty if it is not shared."""
+    """Return the names of all services that share the slot's home, or () if it is not shared."""
     is_shared = view.spec(service).labels.get(SHARED_HOME)
     return tuple(member.name for member in sharers(view, service, slot)) if is_shared else ()
 
 
 def backup_mode(view: View, service: Service) -> Mode:
-    """How the service is backed up."""
+    """Return the mode in which the service is backed up."""
     labels = view.spec(service).labels
     return Mode.DUMP if value(labels, BACKUP_COMMAND) else Mode(value(labels, BACKUP_MODE))
 
@@ -360,9 +367,11 @@ def _find_home(view: View, operation: Operation, service: Service) -> Node | Non
     if len(homes) > 1:
         names = " and ".join(map(name_of, homes))
         cost = "what only the others have stays behind"
-        raise PreconditionError(f"{subject} has its home on {names}").with_steps(
-            *(advise_choosing(view, subject, n, f"keep only {name_of(n)}", cost) for n in homes)
+        steps = (
+            advise_choosing(view, subject, node, f"keep only {name_of(node)}", cost)
+            for node in homes
         )
+        raise PreconditionError(f"{subject} has its home on {names}").with_steps(*steps)
     if operation.action is Action.RESTORE:
         if operation.is_for_lost_home and homes:
             _check_lost(view, operation, service, homes[0])
@@ -387,13 +396,13 @@ def _check_present(home: Node, subject: str) -> None:
 
 
 def _check_lost(view: View, restore: Operation, service: Service, home: Node) -> None:
-    """Raise if the home that the restore takes for lost is back, or still serves traffic."""
+    """Raise if the home that the restore assumes to be lost is back, or still serves traffic."""
     name = name_of(home)
     subject = restore.subject
     if not is_lost(view, home, restore.service, restore.slot):
         raise PreconditionError(f"{name} is back with the data of {subject}")
     if find_confirmed_fence(view, home_label(restore.service, restore.slot), home):
-        return  # the restore waits until that has cut the slot off
+        return  # the restore waits until the fence has cut the slot off
     # In a rebuilt swarm, a new host may answer at the old one's address.
     if is_home_serving(view, service, restore.slot) and not is_down_since_restore(view, home):
         raise HomeServingError(
@@ -418,9 +427,10 @@ def _choose_node(view: View, operation: Operation, service: Service, home: Node 
         )
     if node is home and is_move and not node.pool:
         raise PreconditionError(f"{subject} is on {name_of(node)} already")
-    if reason := absence(node) or (
-        "" if node is home else refusal(view, service, operation.slot, node)
-    ):
+    reason = absence(node)
+    if not reason and node is not home:
+        reason = refusal(view, service, operation.slot, node)
+    if reason:
         raise PreconditionError(f"{subject} cannot run on {name_of(node)}, which {reason}")
     return node
 
@@ -434,7 +444,10 @@ def _advise_on_lack_of_nodes(view: View, service: Service, home: Node | None) ->
 
 
 def volumes_for(view: View, operation: Operation, service: Service) -> tuple[SlotVolume, ...]:
-    """The volumes that an operation with its nodes works on.  Raises PreconditionError."""
+    """Return the volumes that an operation works on, once its nodes are chosen.
+
+    Raises PreconditionError.
+    """
     action = operation.action
     slot = operation.slot
     labels = view.spec(service).labels

@@ -1,7 +1,8 @@
-"""The Archive port: restic.
+"""Implements the Archive port by running restic.
 
-A snapshot of volumes has the directories `NAME/_data`; any other has the one file `dump`.  A dump
-passes from the engine to restic through `swarmd pipe`, and never through the daemon.
+A snapshot of volumes has the directories `NAME/_data`, and any other snapshot has the single file
+`dump`.  A dump passes from the engine to restic through `swarmd pipe`, and never through the
+daemon.
 
 `restic unlock` removes a lock at once if it has this host's name and its process is absent here.
 But twins and clones share their names.  So a restic that takes or removes locks runs under a host
@@ -51,36 +52,37 @@ from swarmd.ports.volumes import Command, Content, Progress, Repository, Snapsho
 
 log = logging.getLogger(__name__)
 
-#: The first that can leave attributes out of a restore.
-_OLDEST = (0, 18, 0)
-_INCOMPLETE = 3
-_MISSING = 10
-_LOCKED = 11
-_WRONG_PASSWORD = 12
-#: restic itself tries an unreachable repository for a quarter of an hour.
+#: The first version of restic that can leave extended attributes out of a restore.
+_MIN_VERSION = (0, 18, 0)
+_EXIT_INCOMPLETE = 3
+_EXIT_MISSING = 10
+_EXIT_LOCKED = 11
+_EXIT_WRONG_PASSWORD = 12
+#: The timeout for opening a repository.  restic itself would retry an unreachable one for a quarter
+#: of an hour.
 OPEN_S: Seconds = 30.0
-_LIST_S: Seconds = 120.0
-#: restic takes any lock for stale that was not renewed for so long.
+_LIST_TIMEOUT_S: Seconds = 120.0
+#: restic considers a lock stale if it has not been renewed for this long.
 _LOCK_LIFETIME = timedelta(minutes=30)
 _DUMP = "dump"
 _NO_PASSWORD = "an empty password is not allowed"  # noqa: S105  a message
 _CHUNK_BYTES = 256 << 10
 #: The host labels its files itself, and refuses to remove a label.
-_OWN_LABELS = "--exclude-xattr=security.selinux"
+_EXCLUDE_SELINUX_LABELS = "--exclude-xattr=security.selinux"
 _SSH = "--option=sftp.args=-oBatchMode=yes -oServerAliveInterval=15"
-#: Not the lowest, since a check holds the repository's lock.
+#: This is not the lowest priority, because a check holds the repository's lock.
 _LOW_PRIORITY = ("nice", "-n10", "ionice", "--ignore", "-c2", "-n7")
 _DAMAGE = re.compile(r"(?:pack|index|tree|blob|snapshot) <?\S*[0-9a-f]{8}.*|.*LoadIndex.*")
 _SKIPPED_VOLUME = re.compile(r"([^ /]+)/_data .*, skipping")
 _ADVICE = {
-    _MISSING: "there is no repository at {}: check the location, and that it is mounted",
-    _LOCKED: "another restic has locked {}: try again later. A stale lock clears after 30 minutes",
-    _WRONG_PASSWORD: "the password does not open {}: use the one that it was created with",
+    _EXIT_MISSING: "there is no repository at {}: check the location, and that it is mounted",
+    _EXIT_LOCKED: "another restic has locked {}: try again later. A stale lock clears after 30 minutes",
+    _EXIT_WRONG_PASSWORD: "the password does not open {}: use the one that it was created with",
 }
 
 
 class _Message(msgspec.Struct):
-    """A line of restic's JSON; each command has some of the fields."""
+    """A line of restic's JSON output.  Each command sets only some of the fields."""
 
     bytes_done: int = 0
     bytes_restored: int = 0
@@ -91,7 +93,9 @@ class _Message(msgspec.Struct):
     error: "_Message | None" = None
 
 
-class _Listed(msgspec.Struct):
+class _ListedSnapshot(msgspec.Struct):
+    """An entry in the output of `restic snapshots --json`."""
+
     id: str
     time: datetime
     hostname: str = ""
@@ -106,10 +110,10 @@ class _Lock(msgspec.Struct):
 
 
 class _ReadErrors(deque[str]):
-    """The errors of a backup.  A file that vanishes from a live volume is none."""
+    """Collects the errors of a backup.  A file that vanishes from a live volume is not an error."""
 
     has_unreadable = False
-    #: a volume that restic has left out.  Version 0.18 still exits with 0
+    #: a volume that restic has left out, for which version 0.18 still exits with 0
     skipped = ""
 
     def append(self, line: str) -> None:
@@ -128,39 +132,42 @@ class Restic:
             ("--cache-dir", cache_dir, "--cleanup-cache") if cache_dir else ("--no-cache",)
         )
         self._engine = engine
-        self._is_recent = False
+        self._has_supported_version = False
 
     async def open(self, repository: Repository, *, creates: bool) -> None:
         """See `Archive`."""
-        ended = await self._quick(repository, OPEN_S, "cat", "config")
-        if ended.status == _MISSING and creates:
-            ended = await self._quick(repository, OPEN_S, "init")
-        elif ended.status == _LOCKED:
+        ended = await self._run_with_timeout(repository, OPEN_S, "cat", "config")
+        if ended.status == _EXIT_MISSING and creates:
+            ended = await self._run_with_timeout(repository, OPEN_S, "init")
+        elif ended.status == _EXIT_LOCKED:
             await self._remove_stale_locks(repository)
-            ended = await self._quick(repository, OPEN_S, "cat", "config")
-        _check(repository, ended)
+            ended = await self._run_with_timeout(repository, OPEN_S, "cat", "config")
+        _raise_on_failure(repository, ended)
 
     async def probe(self, repository: Repository, *, tries_password: bool) -> None:
         """See `Archive`.  restic looks for the repository before it notices that it has no password."""
         environment = dict(repository.environment)
         if not tries_password:
             del environment[PASSWORD]
-        # Without the landmark: on a mount that hangs, each look at that would hold a thread for good.
+        # The landmark is left out, because each check of it on a hung mount would block a thread
+        # forever.
         probed = Repository(location=repository.location, environment=environment)
-        ended = await self._quick(probed, OPEN_S, "cat", "config", "--no-lock")
+        ended = await self._run_with_timeout(probed, OPEN_S, "cat", "config", "--no-lock")
         if tries_password or not any(_NO_PASSWORD in line for line in ended.errors):
-            _check(repository, ended)
+            _raise_on_failure(repository, ended)
 
     async def snapshots(
         self, repository: Repository, *, skips_unreadable: bool = False
     ) -> Sequence[Snapshot]:
         """See `Archive`."""
         lines: list[bytes] = []
-        words = ("snapshots", "--json", "--no-lock")
-        ended = await self._quick(repository, _LIST_S, *words, stdout=lines.append)
-        if ended.status == _MISSING:
+        args = ("snapshots", "--json", "--no-lock")
+        ended = await self._run_with_timeout(
+            repository, _LIST_TIMEOUT_S, *args, stdout=lines.append
+        )
+        if ended.status == _EXIT_MISSING:
             return []
-        _check(repository, ended)
+        _raise_on_failure(repository, ended)
         try:
             _check_listing(repository, ended.errors)
         except UnreadableSnapshotError as error:
@@ -168,10 +175,10 @@ class Restic:
                 raise
             log.warning("a list of backups is incomplete", extra={"reason": str(error)})
         try:
-            listed = msgspec.json.decode(b"".join(lines), type=list[_Listed])
+            listed = msgspec.json.decode(b"".join(lines), type=list[_ListedSnapshot])
         except msgspec.DecodeError as error:
             raise ProgramError(f"restic's list of snapshots cannot be read: {error}") from error
-        return sorted(map(_snapshot, listed), key=lambda snapshot: snapshot.at)
+        return sorted(map(_to_snapshot, listed), key=lambda snapshot: snapshot.at)
 
     async def save(
         self,
@@ -188,25 +195,30 @@ class Restic:
 
         def on_line(line: bytes) -> None:
             nonlocal summary
-            said = _message(line)
-            summary = said if said.snapshot_id else summary
-            progress(said.bytes_done or said.total_bytes_processed)
+            message = _parse_message(line)
+            summary = message if message.snapshot_id else summary
+            progress(message.bytes_done or message.total_bytes_processed)
 
-        words = ["--json", f"--host={host}", "--group-by=host"]
-        words += (f"--tag={tag}" for tag in tags)
-        named = f"--stdin-filename={_DUMP}"
+        args = ["--json", f"--host={host}", "--group-by=host"]
+        args += (f"--tag={tag}" for tag in tags)
+        filename_option = f"--stdin-filename={_DUMP}"
         volumes = content if isinstance(content, tuple) else ()
         if volumes:
-            words += ["--", *(str(Path(*Path(path).parts[-2:])) for path in volumes)]
+            args += ["--", *(str(Path(*Path(path).parts[-2:])) for path in volumes)]
         elif isinstance(content, Command):
-            words += ["--stdin-from-command", named, "--", *self._pipe(content)]
+            args += [
+                "--stdin-from-command",
+                filename_option,
+                "--",
+                *self._make_pipe_command(content),
+            ]
         else:
-            words += ["--stdin", named]
+            args += ["--stdin", filename_option]
         with _find_common_parent(volumes) as cwd:
             run = functools.partial(
                 self._back_up,
                 repository,
-                *words,
+                *args,
                 cwd=cwd,
                 stdout=on_line,
                 errors=errors,
@@ -220,16 +232,16 @@ class Restic:
                     ended = await run(stdin=file.fileno())
         if errors.skipped:
             reason = f"volume {errors.skipped} cannot be read: check the disk that it is on"
-            ended = programs.Ended(_INCOMPLETE, [reason])
-        if ended.status == _INCOMPLETE and summary.snapshot_id:
+            ended = programs.Ended(_EXIT_INCOMPLETE, [reason])
+        if ended.status == _EXIT_INCOMPLETE and summary.snapshot_id:
             if errors.has_unreadable or errors.skipped:
                 await self._run(repository, "forget", summary.snapshot_id)
             else:
                 ended = programs.Ended(0, ())
-        _check(repository, ended)
+        _raise_on_failure(repository, ended)
         return Snapshot(
             id=summary.snapshot_id,
-            at=_nanoseconds(summary.backup_start),
+            at=_to_nanoseconds(summary.backup_start),
             host=host,
             tags=tuple(tags),
             size_bytes=summary.total_bytes_processed,
@@ -244,17 +256,17 @@ class Restic:
         """
         target = Path(path)
         await asyncio.to_thread(target.rmdir)
-        words = ("restore", "--json", "--no-lock", "--sparse", _OWN_LABELS)
-        where = (
+        args = ("restore", "--json", "--no-lock", "--sparse", _EXCLUDE_SELINUX_LABELS)
+        location_args = (
             f"--target={target.parent}",
             f"--include=/{target.name}",
             f"{snapshot_id}:/{volume}",
         )
         ended = await self._run(
             repository,
-            *words,
-            *where,
-            stdout=lambda line: progress(_message(line).bytes_restored),
+            *args,
+            *location_args,
+            stdout=lambda line: progress(_parse_message(line).bytes_restored),
             volumes=[str(target.parent)],
             old_kernel=OldKernel.RUN,  # a task that loads a dump has only the removed directory
         )
@@ -264,7 +276,7 @@ class Restic:
             raise NotInBackupError(
                 f"the backup has no volume {volume}: choose another one with --at"
             )
-        _check(repository, ended)
+        _raise_on_failure(repository, ended)
 
     async def load(self, repository: Repository, snapshot_id: str, into: Command | None) -> None:
         """See `Archive`."""
@@ -275,16 +287,18 @@ class Restic:
 
         async def feed(descriptor: int) -> None:
             with os.fdopen(descriptor, "rb"):
-                loaded.append(await programs.run(self._pipe(into, "--input"), stdin=descriptor))
+                loaded.append(
+                    await programs.run(self._make_pipe_command(into, "--input"), stdin=descriptor)
+                )
 
         reading, writing = os.pipe()
         async with asyncio.TaskGroup() as group:
             group.create_task(feed(reading))
             with os.fdopen(writing, "wb"):
-                words = ("dump", "--no-lock", snapshot_id, f"/{_DUMP}")
-                dumped = await self._run(repository, *words, stdout=writing)
-        if dumped.status > 0:  # not the signal that it gets if the command ends early
-            _check(repository, dumped)
+                args = ("dump", "--no-lock", snapshot_id, f"/{_DUMP}")
+                dumped = await self._run(repository, *args, stdout=writing)
+        if dumped.status > 0:  # a signal only means that the command has ended early
+            _raise_on_failure(repository, dumped)
         if loaded[0].status or dumped.status:
             raise ProgramError(" ".join(loaded[0].errors) or "the command did not read the dump")
 
@@ -317,15 +331,15 @@ class Restic:
                     await dumping
 
     async def check(self, repository: Repository, part: int, parts: int) -> None:
-        """See `Archive`.  restic reads past its cache, and deletes nothing."""
+        """See `Archive`.  restic bypasses its cache, and deletes nothing."""
         await self._remove_stale_locks(repository)
-        words = ("check", f"--read-data-subset={part}/{parts}")
-        ended = await self._run(repository, *words, wrapper=_LOW_PRIORITY)
+        args = ("check", f"--read-data-subset={part}/{parts}")
+        ended = await self._run(repository, *args, wrapper=_LOW_PRIORITY)
         text = "\n".join(ended.errors)
         if ended.status == 1 and "repository contains errors" in text:
             detail = f" ({found[0][:200]})" if (found := _DAMAGE.search(text)) else ""
             raise DamagedRepositoryError(f"a part of {repository.location} cannot be read{detail}")
-        _check(repository, ended)
+        _raise_on_failure(repository, ended)
 
     async def prune(
         self, repository: Repository, host: str, keep: Mapping[str, int], tag: str = ""
@@ -334,29 +348,37 @@ class Restic:
         await self._remove_stale_locks(repository)
         keep = dict(keep)
         within = f"--keep-within={keep.pop('within', 1)}d"
-        words = ("forget", "--prune", f"--host={host}", "--group-by=host", within)
+        args = ("forget", "--prune", f"--host={host}", "--group-by=host", within)
         counts = (f"--keep-{period}={count}" for period, count in keep.items())
-        only = [f"--tag={tag}"] if tag else []
-        _check(repository, await self._run(repository, *words, *only, *counts))
+        tag_options = [f"--tag={tag}"] if tag else []
+        _raise_on_failure(repository, await self._run(repository, *args, *tag_options, *counts))
 
     async def delete(self, repository: Repository, snapshot_ids: Sequence[str]) -> None:
         """See `Archive`."""
         await self._remove_stale_locks(repository)
-        _check(repository, await self._run(repository, "forget", "--prune", "--", *snapshot_ids))
+        _raise_on_failure(
+            repository, await self._run(repository, "forget", "--prune", "--", *snapshot_ids)
+        )
 
     async def _remove_stale_locks(self, repository: Repository) -> None:
         if _make_lock_hostname() or await self._is_safe_to_unlock(repository):
-            _check(repository, await self._quick(repository, OPEN_S, "unlock"))
+            _raise_on_failure(
+                repository, await self._run_with_timeout(repository, OPEN_S, "unlock")
+            )
 
     async def _is_safe_to_unlock(self, repository: Repository) -> bool:
-        """Whether there are locks, and none of them may be in use on a host with this one's name."""
+        """Return whether there are locks, and none may be in use on a host with the same name."""
         ids: list[bytes] = []
-        words = ("list", "locks", "--no-lock")
-        _check(repository, await self._quick(repository, OPEN_S, *words, stdout=ids.append))
+        args = ("list", "locks", "--no-lock")
+        _raise_on_failure(
+            repository, await self._run_with_timeout(repository, OPEN_S, *args, stdout=ids.append)
+        )
         for lock_id in ids:
             lines: list[bytes] = []
-            words = ("cat", "lock", "--no-lock")
-            await self._quick(repository, OPEN_S, *words, lock_id.decode(), stdout=lines.append)
+            args = ("cat", "lock", "--no-lock")
+            await self._run_with_timeout(
+                repository, OPEN_S, *args, lock_id.decode(), stdout=lines.append
+            )
             try:
                 lock = msgspec.json.decode(b"".join(lines), type=_Lock)
             except msgspec.DecodeError:  # its holder may have replaced it just now
@@ -367,31 +389,37 @@ class Restic:
         return bool(ids)
 
     async def _back_up(
-        self, repository: Repository, *words: str, errors: deque[str], **more: Any
+        self, repository: Repository, *args: str, errors: deque[str], **options: Any
     ) -> programs.Ended:
-        """Any damaged snapshot ends the search for a parent, before any input is read."""
-        ended = await self._run(repository, "backup", *words, errors=errors, **more)
+        """Run `restic backup`, and repeat it without a parent if a snapshot is damaged.
+
+        Any damaged snapshot ends restic's search for a parent.  That happens before it reads any
+        input, so the command can be repeated.
+        """
+        ended = await self._run(repository, "backup", *args, errors=errors, **options)
         if ended.status == 1 and any("Error loading snapshot" in line for line in errors):
             errors.clear()
-            ended = await self._run(repository, "backup", "--force", *words, errors=errors, **more)
+            ended = await self._run(
+                repository, "backup", "--force", *args, errors=errors, **options
+            )
         return ended
 
     async def _dump(self, repository: Repository, snapshot_id: str, path: str, stdout: int) -> None:
-        words = ("dump", "--no-lock", snapshot_id, path)
-        _check(repository, await self._run(repository, *words, stdout=stdout))
+        args = ("dump", "--no-lock", snapshot_id, path)
+        _raise_on_failure(repository, await self._run(repository, *args, stdout=stdout))
 
-    def _pipe(self, command: Command, *flags: str) -> tuple[str, ...]:
+    def _make_pipe_command(self, command: Command, *flags: str) -> tuple[str, ...]:
         return own_command("pipe", *flags, self._engine, command.container_id, *command.argv)
 
-    async def _quick(
-        self, repository: Repository, limit_s: Seconds, *words: str, **more: Any
+    async def _run_with_timeout(
+        self, repository: Repository, limit_s: Seconds, *args: str, **options: Any
     ) -> programs.Ended:
-        """Run a command that needs few requests.  The first error of the storage ends it."""
+        """Run a command that needs few requests, and give up early if the storage keeps failing."""
         errors = programs.error_lines()
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(limit_s) as deadline, asyncio.TaskGroup() as group:
-                watching = group.create_task(_give_up(errors, deadline))
-                ended = await self._tried(repository, words, errors=errors, **more)
+                watching = group.create_task(_expire_after_retries(errors, deadline))
+                ended = await self._run_without_raising(repository, args, errors=errors, **options)
                 watching.cancel()
             return ended
         cause = re.sub(r".* retrying after [^ ]+ ", "", errors[-1]) if errors else "no answer"
@@ -400,21 +428,21 @@ class Restic:
             "and the credentials"
         )
 
-    async def _tried(
-        self, repository: Repository, words: Sequence[str], **more: Any
+    async def _run_without_raising(
+        self, repository: Repository, args: Sequence[str], **options: Any
     ) -> programs.Ended:
         try:
-            return await self._run(repository, *words, **more)
+            return await self._run(repository, *args, **options)
         except (ProgramError, OSError) as error:
             return programs.Ended(1, [str(error)])
 
     async def _run(
         self,
         repository: Repository,
-        *words: str,
+        *args: str,
         stdout: int | Callable[[bytes], None] = subprocess.DEVNULL,
         wrapper: Sequence[str] = (),
-        **more: Any,
+        **options: Any,
     ) -> programs.Ended:
         await self._check_version()
         landmark = Path(repository.landmark or "/")
@@ -432,29 +460,31 @@ class Restic:
             programs.find("restic") if wrapper else "restic",
             *self._cache,
             _SSH,
-            *words,
+            *args,
         )
-        hostname = "" if "--no-lock" in words else _make_lock_hostname()
+        hostname = "" if "--no-lock" in args else _make_lock_hostname()
         return await programs.run(
-            argv, environment=environment, stdout=stdout, hostname=hostname, **more
+            argv, environment=environment, stdout=stdout, hostname=hostname, **options
         )
 
     async def _check_version(self) -> None:
-        if self._is_recent:
+        if self._has_supported_version:
             return
         lines: list[bytes] = []
         await programs.run(("restic", "version"), stdout=lines.append)
         found = re.match(rb"restic (\d+)\.(\d+)\.(\d+)", b"".join(lines))
-        self._is_recent = bool(found and tuple(map(int, found.groups())) >= _OLDEST)
-        if not self._is_recent:
-            oldest = ".".join(map(str, _OLDEST))
+        self._has_supported_version = bool(
+            found and tuple(map(int, found.groups())) >= _MIN_VERSION
+        )
+        if not self._has_supported_version:
+            oldest = ".".join(map(str, _MIN_VERSION))
             raise ProgramError(f"{programs.find('restic')} is too old: install {oldest} or later")
 
 
 def _make_lock_hostname() -> str:
-    """Return a host name that stands for this table of processes, or "" if none can be set.
+    """Return a host name that is unique to this boot and PID namespace, or "" if none can be set.
 
-    A clone has all that is on the disk, so the name depends on the boot.
+    A clone of the host has everything that is on the disk, so the name must depend on the boot.
     """
     if not programs.can_set_hostname():
         return ""
@@ -466,7 +496,7 @@ def _make_lock_hostname() -> str:
 
 @contextlib.contextmanager
 def _find_common_parent(volumes: Sequence[str]) -> Iterator[str]:
-    """A directory that has each volume as `NAME/_data`, even if only some are in the pool."""
+    """Yield a directory that has each volume as `NAME/_data`, even if only some are in the pool."""
     parents = {str(Path(path).parents[1]) for path in volumes} or {"/"}
     if len(parents) == 1:
         yield parents.pop()
@@ -480,10 +510,10 @@ def _find_common_parent(volumes: Sequence[str]) -> Iterator[str]:
 async def _feed(
     run: Callable[..., Coroutine[None, None, programs.Ended]], chunks: AsyncIterator[bytes]
 ) -> programs.Ended:
-    """Run restic on these chunks.
+    """Run restic with these chunks as its input.
 
-    It would take a part for the whole.  So if they fail, it is ended before its input is closed.  If
-    swarmd dies, the kernel kills it.
+    restic would save a truncated input as if it were complete.  So if reading the chunks fails,
+    restic is ended before its input is closed.  If swarmd dies, the kernel kills restic.
     """
     ours, theirs = socket.socketpair()
 
@@ -504,29 +534,29 @@ async def _feed(
         return await convert_bugs(run_both(), ProgramError, SwarmError, OSError)
 
 
-async def _give_up(errors: deque[str], deadline: asyncio.Timeout) -> None:
-    """End the wait once restic has tried the storage twice in vain."""
+async def _expire_after_retries(errors: deque[str], deadline: asyncio.Timeout) -> None:
+    """Expire the deadline once restic has failed twice to reach the storage."""
     while sum("retrying after" in line for line in errors) < 2:  # noqa: ASYNC110 - nothing announces it
         await asyncio.sleep(0.1)
     expire(deadline)
 
 
-def _check(repository: Repository, ended: programs.Ended) -> None:
+def _raise_on_failure(repository: Repository, ended: programs.Ended) -> None:
     if ended.status in _ADVICE:
         raise ProgramError(_ADVICE[ended.status].format(repository.location))
     if ended.status:
-        said = (_message(line.encode()) for line in ended.errors)
-        lines = [(line.error or line).message for line in said]
-        # What `swarmd pipe` says has the cause.
-        own = [line.partition(": ")[2] for line in lines if line.startswith("subprocess ")]
-        text = " ".join(own or lines[-3:]) or f"restic {ended.how}"
+        messages = (_parse_message(line.encode()) for line in ended.errors)
+        lines = [(line.error or line).message for line in messages]
+        # If `swarmd pipe` has printed an error, that has the cause.
+        pipe_errors = [line.partition(": ")[2] for line in lines if line.startswith("subprocess ")]
+        text = " ".join(pipe_errors or lines[-3:]) or f"restic {ended.how}"
         if "SFTP" in text or "sftp" in text:
             text += ": root must be able to log in there with ssh, without any question"
         raise ProgramError(text)
 
 
 def _check_listing(repository: Repository, errors: Sequence[str]) -> None:
-    """`restic snapshots` exits with 0 however much it has left out."""
+    """Raise if the listing is incomplete.  `restic snapshots` exits with 0 even then."""
     text = "\n".join(errors)
     if found := re.search("could not load snapshots: (.*)", text):
         raise ProgramError(
@@ -539,16 +569,16 @@ def _check_listing(repository: Repository, errors: Sequence[str]) -> None:
         )
 
 
-def _message(line: bytes) -> _Message:
+def _parse_message(line: bytes) -> _Message:
     try:
         return msgspec.json.decode(line, type=_Message)
     except (msgspec.DecodeError, UnicodeDecodeError):
         return _Message(message=line.decode(errors="replace"))
 
 
-def _snapshot(listed: _Listed) -> Snapshot:
+def _to_snapshot(listed: _ListedSnapshot) -> Snapshot:
     size = listed.summary.total_bytes_processed if listed.summary else 0
-    at = _nanoseconds(listed.time)
+    at = _to_nanoseconds(listed.time)
     volumes = tuple(path.parent.name for path in map(Path, listed.paths) if path.name == "_data")
     return Snapshot(
         id=listed.id,
@@ -560,5 +590,5 @@ def _snapshot(listed: _Listed) -> Snapshot:
     )
 
 
-def _nanoseconds(moment: datetime | None) -> int:
+def _to_nanoseconds(moment: datetime | None) -> int:
     return round(moment.timestamp() * 1e6) * 1000 if moment else 0

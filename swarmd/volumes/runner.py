@@ -1,7 +1,8 @@
 """A node runs the operations that its session names, and ends those that it no longer names.
 
-Work goes on without a session, so a change of leader interrupts no copy.  After a restart of swarmd
-a phase begins again, unless it builds on one of the former process.
+Work continues without a session, so a change of leader interrupts no copy.  After a restart of
+swarmd, a phase begins again.  If it depends on an earlier phase that the former process has done,
+it is reported as interrupted instead.
 """
 
 import asyncio
@@ -74,13 +75,13 @@ class Runner:
         self._node_id = node_id
         self._ask_leader = ask_leader
         self._export = export
-        #: None before the first session
+        #: the operations that the session names, or None before the first session
         self._operations: Sequence[Operation] | None = None
         self.transfers = Transfers(ports, peers, lambda: self._operations or ())
         self.mirrors = MirrorKeeper(ports, node_id, peers, ask_leader, pre_pull, image_holder)
         self.stamps = StampKeeper(ports, self.mirrors.rearranging, ask_leader, list_tasks)
         self.handlers = {methods.PREPARE_HOST: partial(answer_host, ports)}
-        #: by a connection's purpose: the permission that its peer needs, and what serves it
+        #: for each purpose of a connection, the permission that its peer needs and its handler
         self.streams = {
             methods.VOLUME: (methods.COPY_VOLUME, self.transfers.serve),
             methods.SNAPSHOT: (methods.COPY_VOLUME, self.mirrors.serve),
@@ -92,7 +93,7 @@ class Runner:
         self._prepared: set[str] = set()
 
     def follow_session(self, message: SessionMessage) -> None:
-        """Pass the leader's latest message on to all that works on this node's volumes."""
+        """Pass the leader's latest message to every component that works on this node's volumes."""
         self.on_session(message.operations)
         self.mirrors.saves = message.saves
         self.mirrors.on_session(message.mirrors, message.operations)
@@ -115,8 +116,16 @@ class Runner:
         async with asyncio.TaskGroup() as group:
             group.create_task(self._clean_up())
             while True:
-                assigned = [op for op in self._operations or () if op.node_id == self._node_id]
-                wanted = {(op.run, op.phase): op for op in assigned if op.awaits_node}
+                assigned = [
+                    operation
+                    for operation in self._operations or ()
+                    if operation.node_id == self._node_id
+                ]
+                wanted = {
+                    (operation.run, operation.phase): operation
+                    for operation in assigned
+                    if operation.awaits_node
+                }
                 if ended := [tasks.pop(key) for key in list(tasks) if key not in wanted]:
                     for task in ended:
                         task.cancel()
@@ -124,12 +133,12 @@ class Runner:
                     continue
                 for key in (key for key in wanted if key not in tasks):
                     tasks[key] = group.create_task(self._run_and_report(wanted[key]))
-                self._prepared &= {op.run for op in assigned}
+                self._prepared &= {operation.run for operation in assigned}
                 self._cleanup_bell.ring()
                 await self._bell.wait()
 
     async def _clean_up(self) -> None:
-        """Remove the new volumes of operations that have ended, also of an earlier process."""
+        """Remove the new volumes of operations that have ended, including an earlier process's."""
         local = LocalVolumes(self._ports)
         is_done = True
         while True:
@@ -142,7 +151,7 @@ class Runner:
                     log.debug("could not remove unused volumes", extra={"reason": str(error)})
 
     def _is_open(self, run: str) -> bool:
-        return any(op.run == run for op in self._operations or ())
+        return any(operation.run == run for operation in self._operations or ())
 
     async def _run_and_report(self, operation: Operation) -> None:
         step = Step(operation, self._ports, self.transfers, self._export, self._artifacts)
@@ -168,9 +177,8 @@ class Runner:
     async def _run_phase(self, operation: Operation, step: Step) -> str:
         """Run the phase, retrying if it must finish.  Returns its error, or ""."""
         is_final_copy = operation.action is Action.MOVE and operation.phase is Phase.OFFLINE
-        if (
-            is_final_copy or operation.phase is Phase.LOADING
-        ) and operation.run not in self._prepared:
+        needs_earlier_phase = is_final_copy or operation.phase is Phase.LOADING
+        if needs_earlier_phase and operation.run not in self._prepared:
             step.update(is_interrupted=True)
             return _RESTARTED
         while True:
@@ -224,4 +232,5 @@ class Runner:
             await asyncio.sleep(_PROGRESS_INTERVAL_S)
             if step.report != last_sent:
                 with contextlib.suppress(SwarmError):
-                    await self._ask_leader(methods.REPORT_OPERATION, pack(last_sent := step.report))
+                    last_sent = step.report
+                    await self._ask_leader(methods.REPORT_OPERATION, pack(last_sent))

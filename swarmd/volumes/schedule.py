@@ -1,6 +1,6 @@
 """Queues the backups, prunes and trial restores that are due, and forgets removed services.  Pure.
 
-A due time that passed without a leader is made up for, once.
+If due times have passed while there was no leader, the work is done once afterwards.
 """
 
 from collections.abc import Iterable, Iterator
@@ -33,15 +33,16 @@ from swarmd.volumes.requests import queued
 from swarmd.volumes.slots import bound_slots, follows_schedule
 from swarmd.volumes.trial import delete_unused_networks
 
-#: The retry interval after a failure.  A stale lock has cleared by then.
+#: The retry interval after a failure: 31 minutes, by which a stale lock of restic has cleared.
 RETRY = HOUR * 31 // 60
-#: The minimum interval between prunes of a slot, and the maximum between backups of the state.
+#: The minimum interval between prunes of a slot, and the maximum between backups of the state.  It
+#: is an hour short of a day.
 _DAY = 23 * HOUR
 _MINUTE = HOUR // 60
 
 
 def due(view: View, now: Timestamp) -> list[Change]:
-    """The changes that queue what is due, and delete the records of services that are gone."""
+    """Return the changes that queue what is due, and delete the records of services that are gone."""
     if level_of(view.cluster) < OPERATIONS_LEVEL:
         return []
     slots = {
@@ -55,16 +56,26 @@ def due(view: View, now: Timestamp) -> list[Change]:
         for action in _list_due_for_slot(view, service, slot, now)
     ]
     wanted += [(action, "", 0) for action in _list_due_for_state(view, now)]
-    new = (_queue(view, *key, now) for key in wanted)
+    new = (_queue(view, action, name, slot, now) for action, name, slot in wanted)
     obsolete = (
-        op
-        for op in view.operations().values()
-        if op.has_ended and op.service and view.service_named(op.service) is None
-        if not _is_still_needed(view, op)
+        operation
+        for operation in view.operations().values()
+        if operation.has_ended
+        and operation.service
+        and view.service_named(operation.service) is None
+        if not _is_still_needed(view, operation)
     )
     return [
-        *(PutOperation(record=op) for op in new if op.id not in view.open_operations()),
-        *(Delete(kind=Kind.OPERATION, id=op.id) for op in obsolete if now - op.since > HOUR),
+        *(
+            PutOperation(record=operation)
+            for operation in new
+            if operation.id not in view.open_operations()
+        ),
+        *(
+            Delete(kind=Kind.OPERATION, id=operation.id)
+            for operation in obsolete
+            if now - operation.since > HOUR
+        ),
         *delete_unused_networks(view),
         *(
             Delete(kind=Kind.LOSS, id=loss.id)
@@ -83,14 +94,17 @@ def _queue(view: View, action: Action, service: str, slot: int, now: Timestamp) 
 
 
 def _is_still_needed(view: View, operation: Operation) -> bool:
-    """Whether to keep a removed service's record: if recreated, it needs its backup and home."""
+    """Return whether to keep the record of a removed service's operation.
+
+    If the service is created again, it needs the record of its last backup.
+    """
     label = home_label(operation.service, operation.slot)
     has_backup = operation.action is Action.BACKUP and operation.backup is not None
     return has_backup and bool(homes_of(view, label) or label in view.losses())
 
 
 def _is_obsolete(view: View, loss: Loss) -> bool:
-    """Whether the service is gone, and the loss would keep no later one from wrong data."""
+    """Return whether the service is gone, and its loss no longer protects a successor from old data."""
     has_copies = homes_of(view, loss.id) or any(view.nodes_marked(former_home_mark(loss.service)))
     return not (view.service_named(loss.service) or loss.awaits_restore or has_copies)
 
@@ -105,9 +119,8 @@ def _list_due_for_slot(view: View, service: Service, slot: int, now: Timestamp) 
         if _needs_check(view, service.name, slot, now):
             yield Action.PRUNE
         return
-    backup, trial = (
-        _find_latest(view, service.name, slot, action) for action in (Action.BACKUP, Action.TRIAL)
-    )
+    backup = _find_latest(view, service.name, slot, Action.BACKUP)
+    trial = _find_latest(view, service.name, slot, Action.TRIAL)
     since = backup.queued_at if backup else service.meta.updated_at
     if schedule.last_due(now) > since or _is_retry_due(view, backup, now):
         yield Action.BACKUP
@@ -126,7 +139,10 @@ def _list_due_for_slot(view: View, service: Service, slot: int, now: Timestamp) 
 
 
 def _list_due_for_state(view: View, now: Timestamp) -> Iterator[Action]:
-    """Yield the state's due actions.  It is saved after backups and deployments, and daily."""
+    """Yield the due actions for the swarm's state.
+
+    The state is saved after the services' backups, after deployments, and at least daily.
+    """
     if not location_of(view):
         return
     state = _find_latest(view, "", 0, Action.BACKUP)
@@ -162,7 +178,7 @@ def _list_due_for_state(view: View, now: Timestamp) -> Iterator[Action]:
 def _lacks_deployment(
     view: View, state: Operation, backups: Iterable[Operation], now: Timestamp
 ) -> bool:
-    """Whether a project with a backup has changed since the state was saved.
+    """Return whether a project with a backup has changed since the state was saved.
 
     A change counts from the next full minute, so a busy swarm saves its state once a minute at most.
     The end of an update counts too, because a rebuilt swarm would go on with an unfinished one.
@@ -175,7 +191,7 @@ def _lacks_deployment(
 
 
 def _list_change_times(view: View, service: Service) -> Iterator[Timestamp]:
-    """When the service's stack last changed, and when each last update there began and ended."""
+    """Yield when the service's stack last changed, and when its services' updates began and ended."""
     stack = view.spec(service).labels.get(NAMESPACE_LABEL, "")
     if revisions := view.stacks().get(stack):
         yield max(revision.changed_at for revision in revisions.values())
@@ -187,20 +203,27 @@ def _list_change_times(view: View, service: Service) -> Iterator[Timestamp]:
 
 
 def _is_of_former_epoch(view: View, state: Operation) -> bool:
-    """A new epoch saves its state at once, by which a twin and a later rebuild learn of it."""
+    """Return whether the state's last backup was queued before the swarm was restored or recovered.
+
+    A new epoch saves its state at once, so that a twin and a later rebuild learn of it.
+    """
     return view.cluster is not None and state.queued_at < view.cluster.restored_at
 
 
 def _has_saved(state: Operation) -> bool:
-    """Whether a state backup added a snapshot.  One that failed for lack of an image did too."""
+    """Return whether a state backup added a snapshot.
+
+    One that failed for lack of an image did too.
+    """
     is_new = state.backup is not None and state.backup.at >= state.queued_at
     return state.phase is Phase.DONE or (state.phase is Phase.FAILED and is_new)
 
 
 def _is_retry_due(view: View, backup: Operation | None, now: Timestamp) -> bool:
-    """Whether to retry a failed backup now.
+    """Return whether to retry a failed backup now.
 
-    One that stopped its slot waits for the schedule, because each attempt is an outage.
+    A backup that stopped its slot waits for the schedule instead, because each attempt is an
+    outage.
     """
     if backup is None or backup.phase is not Phase.FAILED or backup.has_stopped:
         return False
@@ -213,7 +236,7 @@ def _is_retry_due(view: View, backup: Operation | None, now: Timestamp) -> bool:
 
 
 def _has_failed_for_former_keys(view: View, operation: Operation) -> bool:
-    """Whether the bucket has refused it, and the swarm has other keys by now."""
+    """Return whether the bucket refused the operation's keys, and the swarm has new ones since."""
     return (
         operation.phase is Phase.FAILED
         and is_key_refusal(location_of(view), operation.problem)
@@ -222,7 +245,10 @@ def _has_failed_for_former_keys(view: View, operation: Operation) -> bool:
 
 
 def _needs_check(view: View, service: str, slot: int, now: Timestamp) -> bool:
-    """Backups without a schedule are checked daily, from the day after the last one."""
+    """Return whether a check of backups without a schedule is due.
+
+    They are checked daily, starting a day after the last backup.
+    """
     if level_of(view.cluster) < REPOSITORY_CHECKS_LEVEL:
         return False
     if not has_only_manual_backups(view, service, slot):

@@ -1,7 +1,8 @@
-"""The scratch service: a copy of a service, on the new volumes, into which a dump is loaded.  Pure.
+"""Builds the scratch service, a copy of a service into which a dump is loaded.  Pure.
 
-It has the service's image, variables, secrets and health check.  It has no network, device or hook, and of
-the other mounts only the read-only ones.
+The copy runs on the new volumes, with the service's image, variables, secrets and health check.  It
+has no network, device or hook.  Of the service's other mounts, it keeps only the read-only ones and
+those without a source.
 """
 
 from collections.abc import Iterator
@@ -45,12 +46,12 @@ replace = msgspec.structs.replace
 
 
 def scratch_id(operation: Operation) -> ServiceID:
-    """The id of the operation's scratch service."""
+    """Return the id of the operation's scratch service."""
     return ServiceID(id_from("scratch", operation.run))
 
 
 def obstacle(node: Node, view: View | None = None) -> str:
-    """Why no scratch service can start on the node; empty if one can."""
+    """Return why no scratch service can start on the node, or "" if one can."""
     if node.spec.availability is Availability.ACTIVE:
         return ""
     reference = refer_to_node(view, node) if view else node.id
@@ -66,11 +67,11 @@ def created(view: View, operation: Operation, service: Service) -> list[Change]:
 
 
 def build_spec(view: View, operation: Operation, service: Service) -> ServiceSpec:
-    """The service's spec for one task on the operation's node and its new volumes."""
+    """Build a copy of the service's spec for one task on the operation's node and new volumes."""
     current = view.current(service)
     template = current.spec.task_template
     container = template.container_spec or ContainerSpec()
-    labels = {k: v for k, v in container.labels.items() if k not in _DROPPED_LABELS}
+    labels = {key: text for key, text in container.labels.items() if key not in _DROPPED_LABELS}
     template = replace(
         template,
         container_spec=replace(
@@ -93,7 +94,7 @@ def build_spec(view: View, operation: Operation, service: Service) -> ServiceSpe
 def create_copy(
     view: View, service: Service, service_id: ServiceID, spec: ServiceSpec
 ) -> list[Change]:
-    """Return the changes that create a service with the very image of another, and its login."""
+    """Return the changes that create a service with the exact image and registry login of another."""
     current = view.current(service)
     stored = untried(view, service_id, _VERSION, spec)
     record = Service(

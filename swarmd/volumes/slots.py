@@ -1,4 +1,4 @@
-"""The volumes of a sticky slot, and the nodes that could take the slot.  Pure."""
+"""Finds the volumes of a sticky slot, and the nodes that could take the slot.  Pure."""
 
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -49,7 +49,10 @@ def split_slot(reference: str) -> tuple[str, int]:
 
 
 def bound_slots(view: View, nodes: Sequence[Node] = ()) -> Iterator[tuple[Service, int, Node]]:
-    """Each slot of a sticky service that has a home, with that node; of all nodes by default."""
+    """Yield each sticky slot that has a home, as its service, its number and that node.
+
+    `nodes` limits the result to these homes.  By default, all nodes count.
+    """
     for node in nodes or view.nodes().values():
         for label in node.homes:
             if found := _find_labelled_slot(view, label):
@@ -59,7 +62,7 @@ def bound_slots(view: View, nodes: Sequence[Node] = ()) -> Iterator[tuple[Servic
 def select_bound_slots(
     view: View, labels: Iterable[str] | None
 ) -> Iterator[tuple[Service, int, Node]]:
-    """Those of `bound_slots` that have one of these home labels; all for None."""
+    """Yield those of `bound_slots` that have one of these home labels, or all if `labels` is None."""
     if labels is None:
         yield from bound_slots(view)
         return
@@ -122,7 +125,7 @@ def _find_home_owner(view: View, service: Service, name: str) -> Service:
 
 
 def follows_schedule(view: View, service: Service, slot: int) -> bool:
-    """Whether the slot gets its scheduled backups.
+    """Return whether the slot gets its scheduled backups.
 
     Files are saved until all services of the home are scaled away, also while they are stopped.
     A dump needs the service's own task.
@@ -137,17 +140,21 @@ def follows_schedule(view: View, service: Service, slot: int) -> bool:
 
 
 def slots_at_home(view: View, service: Service, slot: int) -> list[tuple[Service, int]]:
-    """The slot, and the others with tasks that have its home."""
+    """Return the slot, followed by the other slots that share its home."""
     slots = [(service, slot)]
     if view.spec(service).labels.get(SHARED_HOME):
         for member in sharers(view, service, slot):
             numbers = {task.slot for task in view.tasks_of(member.id).values()} | {1}
-            slots += [(member, n) for n in sorted(numbers) if (member.id, n) != (service.id, slot)]
+            slots += [
+                (member, number)
+                for number in sorted(numbers)
+                if (member.id, number) != (service.id, slot)
+            ]
     return slots
 
 
 def list_replicas(view: View, service: Service, slot: int) -> list[int]:
-    """The service's slots that have volumes at the home of `slot`.
+    """Return the service's slots that have volumes at the home of `slot`.
 
     A replica that has never had a container, while others run, has no volumes yet.
     """
@@ -163,12 +170,12 @@ def list_replicas(view: View, service: Service, slot: int) -> list[int]:
 
 
 def tasks_in(view: View, service: Service, slot: int) -> list[Task]:
-    """The slot's tasks, ended ones too."""
+    """Return the slot's tasks, including those that have ended."""
     return [task for task in view.tasks_of(service.id).values() if task.slot == slot]
 
 
 def is_home_serving(view: View, service: Service, slot: int) -> bool:
-    """Whether a task at the slot's home still gets traffic, although its node is down."""
+    """Return whether a task at the slot's home still gets traffic, although its node is down."""
     return any(
         is_serving_unattended(view, task)
         for member, number in slots_at_home(view, service, slot)
@@ -177,7 +184,7 @@ def is_home_serving(view: View, service: Service, slot: int) -> bool:
 
 
 def volume_mounts(spec: ServiceSpec) -> Iterator[tuple[Mount, Volume]]:
-    """The spec's mounts of volumes, each with what is known of its volume."""
+    """Return the spec's mounts of volumes, each with what is known of its volume."""
     mounts = (mount for mount in spec.mounts if mount.type == "volume")
     return zip(mounts, volumes_of(spec), strict=True)
 
@@ -205,19 +212,23 @@ def slot_volumes(
     writable_only: bool,
     skip_binds: bool = False,
 ) -> tuple[SlotVolume, ...]:
-    """The slot's named volumes on the engine's own disk.  Raises PreconditionError.
+    """Return the slot's named volumes on the engine's own disk.  Raises PreconditionError.
 
-    A task of another version counts too: an update may be rolled back.  So do the slot's sharers.
-    A writable volume that binds a directory of the host is an error, unless `skip_binds`.
+    The volumes of a task with another version of the spec count too, because an update may be
+    rolled back.  So do those of the slot's sharers.  A writable volume that binds a directory of
+    the host is an error, unless `skip_binds` is set.
     """
     volumes: dict[str, SlotVolume] = {}
     replicas = {
         other.id: list_replicas(view, other, slot) for other in sharers(view, service, slot)
     }
+    # Many tasks have the same spec object, which is looked at only once.
     for member, spec in {id(pair[1]): pair for pair in _list_specs(view, service, slot)}.values():
         for (mount, volume), number in product(volume_mounts(spec), replicas[member.id]):
             is_persistent = volume._replace(is_writable=True).keeps_data
-            is_written = volume.is_writable or is_folder_volume(volume.name)  # by its node
+            is_written = volume.is_writable or is_folder_volume(
+                volume.name
+            )  # a folder is written by its node
             if not (is_persistent and volume.is_local and (is_written or not writable_only)):
                 continue
             name = expanded(volume.name, spec, member, number, node)
@@ -237,7 +248,7 @@ def slot_volumes(
 def list_dumped_volumes(
     view: View, service: Service, slot: int, node: Node
 ) -> tuple[str, ...] | None:
-    """The slot's volumes that its dump covers; None if the service does not say."""
+    """Return the slot's volumes that its dump covers, or None if the service does not say."""
     spec = view.spec(service)
     if not spec.labels.get(DUMP_COVERS):
         return None
@@ -246,7 +257,7 @@ def list_dumped_volumes(
 
 
 def describe_unsaved_data(view: View, service: Service) -> Iterator[str]:
-    """A warning for each mount of the service, or of its sharers, that backups leave out."""
+    """Yield a warning for each mount of the service, or of its sharers, that backups leave out."""
     specs = [view.spec(member) for member in sharers(view, service, 1)]
     for spec in specs:
         yield from describe_unsaved_mounts(spec, is_owner=spec.name == service.name)
@@ -255,7 +266,7 @@ def describe_unsaved_data(view: View, service: Service) -> Iterator[str]:
 
 
 def list_read_only_volumes(view: View, service: Service) -> list[str]:
-    """The named local volumes to which neither the service nor its sharers write."""
+    """Return the named local volumes to which neither the service nor its sharers write."""
     specs = map(view.spec, sharers(view, service, 1))
     local = [volume for spec in specs for volume in volumes_of(spec) if volume.is_local]
     named = {volume.name for volume in local if volume.name and not volume.device}
@@ -270,17 +281,20 @@ def _list_specs(view: View, service: Service, slot: int) -> Iterator[tuple[Servi
 
 
 def refusal(view: View, service: Service, slot: int, node: Node) -> str:
-    """Why the slot could not start on the node if that were its home; empty if it could."""
+    """Return why the slot could not start on the node if that were its home, or "" if it could."""
     return _make_placement_check(view, service, slot, node)(node)
 
 
 def best_node(view: View, service: Service, slot: int, home: Node | None) -> Node | None:
-    """The best new home for the slot, or None; see `list_new_homes`."""
+    """Return the first of `list_new_homes`, or None if there is none."""
     return next(list_new_homes(view, service, slot, home), None)
 
 
 def has_new_home(view: View, service: Service, slot: int, home: Node) -> bool:
-    """Whether `list_new_homes` has any.  It does not rank the nodes, which takes far longer."""
+    """Return whether `list_new_homes` has any node.
+
+    This skips the ranking, which is far slower.
+    """
     find_refusal = _make_placement_check(view, service, slot, None)
     return any(not find_refusal(node) for node in _list_other_nodes(view, home))
 
@@ -290,9 +304,11 @@ def _list_other_nodes(view: View, home: Node | None) -> Iterator[Node]:
 
 
 def list_new_homes(view: View, service: Service, slot: int, home: Node | None) -> Iterator[Node]:
-    """The nodes that could take the slot: its mirror's, a lost host's successor, those with least data.
+    """Iterate over the nodes that could take the slot, best first.
 
-    A move prefers a node with other data of the project, so that a drain keeps that together.
+    The node with the mirror's copy comes first, then a lost host's successor, and then the nodes
+    with the fewest slots.  A move prefers a node with other data of the project, so that a drain
+    keeps that data together.
     """
     mirror = view.mirrors().get(home_label(service.name, slot))
     targets = [other.target for other in view.mirrors().values()]
@@ -320,7 +336,7 @@ def assume_moved(view: View, targets: Mapping[str, str]) -> View:
     fork = Tables.of(view)
     running = TaskStatus(state=TaskState.RUNNING)
     for reference, target in targets.items():
-        (service, slot) = find_slot(view, reference)
+        service, slot = find_slot(view, reference)
         node = find_node(fork, target)
         for record in forecast_switch(fork, home_label(service.name, slot), node.id):
             fork.put_volume(record)
@@ -376,7 +392,7 @@ def _make_placement_check(
 
 
 def list_placed_members(view: View, service: Service, slot: int) -> list[Service]:
-    """The services that a new home of the slot has to suit."""
+    """Return the services whose placement rules a new home of the slot must satisfy."""
     return [
         member
         for member in sharers(view, service, slot)
@@ -385,12 +401,15 @@ def list_placed_members(view: View, service: Service, slot: int) -> list[Service
 
 
 def _limits_placement(spec: ServiceSpec) -> bool:
-    """A sidecar has no node while its partner is stopped, and a one-off never starts again."""
+    """Return whether a sharer's placement rules matter for a new home.
+
+    A sidecar has no node while its partner is stopped, and a one-off never starts again.
+    """
     return not (options_of(spec).shared or is_one_off(spec.labels))
 
 
 def _find_name_conflict(view: View, service: Service, slot: int, node: Node) -> str:
-    """Describe another slot's use of the same volume name on a new home; empty if none."""
+    """Describe another slot's use of the same volume name on a new home, or return ""."""
     if home_label(service.name, slot) in node.homes:
         return ""
     members = sharers(view, service, slot)
@@ -413,5 +432,8 @@ def _find_name_conflict(view: View, service: Service, slot: int, node: Node) -> 
 
 
 def _may_mount_any(spec: ServiceSpec, names: set[str]) -> bool:
-    """Rules out most of a node's services at far less cost than `_volume_names`."""
+    """Return whether the spec could mount one of these volumes.
+
+    This rules out most of a node's services at far less cost than `_volume_names`.
+    """
     return any(mount.source in names or "{{" in mount.source for mount in spec.mounts)

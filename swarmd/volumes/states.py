@@ -42,14 +42,14 @@ _MAX_SLOT_GUESSES = 4
 
 
 class State(StrEnum):
-    """What a volume is to the swarm."""
+    """How the swarm uses a volume."""
 
     IN_USE = "in use"
-    #: no container runs with it, but a service or a stopped container has it
+    #: No container runs with the volume, but a service or a stopped container mounts it.
     IDLE = "idle"
-    #: only sticky slots name it, and their homes are other nodes; or a move or restore left it
+    #: Only sticky slots whose homes are other nodes name it, or a move or restore left it behind.
     OLD_COPY = "old copy"
-    #: no service and no container has it
+    #: No service and no container mounts it.
     ORPHAN = "orphan"
 
 
@@ -60,29 +60,30 @@ class NodeVolume(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     node_id: NodeID = msgspec.field(name="NodeID")
     hostname: str
     driver: str
-    #: None if it was not measured
+    #: the size, or None if it was not measured
     size_bytes: int | None
     state: State
-    #: the tasks and containers that run with it; if none does, those that have it
+    #: the tasks and containers that run with the volume, or else those that mount it
     used_by: tuple[str, ...]
     is_anonymous: bool
-    #: the time of the last good backup of the slot that has it here; None if there is none
+    #: the time of the last good backup of the slot that uses the volume here, if there is one
     last_backup: str | None
-    #: the containers outside the swarm that have it; the engine removes no such volume
+    #: the containers outside the swarm that mount the volume; the engine removes no such volume
     foreign_containers: tuple[str, ...] = ()
-    #: its slot has lost its data, so even an old copy may be the best that is left
+    #: whether its slot has lost its data, so that even an old copy may be the best that is left
     has_loss: bool = False
-    #: of an anonymous volume: where tasks mount it; empty on a node before 0.4
+    #: for an anonymous volume: where tasks mount it; a node before 0.4 leaves this empty
     target: str = ""
-    #: of an anonymous volume: the ids of the tasks that were the last to run in their slots, by name
+    #: for an anonymous volume: the ids of the tasks that were the last to run in their slots, by
+    #: name
     tasks: Mapping[str, TaskID] = {}
-    #: a fail-over has left it behind, with writes that its slot lacks
+    #: whether a fail-over has left the volume behind, with writes that its slot lacks
     has_lost_writes: bool = False
-    #: of its driver's options; their values may hold a password
+    #: the names of its driver's options; the values are left out because they may hold a password
     option_names: tuple[str, ...] = ()
     #: the stack that owns it, if any
     stack: str = ""
-    #: of an old copy: when it was set aside or its slot left; None if that is not known
+    #: for an old copy: when it was set aside or its slot left, or None if that is not known
     old_since: str | None = None
 
 
@@ -90,16 +91,16 @@ class _Reference(NamedTuple):
     """A service, or one slot of it, whose spec names a volume."""
 
     title: str
-    #: it is sticky, and its home is another node
+    #: whether the service is sticky, and its home is another node
     has_moved: bool
-    #: it has lost its data, and no user has accepted that
+    #: whether it has lost its data, and no user has accepted that loss
     has_loss: bool
 
 
 def node_volumes(
     view: View, found: Mapping[NodeID, Sequence[Volume]], exited_servers: Collection[TaskID] = ()
 ) -> Iterator[NodeVolume]:
-    """The volumes that the nodes reported, each with its state.
+    """Yield the volumes that the nodes reported, each with its state.
 
     Unlike other ended tasks, `exited_servers` still have their anonymous volumes.
     """
@@ -145,7 +146,7 @@ def node_volumes(
 
 def _find_old_since(view: View, node: Node, name: str) -> str | None:
     if suffix := KEPT_SUFFIX.search(name):
-        with contextlib.suppress(ValueError):  # anybody can name a volume so
+        with contextlib.suppress(ValueError):  # any user can give a volume such a name
             at = datetime.strptime(suffix[0], "-before-%Y%m%dT%H%M%SZ").replace(tzinfo=UTC)
             return rfc3339(int(at.timestamp()) * SECOND)
     record = find_record_on(view, name, node.id)
@@ -162,7 +163,7 @@ def _find_owner(view: View, node: Node, volume: Volume) -> str:
 def _lacks_successor(
     view: View, node: Node, name: str, stamps: Mapping[tuple[NodeID, str], bytes | None]
 ) -> bool:
-    """Whether an old copy's volume has a record, but no node has just shown a copy with its data."""
+    """Return whether an old copy has a record, but no node has just shown a copy with its data."""
     record = find_record_on(view, name, node.id)
     own = parse_stamp(name, stamps.get((node.id, name)))
     if record and (copy := record.find_copy(node.id)) and copy.has_own_writes:
@@ -187,7 +188,7 @@ def _was_seen(
 
 
 def _has_lost_writes(view: View, node: Node, name: str) -> bool:
-    """Whether the volume has writes that a fail-over left behind.
+    """Return whether the volume has writes that a fail-over left behind.
 
     If the slot has returned to the node since, they were set aside under another name.
     """
@@ -212,12 +213,13 @@ def _find_last_tasks(view: View, volume: Volume) -> Iterator[tuple[str, TaskID]]
                 if other.place_name == task.place_name and other.running_at
             )
             last = max(ran, key=lambda other: other.created_at, default=None)
-            if last.id == task.id if last else container in volume.running:
+            is_last = last.id == task.id if last else container in volume.running
+            if is_last:
                 yield _task_name(view, container), task.id
 
 
 def is_mounted(view: View, node: Node, name: str) -> bool:
-    """Whether a task of any service would mount this volume on the node."""
+    """Return whether a task of any service would mount this volume on the node."""
     return any(_VolumeIndex(view).find_references(node, Volume(name=name, driver="local")))
 
 
@@ -276,7 +278,7 @@ def _classify(
 
 
 def _is_being_switched(view: View, node: Node, name: str) -> bool:
-    """Whether an operation is switching the volume, which precedes the change of home."""
+    """Return whether an operation is switching the volume, which precedes the change of home."""
     return any(
         volume.name == KEPT_SUFFIX.sub("", name)
         for operation in view.open_operations().values()
@@ -286,13 +288,13 @@ def _is_being_switched(view: View, node: Node, name: str) -> bool:
 
 
 def _task_name(view: View, container: str) -> str:
-    """`db.1` for the container of a task; empty for any other."""
+    """Return the name of a container's task, such as `db.1`, or "" if it belongs to no task."""
     task = view.task(TaskID(container.rpartition(".")[2]))
     return task.short_name(view.spec_of(task).name) if task else ""
 
 
 class _VolumeIndex:
-    """Finds the services that name a volume; lives for one call."""
+    """Finds the services that name a volume.  An index is built for a single call."""
 
     def __init__(self, view: View) -> None:
         self._view = view
@@ -300,7 +302,7 @@ class _VolumeIndex:
         self._templated: list[tuple[str, Service]] = []
         for service in view.services().values():
             for source in filter(None, (volume.name for volume in volumes_of(view.spec(service)))):
-                # The longer its fixed beginning, the fewer volumes a template is expanded for.
+                # The longer a template's fixed prefix is, the fewer volumes it is expanded for.
                 name = source.replace("{{.Service.Name}}", service.name)
                 if "{{" in name:
                     self._templated.append((name, service))
@@ -312,7 +314,7 @@ class _VolumeIndex:
         self._with_homes = set(map(home_service, self._labels))
 
     def find_references(self, node: Node, volume: Volume) -> Iterator[_Reference]:
-        """The services and slots whose tasks would mount this volume on this node."""
+        """Yield the services and slots whose tasks would mount this volume on this node."""
         for service in self._plain.get(volume.name, ()):
             yield self._make_service_reference(node, volume, service)
         if not _ANONYMOUS.fullmatch(volume.name):
@@ -325,11 +327,14 @@ class _VolumeIndex:
     ) -> list[_Reference]:
         """Find the slot for which the template expands to the volume's name.
 
-        The slot is one of the numbers in the name, or follows one: ordinals count from 0.
+        The slot is one of the numbers in the name, or one higher, because ordinals count from 0.
         """
         spec = self._view.spec(service)
-        numbers = [int(n) for n in re.findall("[0-9]{1,9}", volume.name)[-_MAX_SLOT_GUESSES:]]
-        slots = {1, *numbers, *(n + 1 for n in numbers)} - {0} if spec.slots is not None else {0}
+        last_digits = re.findall("[0-9]{1,9}", volume.name)[-_MAX_SLOT_GUESSES:]
+        numbers = [int(digits) for digits in last_digits]
+        slots = {0}
+        if spec.slots is not None:
+            slots = {1, *numbers, *(number + 1 for number in numbers)} - {0}
         for slot in sorted(slots):
             if expanded(template, spec, service, slot, node) != volume.name:
                 continue
@@ -353,7 +358,7 @@ class _VolumeIndex:
     def _has_moved(
         self, node: Node, volume: Volume, service: Service, is_user: Callable[[str], bool]
     ) -> bool:
-        """Whether only the copy at home counts, and that is on another node."""
+        """Return whether the service uses only the copy at its home, which is another node."""
         is_local = volume.driver == "local" and not volume.options
         is_bound = is_local and is_sticky(self._view.spec(service).labels)
         return is_bound and not may_be_newest(self._view, node, volume.name, is_user)

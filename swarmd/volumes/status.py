@@ -1,4 +1,4 @@
-"""An operation as users see it, and what is wrong with the backups.  Pure."""
+"""Describes operations to users, and finds what is wrong with the backups.  Pure."""
 
 import contextlib
 from collections.abc import Iterator
@@ -54,7 +54,7 @@ class ShownBackup(msgspec.Struct, frozen=True, kw_only=True, rename=docker_name)
     """A backup as the API returns it (docs/reference/api.md)."""
 
     id: str
-    #: `db.1`; empty for the swarm's state
+    #: the slot, such as `db.1`; empty for the swarm's state
     slot: str
     time: str
     mode: Mode
@@ -75,13 +75,13 @@ class ShownMirror(msgspec.Struct, frozen=True, kw_only=True, rename=docker_name)
     node: str
     #: the time of the copy; empty if there is none
     time: str
-    #: no backup is newer, and its node can read it now
+    #: whether no backup is newer than the copy, and the copy's node can read it now
     is_newest: bool
-    #: one line on its state
+    #: a one-line description of the mirror's state
     text: str
-    #: it has no recent copy
+    #: whether the mirror has no recent copy
     is_late: bool = False
-    #: its volumes have yet to move into the pool
+    #: whether the slot's volumes have yet to move into the pool
     needs_move: bool = False
 
 
@@ -90,19 +90,20 @@ class ShownOperation(msgspec.Struct, frozen=True, kw_only=True, rename=docker_na
 
     id: str
     action: Action
-    #: `backup of db.1`
+    #: a title such as `backup of db.1`
     title: str
-    #: `db.1`; empty for the swarm's state
+    #: the slot, such as `db.1`; empty for the swarm's state
     slot: str
     phase: Phase
     since: str
-    #: one line on what it does, waits for or failed at
+    #: one line that says what the operation does, what it waits for, or why it failed
     text: str
-    #: hostnames
+    #: the hostname of the slot's home when the operation began
     source: str
+    #: the hostname of the node that does the work
     node: str
     volumes: tuple[str, ...]
-    #: the volumes that have the data from before
+    #: the volumes in which the previous data is kept
     kept: tuple[str, ...]
     #: the services that share the home
     sharers: tuple[str, ...]
@@ -113,8 +114,9 @@ class ShownOperation(msgspec.Struct, frozen=True, kw_only=True, rename=docker_na
     #: present only for a failed fail-over, which a cancellation keeps from being tried again
     is_retried: bool | msgspec.UnsetType = msgspec.UNSET
     is_for_drain: bool | msgspec.UnsetType = msgspec.UNSET
-    #: each is present only if the hostname does not identify that node
+    #: present only if the hostname in `source` does not identify that node
     source_id: str | msgspec.UnsetType = msgspec.field(name="SourceID", default=msgspec.UNSET)
+    #: present only if the hostname in `node` does not identify that node
     target_id: str | msgspec.UnsetType = msgspec.field(name="TargetID", default=msgspec.UNSET)
 
 
@@ -152,7 +154,7 @@ def shown_mirror(view: View, mirror: Mirror, now: Timestamp) -> ShownMirror:
     )
 
 
-def _identify(view: View, node: Node | None) -> str | msgspec.UnsetType:
+def _get_id_if_ambiguous(view: View, node: Node | None) -> str | msgspec.UnsetType:
     return node.id if node and refer_to_node(view, node) == node.id else msgspec.UNSET
 
 
@@ -182,8 +184,8 @@ def shown(view: View, operation: Operation) -> ShownOperation:
         warnings=operation.warnings,
         is_retried=operation.is_retried or msgspec.UNSET,
         is_for_drain=operation.is_for_drain or msgspec.UNSET,
-        source_id=_identify(view, source),
-        target_id=_identify(view, node),
+        source_id=_get_id_if_ambiguous(view, source),
+        target_id=_get_id_if_ambiguous(view, node),
     )
 
 
@@ -213,10 +215,10 @@ def status_text(operation: Operation) -> str:
 
 
 def scheduled(view: View) -> Iterator[Operation]:
-    """The latest backups, trials and prunes of all that is still to be backed up or checked."""
-    for op in view.operations().values():
-        if op.action in _SCHEDULED_ACTIONS and _is_still_scheduled(view, op):
-            yield op
+    """Yield the latest backups, trials and prunes of whatever is still to be backed up or checked."""
+    for operation in view.operations().values():
+        if operation.action in _SCHEDULED_ACTIONS and _is_still_scheduled(view, operation):
+            yield operation
 
 
 def _is_still_scheduled(view: View, operation: Operation) -> bool:
@@ -231,22 +233,25 @@ def _is_still_scheduled(view: View, operation: Operation) -> bool:
 
 
 def overdue(operation: Operation, now: Timestamp) -> int:
-    """For how many nanoseconds a backup has been due, once that exceeds `GRACE`; else 0."""
+    """Return for how many nanoseconds a backup has been due, or 0 until that exceeds `GRACE`."""
     late = now - operation.owed_since if operation.owed_since else 0
     return late if late > GRACE else 0
 
 
 def problems(view: View, now: Timestamp) -> Iterator[tuple[Operation, str]]:
-    """A sentence for each scheduled operation that has failed, and each backup that is overdue."""
-    for op in scheduled(view):
-        if not op.has_ended and (late := overdue(op, now) // _MINUTE * _MINUTE):
-            yield op, f"the {op.title} was due {duration_text(late)} ago; {status_text(op)}"
-        elif op.failure:
-            yield op, f"the last {op.title} failed: {op.failure}"
+    """Yield each scheduled operation that has failed or is overdue, with a sentence that says so."""
+    for operation in scheduled(view):
+        if not operation.has_ended and (late := overdue(operation, now) // _MINUTE * _MINUTE):
+            yield (
+                operation,
+                f"the {operation.title} was due {duration_text(late)} ago; {status_text(operation)}",
+            )
+        elif operation.failure:
+            yield operation, f"the last {operation.title} failed: {operation.failure}"
 
 
 def list_unsaved_services(view: View) -> list[Service]:
-    """The owners of homes with volumes of which no backup exists, and none is scheduled."""
+    """Return the owners of homes with volumes of which no backup exists, and none is scheduled."""
     services: dict[str, Service] = {}
     for service, slot, node in bound_slots(view):
         last = view.operations().get(operation_id(service.name, slot, Action.BACKUP))
@@ -260,7 +265,10 @@ def list_unsaved_services(view: View) -> list[Service]:
 
 
 def has_lost_owner(view: View, service: Service) -> bool:
-    """Whether the service that made a protected one's copies is gone, or has left their home."""
+    """Return whether the owner of a protected service's home is gone, or has left that home.
+
+    The owner is the service that made the backups and mirrors.
+    """
     spec = view.spec(service)
     owner = spec.labels.get(SHARED_HOME)
     if not (owner and is_protected(spec.labels)):
@@ -270,16 +278,26 @@ def has_lost_owner(view: View, service: Service) -> bool:
 
 def data_lines(view: View, service: str, now: Timestamp) -> tuple[str, ...]:
     """Describe the service's operations and backups, as lines for `service explain`."""
-    lines = {op.id: text for op, text in problems(view, now) if op.service == service}
-    for op in (op for op in view.operations().values() if op.service == service):
-        if not op.has_ended:
-            lines.setdefault(op.id, f"{op.title}: {status_text(op)}")
-        elif op.action is Action.BACKUP and (backup := last_good(view, op)):
+    lines = {
+        operation.id: text
+        for operation, text in problems(view, now)
+        if operation.service == service
+    }
+    for operation in (
+        operation for operation in view.operations().values() if operation.service == service
+    ):
+        if not operation.has_ended:
+            lines.setdefault(operation.id, f"{operation.title}: {status_text(operation)}")
+        elif operation.action is Action.BACKUP and (backup := last_good(view, operation)):
             when = f"{rfc3339(backup.at)[:19]}Z"
             mode = "snapshot" if backup.is_snapshot else backup.mode
-            lines[f"{op.id}/good"] = f"the last good {op.title} is from {when} ({mode})"
-        elif op.phase is Phase.DONE and op.warnings:
-            lines[op.id] = f"the last {op.title} warned: {'; '.join(op.warnings)}"
+            lines[f"{operation.id}/good"] = (
+                f"the last good {operation.title} is from {when} ({mode})"
+            )
+        elif operation.phase is Phase.DONE and operation.warnings:
+            lines[operation.id] = (
+                f"the last {operation.title} warned: {'; '.join(operation.warnings)}"
+            )
     record = view.service_named(service)
     unsaved = (
         describe_unsaved_data(view, record)

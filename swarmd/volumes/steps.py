@@ -1,4 +1,4 @@
-"""A node's work in one phase of an operation."""
+"""Does a node's work in one phase of an operation."""
 
 import asyncio
 import contextlib
@@ -54,11 +54,15 @@ from swarmd.volumes.transfer import Ask, Transfers
 from swarmd.wire.backup_state import State
 from swarmd.wire.packed import unpack
 
-#: While a copy takes longer than this, another one follows before the slot stops, up to a limit.
+#: If a copy takes longer than this, another one follows before the slot stops, up to `_MAX_COPIES`
+#: in all.
 _SHORT_COPY_S: Seconds = 30.0
 _MAX_COPIES = 3
-#: An import checks the room again after so many bytes: its client may not know its size.
+#: An import checks the free space again after this many bytes, because its client may not know the
+#: archive's size.
 _ROOM_CHECK_BYTES = 8 << 20
+#: As `may_run`, this allows every container, because all names begin with the empty prefix.
+_ANY_CONTAINER = ("",)
 #: Without a schedule, only backups with this tag are pruned.
 _RELEASE_TAG = "release"
 
@@ -174,7 +178,8 @@ class Step:
         operation = self._operation
         await self._local.check_replaceable(operation)
         may_run = None if operation.is_unmounted else operation.task_prefixes
-        may_run = ("",) if operation.adds_to_store else may_run
+        if operation.adds_to_store:
+            may_run = _ANY_CONTAINER
         (path,) = await self._local.prepare(operation, operation.total_bytes, may_run=may_run)
         connection = await self._transfers.archives.wait_for(operation)
 
@@ -191,9 +196,15 @@ class Step:
     async def _export_archive(self) -> None:
         operation = self._operation
         is_live = self._operation.mode is Mode.LIVE
-        may_run = ("",) if is_live else None if operation.holds_slot else operation.task_prefixes
+        may_run: tuple[str, ...] | None
+        if is_live:
+            may_run = _ANY_CONTAINER
+        elif operation.holds_slot:
+            may_run = None
+        else:
+            may_run = operation.task_prefixes
         (volume,) = await self._local.own(operation, may_run=may_run)
-        # No task stops before the client is there.
+        # No task stops before the client has connected.
         connection = await self._transfers.archives.wait_for(operation)
         if operation.phase is Phase.ONLINE:
             self.update(total_bytes=await self._local.size(operation))
@@ -217,7 +228,8 @@ class Step:
         elif backup.mode is Mode.DUMP:
             content = self._make_dump_command(order)
         if backup.phase is Phase.ONLINE:
-            # The state's repository is made with the setting: a new one would hide a lost one.
+            # The state's repository was created when the location was set.  Creating it here would
+            # hide that it was lost.
             await self._archive.open(repository, creates=bool(backup.service))
             self.update(total_bytes=await self._local.size(backup) if content is paths else 0)
             if backup.mode is Mode.STOPPED:
@@ -225,12 +237,14 @@ class Step:
         host = host_of(backup.service, backup.slot)
         tags = tags_of(backup.mode, order.stack, self.report.total_bytes or backup.total_bytes)
         undumped = self._select_undumped(paths, order) if backup.mode is Mode.DUMP else {}
-        tags += [WITH_FILES_TAG] if undumped else []
-        tags += [_RELEASE_TAG] if backup.is_save else []
+        if undumped:
+            tags.append(WITH_FILES_TAG)
+        if backup.is_save:
+            tags.append(_RELEASE_TAG)
         tags += _list_marks(order)
         twin_at = 0 if backup.service else await self._look_for_twin(repository, order.ancestry)
         artifacts = SavedArtifacts()
-        if self._artifacts:  # first, so that no saved state waits for its images
+        if self._artifacts:  # first, so that a saved state never precedes its images
             artifacts = await self._artifacts.save(
                 repository, self._track_progress, _list_marks(order)
             )
@@ -238,16 +252,16 @@ class Step:
         async with contextlib.AsyncExitStack() as stack:
             if backup.uses_snapshots:
                 pool = await LocalPool.open(self._ports)
-                volumes = await self._local.own(backup, may_run=("",))
+                volumes = await self._local.own(backup, may_run=_ANY_CONTAINER)
                 content = await stack.enter_async_context(pool.freeze(backup.subject, volumes))
                 tags.append(SNAPSHOT_TAG)
             progress = self._track_progress()
             saved = await self._archive.save(repository, content, progress, host=host, tags=tags)
         self.update(unsaved=artifacts.error, warnings=artifacts.warnings)
-        # Files follow the dump, so that no row in it names an upload that the backup lacks.
-        size = saved.size_bytes + (
-            await self._save_files(repository, saved, undumped, order) if undumped else 0
-        )
+        # The files are saved after the dump, so that no row in it names an upload that the backup
+        # lacks.
+        files_bytes = await self._save_files(repository, saved, undumped, order) if undumped else 0
+        size = saved.size_bytes + files_bytes
         for path in paths:
             await self._files.mark(path)
         made = Backup(
@@ -266,7 +280,7 @@ class Step:
         return max((at for at in times if ancestry.since < at < limit), default=0)
 
     def _select_undumped(self, paths: Sequence[str], order: Order) -> dict[str, str]:
-        """The paths of the volumes that the dump is not known to cover, by their names."""
+        """Return the paths of the volumes that the dump is not known to cover, by their names."""
         pairs = zip(self._operation.volumes, paths, strict=True)
         return {
             volume.name: path for volume, path in pairs if volume.name not in (order.dumped or ())
@@ -294,7 +308,7 @@ class Step:
         backup = self._operation
         if not backup.volumes:
             return (), ()
-        may_run = backup.task_prefixes if backup.mode is Mode.STOPPED else ("",)
+        may_run = backup.task_prefixes if backup.mode is Mode.STOPPED else _ANY_CONTAINER
         volumes = await self._local.own(backup, may_run=None if backup.holds_slot else may_run)
         filled = tuple(
             [volume.name for volume in volumes if await self._files.has_files(volume.path)]
@@ -326,8 +340,10 @@ class Step:
             await self._check(repository, snapshots, order.ancestry)
         deletable = list_deletable_snapshots(order.ancestry, snapshots)
         if self._operation.is_check_only:
-            own = [s for s in deletable if s.host == host and _RELEASE_TAG in s.tags]
-            if old := [s.id for s in own if own[-1].at - s.at > (KEPT_DAYS + 1) * 24 * HOUR]:
+            own = [item for item in deletable if item.host == host and _RELEASE_TAG in item.tags]
+            if old := [
+                item.id for item in own if own[-1].at - item.at > (KEPT_DAYS + 1) * 24 * HOUR
+            ]:
                 rest = [snapshot for snapshot in deletable if snapshot.id not in old]
                 await self._archive.delete(repository, [*old, *find_fragments(rest, host)])
             return
@@ -342,7 +358,7 @@ class Step:
         await self._delete_fragments(repository, deletable, host)
         if self._artifacts:
             # A twin saves its artifacts before the state that needs them.
-            spared_ids = {s.id for s in snapshots} - {s.id for s in deletable}
+            spared_ids = {item.id for item in snapshots} - {item.id for item in deletable}
             await self._artifacts.prune(repository, snapshots, spared_ids)
 
     async def _check(
@@ -374,11 +390,8 @@ class Step:
         async with contextlib.aclosing(self._read_repositories(order)) as repositories:
             async for repository, snapshots, backups in repositories:
                 for backup in backups:
-                    if (backup.id, backup.mode, backup.slot) == (
-                        wanted.id,
-                        wanted.mode,
-                        operation.slot,
-                    ):
+                    is_wanted = backup.id == wanted.id and backup.mode == wanted.mode
+                    if is_wanted and backup.slot == operation.slot:
                         return repository, backup, find_files(snapshots, backup)
         raise PreconditionError(
             f"{operation.subject} has no backup {wanted.id[:8]}: see "
@@ -388,7 +401,7 @@ class Step:
     async def _read_repositories(
         self, order: Order
     ) -> AsyncGenerator[tuple[Repository, Sequence[Snapshot], list[Backup]], None]:
-        """The service's repository and those of its former names, each with what it holds."""
+        """Yield the service's repository and those of its former names, with snapshots and backups."""
         assert order.repository is not None
         snapshots = await self._archive.snapshots(order.repository, skips_unreadable=True)
         yield order.repository, snapshots, list(backups_among(snapshots, self._operation.service))
@@ -402,10 +415,10 @@ class Step:
         operation = self._operation
         repository, backup, files = await self._find_backup(order)
         is_dump = backup.mode is Mode.DUMP
-        # A dump says little of the room that it takes when it is loaded.
+        # A dump's size says little about the space that its data takes once it is loaded.
         size = max(backup.size_bytes, await self._local.size(operation) if is_dump else 0)
         self.update(total_bytes=size)
-        may_run = ("",) if operation.action is Action.TRIAL else operation.task_prefixes
+        may_run = _ANY_CONTAINER if operation.action is Action.TRIAL else operation.task_prefixes
         paths = await self._local.prepare(operation, size, may_run=may_run)
         if files and not is_dump:
             await self._restore_files(repository, files, paths, order)
@@ -415,7 +428,7 @@ class Step:
                 await self._archive.load(repository, files.id, None)
         elif files:
             for name, path in self._select_undumped(paths, order).items():
-                # Of the others, `_load_dump` sees which ones the dump fills.
+                # For the other volumes, `_load_dump` finds out which ones the dump fills.
                 is_known = order.dumped is not None or self._has_project_files(name)
                 if is_known and name in list_saved_volumes(files):
                     await self._restore_volume(repository, files.id, name, path)
@@ -423,7 +436,7 @@ class Step:
     async def _restore_files(
         self, repository: Repository, snapshot: Snapshot, paths: Sequence[str], order: Order
     ) -> None:
-        """Restore the volumes that the backup has.  One that was added since must not prevent that."""
+        """Restore the volumes that the backup has, even if other volumes were added since."""
         operation = self._operation
         missing = []
         for volume, path in zip(operation.volumes, paths, strict=True):
@@ -437,8 +450,9 @@ class Step:
             raise PreconditionError("; ".join([f"{lacking}: choose another with --at", *unmounted]))
         if missing and not order.keeps_warnings:
             raise PreconditionError(f"{lacking}: to restore the others, upgrade all managers")
-        # What a new home has under such a name is an old copy, which the switch sets aside for an
-        # empty volume.  And a store's record must not describe other files than its volume has.
+        # On a new home, a volume with a missing name is an old copy, which the switch must replace
+        # with an empty volume.  Also, a store's record must not describe other files than its
+        # volume has.
         is_new_home = operation.source != operation.node_id
         emptied = tuple(
             volume
@@ -448,7 +462,7 @@ class Step:
         )
         if emptied:
             part = msgspec.structs.replace(operation, volumes=emptied)
-            await self._local.prepare(part, 0, may_run=("",))
+            await self._local.prepare(part, 0, may_run=_ANY_CONTAINER)
         gaps = _describe_gaps([name for name in missing if not is_store(name)], (), ())
         self.update(warnings=(*gaps, *unmounted))
 
@@ -499,7 +513,9 @@ class Step:
                 "the database's directory is a named volume without options"
             )
         is_plain_dump = order.dumped is None and len(loaded) == 1 and loaded[0] not in saved
-        doubtful = [] if is_plain_dump else [n for n in loaded if n not in (order.dumped or ())]
+        doubtful = (
+            [] if is_plain_dump else [name for name in loaded if name not in (order.dumped or ())]
+        )
         gaps = _describe_gaps(missing, doubtful, saved)
         self.update(warnings=(*gaps, *self._describe_unmounted(files)))
 
@@ -525,7 +541,7 @@ async def _decode_state(data: bytes, snapshot_id: str) -> None:
 def _describe_gaps(
     missing: Sequence[str], doubtful: Sequence[str], saved: Sequence[str]
 ) -> Iterator[str]:
-    """Warn of volumes that stayed empty, and of those that may only have a new task's first files."""
+    """Warn of volumes that stayed empty, or that may have only what the loading task has written."""
     if missing:
         yield (
             f"this backup has nothing of volume {', '.join(missing)}: a restore leaves it as it "

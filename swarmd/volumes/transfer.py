@@ -1,7 +1,7 @@
 """Copies a slot's volumes from its home to the node that it moves to.
 
-The receiver opens one connection for each `Ask`.  The sender answers only if the leader has named
-that very move, and reads only that slot's volumes.
+The receiver opens one connection for each `Ask`.  The sender answers only if the leader has told it
+of that exact move, and it reads only that slot's volumes.
 """
 
 import asyncio
@@ -27,11 +27,11 @@ _POLL_INTERVAL_S: Seconds = 0.1
 
 
 class Ask(Record, frozen=True, kw_only=True):
-    """A receiver's request for one volume; without one, for the size of all."""
+    """A receiver's request for one volume, or for the total size if it names no volume."""
 
     run: str
     volume: str = ""
-    #: the slot has stopped
+    #: whether the slot has stopped, so that this is the last copy
     is_final: bool = False
 
 
@@ -56,7 +56,7 @@ class Transfers:
         self._peers = peers
         self._operations = operations
         self.archives = ArchiveConnections(operations)
-        #: by run, each with the time at which it ends
+        #: the moves that are served outside the session, by run, each with its expiry time
         self._offers: dict[str, tuple[Operation, float]] = {}
 
     def offer(self, move: Operation) -> None:

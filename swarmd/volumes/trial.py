@@ -1,7 +1,8 @@
 """Starts a project's services on the new volumes of a trial, and judges them.  Pure.
 
-They have their images, variables, secrets and checks, and their names in an internal network of
-their own.  They get no port, route, hook or device, and no mount but the trial's volumes.
+The copies keep their images, variables, secrets and health checks, and have their usual names in an
+internal network of their own.  They get no port, route, hook or device, and mount none of the
+project's real data.
 """
 
 from collections.abc import Iterator, Mapping
@@ -41,7 +42,7 @@ from swarmd.volumes import scratch
 from swarmd.volumes.lookups import name_of, sharers
 from swarmd.wire.container import hostname_of
 
-#: On a trial's service: the name of the service that it copies.
+#: The label on a trial's service that names the service of which it is a copy.
 _ORIGIN_LABEL = "io.swarmd.trial-of"
 _KEPT_OPTIONS = (options.READY, options.COMMAND_SECRETS, options.SHM_SIZE, options.RUNTIME)
 _HOST_CAPABILITIES = capabilities(
@@ -55,16 +56,16 @@ _RESTARTS = RestartPolicy(condition=RestartCondition.ANY, delay=10 * SECOND, max
 #: A server that cannot read its files exits within this time.
 _STEADY_TIME = 15 * SECOND
 _START_TIMEOUT = 15 * 60 * SECOND
-#: How long the services without data get, once those with data run.
+#: How long the services without data may take to start, once those with data run.
 _OTHERS_TIMEOUT = 2 * 60 * SECOND
 
 
 class Verdict(NamedTuple):
-    """How far the services are."""
+    """The progress of a trial's services."""
 
-    #: empty once the trial has succeeded
+    #: what the trial still waits for; empty once it has succeeded
     waits_for: str = ""
-    #: what it has not shown
+    #: what the trial could not show
     warnings: tuple[str, ...] = ()
 
 
@@ -81,7 +82,10 @@ def _name_copy(trial: Operation, origin: str) -> str:
 
 
 def _is_server(view: View, service: Service) -> bool:
-    """A migration that has done its work is not repeated."""
+    """Return whether the service keeps running, and so is started in a trial.
+
+    A migration that has done its work is not repeated.
+    """
     spec = view.spec(service)
     tasks = view.tasks_of(service.id).values()
     last = max(tasks, key=lambda task: task.created_at, default=None)
@@ -90,8 +94,8 @@ def _is_server(view: View, service: Service) -> bool:
     return is_lasting and not has_completed and not options.options_of(spec).network_of
 
 
-def _select(view: View, trial: Operation, owner: Service) -> dict[str, Service]:
-    """The home's servers, and those of the project that have no data."""
+def _select_services(view: View, trial: Operation, owner: Service) -> dict[str, Service]:
+    """Return the home's servers and the project's active servers without data, by name."""
     stack = view.spec(owner).labels.get(NAMESPACE_LABEL, "")
     others = [
         service
@@ -104,7 +108,7 @@ def _select(view: View, trial: Operation, owner: Service) -> dict[str, Service]:
 
 
 def check(view: View, trial: Operation) -> None:
-    """Raises PreconditionError unless the services of a planned trial can start."""
+    """Raise PreconditionError unless the services of a planned trial can start."""
     for node in filter(None, map(view.node, (trial.node_id, trial.source))):
         if min(node.feature_level, level_of(view.cluster)) < PROTECTION_LEVEL:
             raise PreconditionError("this trial needs swarmd 0.5: run `swarmd node upgrade --all`")
@@ -120,15 +124,15 @@ def start(view: View, trial: Operation, owner: Service) -> Iterator[Change]:
     labels = {OPERATION_LABEL: trial.run}
     network = NetworkSpec(name=name, labels=labels, internal=True)
     yield PutNetwork(record=Network(id=_make_network_id(trial.run), spec=network))
-    selected = _select(view, trial, owner)
+    selected = _select_services(view, trial, owner)
     for service in selected.values():
-        spec = _isolate(view, trial, service, selected)
+        spec = _build_isolated_spec(view, trial, service, selected)
         yield from scratch.create_copy(
             view, service, _make_service_id(trial.run, service.name), spec
         )
 
 
-def _isolate(
+def _build_isolated_spec(
     view: View, trial: Operation, service: Service, selected: Mapping[str, Service]
 ) -> ServiceSpec:
     origin = view.spec(service)
@@ -138,13 +142,13 @@ def _isolate(
     container = replace(
         container,
         labels={key: text for key, text in container.labels.items() if key in _KEPT_OPTIONS},
-        mounts=tuple(mount for mount in container.mounts if _is_own(trial, mount)),
+        mounts=tuple(mount for mount in container.mounts if _is_isolated_mount(trial, mount)),
         capability_add=tuple(
             name
             for name in capabilities(container.capability_add)
             if name not in ("ALL", *_HOST_CAPABILITIES)
         ),
-        # Some programs file their data under it.
+        # Some programs store their data under the hostname.
         hostname=hostname_of(task, origin, view.nodes()[trial.node_id]),
     )
     names = [alias for network in origin.task_template.networks for alias in network.aliases]
@@ -171,8 +175,11 @@ def _isolate(
     )
 
 
-def _is_own(trial: Operation, mount: Mount) -> bool:
-    """A volume without a name may still bind a host's directory, by its driver's options."""
+def _is_isolated_mount(trial: Operation, mount: Mount) -> bool:
+    """Return whether the mount reaches nothing outside the trial.
+
+    A volume without a name may still bind a directory of the host, by its driver's options.
+    """
     if mount.type != "volume":
         return mount.type == "tmpfs"
     if mount.source:
@@ -181,7 +188,7 @@ def _is_own(trial: Operation, mount: Mount) -> bool:
 
 
 def _list_copies(view: View, trial: Operation) -> dict[str, Service]:
-    """The trial's services, by the names of their origins."""
+    """Return the trial's services, by the names of their origins."""
     named = ((view.spec(item).labels.get(_ORIGIN_LABEL), item) for item in view.services().values())
     return {
         name: service
@@ -191,9 +198,10 @@ def _list_copies(view: View, trial: Operation) -> dict[str, Service]:
 
 
 def judge(view: View, trial: Operation, owner: Service, now: Timestamp) -> Verdict:
-    """Raises PreconditionError if a service with data does not run.
+    """Return how far the trial's services have come.
 
-    One without data may need what a trial withholds, so its failure is only a warning.
+    Raises PreconditionError if a service with data does not run.  A service without data may need
+    something that a trial withholds, so its failure is only a warning.
     """
     copies = _list_copies(view, trial)
     members = {trial.service, *trial.sharers}
@@ -204,7 +212,7 @@ def judge(view: View, trial: Operation, owner: Service, now: Timestamp) -> Verdi
     warnings = []
     started_at = trial.since
     for name in sorted(copies, key=lambda name: (name not in members, name)):
-        short = name.removeprefix(prefix)
+        display_name = name.removeprefix(prefix)
         tasks = view.tasks_of(copies[name].id).values()
         ready = next((task for task in tasks if task.is_wanted and task.is_ready), None)
         if ready and now - ready.running_at >= _STEADY_TIME:
@@ -215,11 +223,13 @@ def judge(view: View, trial: Operation, owner: Service, now: Timestamp) -> Verdi
         if name not in members and not waiting:
             is_late = now - started_at > _OTHERS_TIMEOUT
         if not (failure := _describe_failure(view, copies[name], is_late=is_late)):
-            waiting.append(short)
+            waiting.append(display_name)
         elif name in members:
-            raise PreconditionError(f"{short}{_describe_withheld(view, name, copies)} {failure}")
+            raise PreconditionError(
+                f"{display_name}{_describe_withheld(view, name, copies)} {failure}"
+            )
         else:
-            warnings.append(f"{short} may need what a trial withholds, and {failure}")
+            warnings.append(f"{display_name} may need what a trial withholds, and {failure}")
     warnings += _describe_gaps(view, members, copies)
     return Verdict(f"watching {', '.join(waiting)}" if waiting else "", tuple(warnings))
 
@@ -234,7 +244,10 @@ def _describe_gaps(view: View, members: set[str], copies: Mapping[str, Service])
 
 
 def _describe_withheld(view: View, name: str, copies: Mapping[str, Service]) -> str:
-    """A clause on the services and mounts without which a good copy may fail."""
+    """Return a clause that names the services and mounts which the trial has withheld, or "".
+
+    Without them, a service may fail although its data is good.
+    """
     if (origin := view.service_named(name)) is None:
         return ""
     spec = view.spec(origin)
@@ -250,7 +263,7 @@ def _has_check(spec: ServiceSpec) -> bool:
 
 
 def _describe_failure(view: View, service: Service, *, is_late: bool) -> str:
-    """Empty while the service may yet run."""
+    """Return how the service has failed, or "" while it may still come up."""
     tasks = sorted(view.tasks_of(service.id).values(), key=lambda task: task.created_at)
     advice = f": see `swarmd service logs {service.name}`"
     if tasks and all(task.is_terminal and not task.is_wanted for task in tasks):

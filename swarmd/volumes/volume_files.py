@@ -1,4 +1,4 @@
-"""The VolumeFiles port: rsync over a connection between nodes, and renames of directories.
+"""Implements the VolumeFiles port with rsync between nodes, and with renames of directories.
 
 The sender is rsync's daemon for one connection.  Its one module is read-only and in a chroot, so the
 receiver's arguments cannot lead to other files.  Every program that walks a volume is confined.
@@ -40,27 +40,32 @@ gid = 0
 numeric ids = yes
 munge symlinks = no
 """
-#: Only root can create files there.
+#: The directory for rsync's configuration.  Only root can create files there.
 _CONFIG_DIR = "/run"
-#: A window of -1 compares nanoseconds: a database changes a file within a second, at the same size.
+#: `--modify-window=-1` compares times to the nanosecond, because a database may change a file
+#: within a second without changing its size.
 OPTIONS = (
     *("--archive", "--hard-links", "--acls", "--xattrs", "--sparse", "--numeric-ids"),
     *("--delete", "--modify-window=-1", "--timeout=600"),
-    # A host labels its files itself.  The first rule for attributes replaces rsync's own, the second.
+    # Each host sets its own SELinux labels.  Any rule for attributes replaces rsync's default rule,
+    # so the second filter repeats that default.
     *("--filter=-x security.selinux", "--filter=-x system.*"),
 )
-#: rsync reaches its peer only through a program.  So the socket becomes descriptor 3, for two `cat`.
-_ON_THREE = ("sh", "-c", 'exec "$@" 3<&0 </dev/null', "sh")
+#: rsync reaches its peer only through another program.  So this wrapper makes the socket descriptor
+#: 3, and the two `cat` processes of `_RELAY` copy to and from it.
+_SOCKET_ON_FD_3 = ("sh", "-c", 'exec "$@" 3<&0 </dev/null', "sh")
 _RELAY = "exec 4<&0 2>/dev/null; cat <&4 >&3 & cat <&3; kill $!"
-#: As a remote shell: for RSYNC_CONNECT_PROG, rsync would listen on a port of the loopback.
+#: The relay runs as a remote shell.  With RSYNC_CONNECT_PROG, rsync would listen on a loopback
+#: port.
 _THROUGH_RELAY = ("--blocking-io", f"--rsh=sh -c '{_RELAY}; exit 0'")
-#: Files vanished or shrank while rsync read them.
+#: The exit statuses that mean that files vanished or shrank while rsync read them.
 _CHANGED_MEANWHILE = (23, 24)
 #: Some file systems round the times of files.
 _ROUNDING_S = 3
-#: A large file is patched where it differs.  In a file with hard links, that would change the others.
+#: Finds the large files, which are patched only where they differ.  Files with several hard links
+#: are left out, because a patch would change all of them.
 _FIND_PATCHABLE = ("find", ".", "-type", "f", "-links", "1", "-size", "+4M", "-print0")
-_DAMAGE = (errno.EIO, errno.EUCLEAN, errno.EBADMSG, errno.EISDIR)
+_DAMAGE_ERRNOS = (errno.EIO, errno.EUCLEAN, errno.EBADMSG, errno.EISDIR)
 _MARK = "swarmd-known"
 _STAMP = "swarmd-stamp"
 
@@ -110,7 +115,7 @@ class HostVolumeFiles:
             argv, cwd=path, stdout=lines.append, volumes=[path], old_kernel=OldKernel.RUN
         )
         if not lines:
-            raise _failure("du", ended)
+            raise _make_error("du", ended)
         return int(lines[0].split()[0])
 
     async def sync(self, path: str) -> None:
@@ -119,7 +124,8 @@ class HostVolumeFiles:
 
     async def send(self, path: str, connection: Connection) -> None:
         """See `VolumeFiles`."""
-        # rsync opens no file that is only in memory.  A variable keeps the path out of its syntax.
+        # rsync cannot open a file that is only in memory.  The path is passed in a variable, so
+        # that it needs no quoting in the configuration.
         with tempfile.NamedTemporaryFile(
             prefix="swarmd-rsyncd-", dir=_CONFIG_DIR, buffering=0
         ) as config:
@@ -143,7 +149,7 @@ class HostVolumeFiles:
     ) -> None:
         """See `VolumeFiles`."""
         argv = (
-            *_ON_THREE,
+            *_SOCKET_ON_FD_3,
             programs.find("rsync"),
             *OPTIONS,
             *_THROUGH_RELAY,
@@ -158,7 +164,7 @@ class HostVolumeFiles:
             progress,
         )
         if ended.status and (live_since is None or ended.status not in _CHANGED_MEANWHILE):
-            raise _failure("rsync", ended)
+            raise _make_error("rsync", ended)
         if live_since is not None:
             await _outdate_recent_files(path, live_since)
         await self.sync(path)
@@ -188,10 +194,13 @@ class HostVolumeFiles:
 
         def count(line: bytes) -> None:
             nonlocal done
-            progress(done := done + (int(line) if line.isdigit() else 0))
+            done += int(line) if line.isdigit() else 0
+            progress(done)
 
-        if is_live and (synced := await programs.run(("sync", "--file-system", source))).status:
-            raise _failure("sync", synced)
+        if is_live:
+            synced = await programs.run(("sync", "--file-system", source))
+            if synced.status:
+                raise _make_error("sync", synced)
         if not file_name:
             with programs.in_memory(b"") as names:
                 await run(_FIND_PATCHABLE, stdout=names.fileno())
@@ -201,7 +210,7 @@ class HostVolumeFiles:
         operands = (source, f"./{file_name}") if file_name else (f"{source}/", "./")
         ended = await run(("rsync", *OPTIONS, "--out-format=%b", *operands), stdout=count)
         if ended.status and not (is_live and ended.status in _CHANGED_MEANWHILE):
-            raise _failure("rsync", ended)
+            raise _make_error("rsync", ended)
         if is_live:
             await _outdate_recent_files(path, began)
         await self.sync(path)
@@ -231,7 +240,7 @@ class HostVolumeFiles:
         newer = ("-type", "f", "-newermt", f"@{since / 10**9:.6f}")
         ended = await programs.run(("find", source, *newer, "-print", "-quit"), stdout=lines.append)
         if ended.status and not await asyncio.to_thread(_is_absent, Path(source)):
-            raise _failure("find", ended)
+            raise _make_error("find", ended)
         return lines[0].decode(errors="replace") if lines else ""
 
     async def create_staged(self, root: str, name: str) -> None:
@@ -256,11 +265,14 @@ class HostVolumeFiles:
 async def _run(path: str, *argv: str) -> None:
     ended = await programs.run(argv, cwd=path, volumes=[path], old_kernel=OldKernel.RUN)
     if ended.status:
-        raise _failure(argv[0], ended)
+        raise _make_error(argv[0], ended)
 
 
 async def _outdate_recent_files(path: str, since: Timestamp) -> None:
-    """Writes to a mapped file change its time only once.  A wrong time makes rsync compare it."""
+    """Give recently changed files a wrong modification time, so that the next rsync compares them.
+
+    Writes to a memory-mapped file change its time only once, so the time cannot be trusted.
+    """
     newer = ("-type", "f", "-newermt", f"@{since // 10**9 - _ROUNDING_S}")
     await _run(path, "find", ".", *newer, "-exec", "touch", "--date=@1", "{}", "+")
 
@@ -277,8 +289,8 @@ def _resolve(path: Path) -> str:
     return str(path.resolve()) if path.is_dir() or path.is_file() else ""
 
 
-def _failure(name: str, ended: programs.Ended) -> ProgramError:
-    """The first line has the cause; rsync's later ones are its consequences."""
+def _make_error(name: str, ended: programs.Ended) -> ProgramError:
+    """Build the error of a program from its first line.  rsync's later lines are consequences."""
     return ProgramError(f"{name} failed: {next(iter(ended.errors), f'it {ended.how}')}")
 
 
@@ -294,7 +306,7 @@ def _rename(renames: Sequence[tuple[Path, Path]]) -> None:
         for old, new in renames:
             if new.is_dir():
                 undo.callback(new.mkdir, exist_ok=True)
-                if old.is_symlink():  # into the pool; only a directory replaces a directory
+                if old.is_symlink():  # a link into the pool cannot replace a directory
                     new.rmdir()
             old.rename(new)
             undo.callback(new.rename, old)
@@ -312,20 +324,24 @@ def _sync_directory(folder: Path) -> None:
 
 
 def _read_stamp(folder: Path) -> bytes | None:
-    """A stamp that the disk cannot read is returned as an empty one, which counts as damaged."""
+    """Read the stamp, if there is one.
+
+    An unreadable one is returned empty, and counts as damaged.
+    """
     try:
         with (folder / _STAMP).open("rb") as file:
             return file.read(MAX_STAMP_BYTES)
     except (FileNotFoundError, NotADirectoryError):
         return None
     except OSError as error:
-        if error.errno not in _DAMAGE:
+        if error.errno not in _DAMAGE_ERRNOS:
             raise
         return b""
 
 
 def _write_stamp(folder: Path, data: bytes) -> None:
-    with (partial := folder / f"{_STAMP}.partial").open("wb") as file:
+    partial = folder / f"{_STAMP}.partial"
+    with partial.open("wb") as file:
         file.write(data)
         file.flush()
         os.fsync(file.fileno())

@@ -19,15 +19,16 @@ log = logging.getLogger(__name__)
 _GROWTH_INTERVAL_S: Seconds = 2.0
 _IDLE_INTERVAL_S: Seconds = 5.0
 _RETRY_INTERVAL_S: Seconds = 15.0
-#: Of the space that copies may use.  One that should grow has no room for a restore from half on.
+#: The pool reports a fault at these percentages of the space that copies may use.  A pool that
+#: should grow reports earlier, because from half full on it has no room for a restore.
 _FIXED_FAULT_PERCENT = 65
 _GROWING_FAULT_PERCENT = 50
-#: A fault ends this much lower, since snapshots come and go.
+#: A fault ends only this many percentage points lower, because snapshots come and go.
 _RECOVERY_PERCENT = 5
 
 
 class PoolGrowth:
-    """`get_info` returns the result of the pool's last inspection."""
+    """Grows the pool in the background.  `get_info` returns the result of its last inspection."""
 
     def __init__(self, ports: Ports, get_info: Callable[[], PoolInfo | None]) -> None:
         self._ports = ports

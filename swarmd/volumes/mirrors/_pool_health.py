@@ -18,23 +18,25 @@ log = logging.getLogger(__name__)
 _PROBE_INTERVAL_S: Seconds = 5.0
 #: A disk that answers within this time is only slow.
 _MAX_SILENCE_S: Seconds = 30.0
-#: So is one that completes other writes meanwhile, as in a flush of gigabytes, for this long.
+#: A disk that completes other writes meanwhile, as in a flush of gigabytes, gets this long.
 _MAX_BUSY_S: Seconds = 600.0
-#: Errors must last this long, and writes confirm them.
+#: A pool has failed once its probes have failed for this long.  Test writes confirm the errors.
 _MAX_FAILING_S: Seconds = 10.0
 _DAY = 86_400 * SECOND
 _SCRUB_INTERVAL = 30 * _DAY
-#: How often it is checked whether a scrub is due, and the pause after one that has failed.
+#: How often to check whether a scrub is due.
 _SCRUB_POLL_S: Seconds = 60.0
+#: The pause after a scrub that has failed.
 _SCRUB_RETRY_S: Seconds = 3600.0
-#: After a start, the tasks need the disk.
+#: The first scrub waits this long after a start, when the tasks need the disk.
 _FIRST_SCRUB_DELAY_S: Seconds = 900.0
 
 
 class PoolHealth:
-    """`find_path` returns the pool's path; empty if there is none, or no slot relies on it.
+    """Probes the pool, and tracks whether it has failed.
 
-    A probe writes only while the pool is suspect: as `is_suspect` says, or after a failure.
+    `find_path` returns the pool's path, or "" if there is no pool or no slot relies on it.  A probe
+    writes only if `is_suspect` returns True, or after a failure.
     """
 
     def __init__(
@@ -43,7 +45,7 @@ class PoolHealth:
         self._ports = ports
         self._find_path = find_path
         self._is_suspect = is_suspect
-        #: a probe has not returned in time
+        #: whether a probe has not returned in time
         self.is_silent = False
         #: why the pool counts as failed; empty if it does not
         self.problem = ""
@@ -65,7 +67,7 @@ class PoolHealth:
                     error = await self._probe(pool, path)
                     watching.cancel()
                 self.is_silent = False
-            self._note(error, started_at, on_change)
+            self._record_probe(error, started_at, on_change)
             await asyncio.sleep(_PROBE_INTERVAL_S)
 
     async def _probe(self, pool: Pool, path: str) -> str:
@@ -79,7 +81,7 @@ class PoolHealth:
             return ""
 
     async def _watch_silence(self, pool: Pool, path: str, on_change: Callable[[], None]) -> None:
-        """Give the pool up if the pending probe takes too long, unless its disk is only busy."""
+        """Mark the pool as failed if the pending probe takes too long, unless its disk is only busy."""
         now = self._ports.clock.monotonic
         loop = asyncio.get_running_loop()
         started_at = now()
@@ -92,7 +94,7 @@ class PoolHealth:
             while True:
                 await asyncio.sleep(_PROBE_INTERVAL_S)
                 with contextlib.suppress(SwarmError, OSError):
-                    await pool.probe(path, should_write=False)  # a frozen pool holds this one too
+                    await pool.probe(path, should_write=False)  # a frozen pool blocks this too
                 counts = [*counts[-1:], await pool.count_disk_writes(path)]
                 if counts[0] != counts[-1] and now() - started_at < _MAX_BUSY_S:
                     timer.cancel()
@@ -104,7 +106,7 @@ class PoolHealth:
         self.is_silent = True
         self._fail("does not answer", started_at, on_change)
 
-    def _note(self, error: str, started_at: Seconds, on_change: Callable[[], None]) -> None:
+    def _record_probe(self, error: str, started_at: Seconds, on_change: Callable[[], None]) -> None:
         if not error:
             had_failed = bool(self.problem)
             self._failing_since = None
@@ -126,7 +128,7 @@ class PoolHealth:
 
 
 def _is_scrub_due(last: Scrub, now: Timestamp) -> bool:
-    """A damaged pool is read daily, so that its problem ends soon after a repair."""
+    """Return whether to scrub now.  A damaged pool is scrubbed daily, to notice a repair soon."""
     return not 0 <= now - last.at < (_DAY if last.has_found_damage else _SCRUB_INTERVAL)
 
 
@@ -136,7 +138,7 @@ class PoolScrubs:
     def __init__(self, ports: Ports, get_info: Callable[[], PoolInfo | None]) -> None:
         self._ports = ports
         self._get_info = get_info
-        #: None until it is read from the pool
+        #: the last scrub, or None until its record is read from the pool
         self.last: Scrub | None = None
         #: why the last attempt has failed; empty if it has not
         self.error = ""

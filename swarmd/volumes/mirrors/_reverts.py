@@ -27,7 +27,7 @@ class RevertCheck:
     def __init__(self, ports: Ports, ask_leader: Callable[[str, bytes], Awaitable[bytes]]) -> None:
         self._engine = ports.engine
         self._ask_leader = ask_leader
-        #: the runs of the mirrors whose volumes have got new ids
+        #: the runs of the mirrors whose volumes were given new ids
         self._renewed: set[str] = set()
 
     async def find_conflict(
@@ -35,12 +35,12 @@ class RevertCheck:
     ) -> str:
         """Return why the slot's data on this node must not be used, or "" if nothing says so.
 
-        `received` is what the node with the mirror's copy has just said that it has.  That may be
-        later than the leader's record, whose disk may have been reverted too.
+        `received` are the snapshots that the node with the mirror's copy has just reported.  They
+        may be later than the leader's record, because the leader's disk may have been reverted too.
         Raises SwarmError or OSError.
         """
         if mirror.copy is None:
-            return ""  # what another node has may be of data that was replaced on purpose
+            return ""  # another node's copy may be of data that was replaced on purpose
         taken = await _list_taken(pool, mirror.subject)
         copied = [*received, *filter(None, [parse_snapshot(mirror.copy.snapshot)])]
         lacks_copy = bool(copied) and all(snapshot < max(copied) for snapshot in taken)
@@ -68,13 +68,16 @@ class RevertCheck:
         )
 
     async def _renew_volume_ids(self, pool: LocalPool, mirror: Mirror) -> None:
-        """Make sure that no node takes a later snapshot for the successor of the mirror's copy."""
+        """Give the volumes new ids, so that no node lets a later snapshot replace the mirror's copy."""
         for volume in await self._engine.list_volumes():
             if volume.name in mirror.volumes and find_own_tree(volume):
                 await pool.renew_volume_id(volume.path)
 
 
 async def _list_taken(pool: LocalPool, subject: str) -> list[Snapshot]:
-    """Incomplete ones count: before 0.6, a power cut could take back the renaming at their end."""
+    """List the slot's snapshots on this node, including incomplete ones.
+
+    Before 0.6, a power cut could undo the rename that marks a snapshot as complete.
+    """
     names = await pool.port.list_names(f"{pool.path}/{SNAPSHOTS}/{subject}")
     return list(filter(None, (parse_snapshot(name.removesuffix(PARTIAL_SUFFIX)) for name in names)))

@@ -1,4 +1,4 @@
-"""A node's part in mirrors: it watches its pool, and makes the rounds of those whose target it is.
+"""Watches a node's pool, and runs the rounds of the mirrors whose target the node is.
 
 Rounds go on without a leader.  A restore takes the newest snapshot that the node has, which is never
 older than the one that the leader has recorded.
@@ -51,14 +51,15 @@ log = logging.getLogger(__name__)
 
 _INSPECT_INTERVAL_S: Seconds = 5.0
 _RETRY_INTERVAL_S: Seconds = 5.0
-#: While a move's copy takes longer than this, another one follows before the slot stops.
+#: If a move's copy takes longer than this, another one follows before the slot stops.
 _SHORT_COPY_S: Seconds = 5.0
 _MAX_COPIES = 3
-#: The longest that a fail-over waits for the last writes of a home that sends them.
+#: The longest that a fail-over waits while the former home sends its last writes.
 _LAST_ROUND_S: Seconds = 30.0
 #: After this many consecutive streams that could not be applied, a full one is requested.
 _MAX_FAILURES = 10
-#: After rounds have failed for this long, which includes a full stream, another node is asked for.
+#: After rounds have failed for this long, the node asks the leader for another target.  A full
+#: stream has been tried by then.
 _MAX_FAILING_S: Seconds = 90.0
 
 
@@ -83,7 +84,7 @@ class MirrorKeeper:
         self._pre_pull = pre_pull
         self._peers = peers
         self._ask_leader = ask_leader
-        #: None before the first session
+        #: the mirrors that the session names, or None before the first session
         self._mirrors: Sequence[Mirror] | None = None
         self._operations: Sequence[Operation] = ()
         #: see `SessionMessage.saves`
@@ -99,9 +100,9 @@ class MirrorKeeper:
         self._bell = Bell()
         self._cleanup_bell = Bell()
         self._session_changed = Broadcast()
-        #: by slot, held while its snapshots are received or read
+        #: a lock for each slot, held while its snapshots are received or read
         self._receiving = WeakValueDictionary[str, asyncio.Lock]()
-        #: mount only once after a start, so that an administrator can unmount the pool
+        #: The pool is mounted only once after a start, so that an administrator can unmount it.
         self._may_mount = True
         self._failures: dict[str, int] = {}
         #: held while volumes are relocated, and while the pool is cleaned up
@@ -109,7 +110,7 @@ class MirrorKeeper:
 
     def on_session(self, mirrors: Sequence[Mirror], operations: Sequence[Operation]) -> None:
         """Store the mirrors and operations from the leader's latest message."""
-        is_news = (
+        has_changed = (
             self._mirrors is None
             or operations != self._operations
             or [mirror.without_snapshot() for mirror in mirrors]
@@ -117,7 +118,7 @@ class MirrorKeeper:
         )
         self._mirrors = mirrors
         self._operations = operations
-        if is_news:
+        if has_changed:
             self._bell.ring()
             self._session_changed.notify()
             self._cleanup_bell.ring()
@@ -125,7 +126,7 @@ class MirrorKeeper:
     def on_engine(self) -> None:
         """Allow the pool to be mounted again, now that the engine is reachable.
 
-        Where `/` is no shared mount, an engine's start hides the pool, and its stop unmounts it.
+        If `/` is not a shared mount, the engine's start hides the pool, and its stop unmounts it.
         """
         self._may_mount = True
         self._cleanup_bell.ring()
@@ -141,9 +142,9 @@ class MirrorKeeper:
         return PoolState.FULL if free < SPARE_BYTES else PoolState.READY
 
     async def detect_pool(self) -> bool:
-        """Whether the node has a pool, even one that was created since the last inspection.
+        """Return whether the node has a pool, even one that was created since the last inspection.
 
-        A new one is reported at once, because the leader tells only nodes with a pool of a mirror.
+        A new pool is reported at once, because the leader names mirrors only to nodes with a pool.
         """
         if self._info is None:
             with contextlib.suppress(SwarmError, OSError):  # the next inspection tries again
@@ -153,11 +154,13 @@ class MirrorKeeper:
         return self._info is not None
 
     def add_facts(self, facts: NodeFacts) -> NodeFacts:
-        """The node's facts with those of its pool."""
+        """Return the node's facts with the state of its pool added."""
         return replace(facts, pool=self.pool_state, pool_failure=self._health.failure)
 
     def _find_used_pool(self) -> str:
-        is_source = any(m.source == self._node_id and m.copy for m in self._mirrors or ())
+        is_source = any(
+            mirror.source == self._node_id and mirror.copy for mirror in self._mirrors or ()
+        )
         return self._info.path if self._info and is_source else ""
 
     def list_faults(self) -> Iterator[Fault]:
@@ -180,7 +183,7 @@ class MirrorKeeper:
     async def run(self, on_pool_change: Callable[[], None]) -> None:
         """Run the mirrors until cancelled.  Calls `on_pool_change` when `pool_state` changes."""
         rounds: dict[tuple[str, str], asyncio.Task[None]] = {}
-        keeping: dict[str, tuple[StandbyImages, asyncio.Task[None]]] = {}
+        standby_images: dict[str, tuple[StandbyImages, asyncio.Task[None]]] = {}
         async with asyncio.TaskGroup() as group:
             group.create_task(self._watch_pool(on_pool_change))
             group.create_task(self._health.run(on_pool_change))
@@ -188,28 +191,34 @@ class MirrorKeeper:
             group.create_task(self._growth.run())
             while True:
                 standby = self._list_standby_mirrors()
-                for mirror_id in sorted(keeping.keys() - standby):
-                    keeping.pop(mirror_id)[1].cancel()
-                for mirror_id in sorted(standby - keeping.keys()):
+                for mirror_id in sorted(standby_images.keys() - standby):
+                    standby_images.pop(mirror_id)[1].cancel()
+                for mirror_id in sorted(standby - standby_images.keys()):
                     images = StandbyImages(self._pre_pull, self._image_holder, mirror_id)
                     task = group.create_task(self._keep_images(mirror_id, images))
-                    keeping[mirror_id] = images, task
+                    standby_images[mirror_id] = images, task
                 wanted = {(mirror.id, mirror.run) for mirror in self._list_incoming_mirrors()}
                 for key in [key for key in rounds if key not in wanted or rounds[key].done()]:
                     rounds.pop(key).cancel()
                 for key in sorted(wanted - rounds.keys()):
-                    rounds[key] = group.create_task(self._run_rounds(key[0], keeping[key[0]][0]))
+                    rounds[key] = group.create_task(
+                        self._run_rounds(key[0], standby_images[key[0]][0])
+                    )
                 await self._bell.wait()
 
     def _list_incoming_mirrors(self) -> list[Mirror]:
-        """The mirrors that target this node, except while a move or restore here replaces them."""
-        own = (op for op in self._operations if op.uses_snapshots and op.node_id == self._node_id)
-        busy = {operation.subject for operation in own if not operation.starts_services}
+        """Return the mirrors that target this node, except while a move or restore here replaces them."""
+        busy = {
+            operation.subject
+            for operation in self._operations
+            if operation.uses_snapshots and operation.node_id == self._node_id
+            if not operation.starts_services
+        }
         mirrors = (mirror for mirror in self._mirrors or () if mirror.target == self._node_id)
         return [mirror for mirror in mirrors if mirror.source and mirror.subject not in busy]
 
     def _list_standby_mirrors(self) -> set[str]:
-        """The ids of the mirrors whose slots may fail over to this node, now or after a round."""
+        """Return the ids of the mirrors whose slots may fail over to this node, now or after a round."""
         return {
             mirror.id
             for mirror in self._mirrors or ()
@@ -217,8 +226,12 @@ class MirrorKeeper:
         }
 
     def _list_outgoing_mirrors(self) -> list[Mirror]:
-        """The mirrors that have a copy of data whose home is this node."""
-        return [m for m in self._mirrors or () if m.source == self._node_id and m.copy]
+        """Return the mirrors that have a copy of data whose home is this node."""
+        return [
+            mirror
+            for mirror in self._mirrors or ()
+            if mirror.source == self._node_id and mirror.copy
+        ]
 
     async def find_conflict(self, volumes: Collection[str]) -> str:
         """Return why no task may start on these volumes: their mirror has writes that they lack."""
@@ -278,8 +291,8 @@ class MirrorKeeper:
             )
 
     async def _end_mirror(self, pool: LocalPool, subject: str) -> None:
-        """Give up the slot's snapshots, unless this node still has a part in copying it."""
-        mirror = next((m for m in self._mirrors or () if m.subject == subject), None)
+        """Release the slot's snapshots, unless this node still takes part in copying the slot."""
+        mirror = next((other for other in self._mirrors or () if other.subject == subject), None)
         if not (self.is_busy(subject) or (mirror and self._node_id in mirror.node_ids)):
             superseded = mirror.copy.volume_ids if mirror and mirror.copy else ()
             # The home is known to have the writes up to this snapshot, and may have lost later ones.
@@ -291,7 +304,7 @@ class MirrorKeeper:
             await Retention(self._ports, pool, subject).end(superseded)
 
     async def list_slots(self) -> Sequence[str]:
-        """The slots that have snapshots here; none if the pool cannot be read."""
+        """Return the slots that have snapshots here, or none if the pool cannot be read."""
         try:
             pool = await LocalPool.find(self._ports)
             return await pool.port.list_names(f"{pool.path}/{SNAPSHOTS}") if pool else ()
@@ -299,11 +312,11 @@ class MirrorKeeper:
             return ()  # `list_faults` reports that
 
     def is_busy(self, subject: str) -> bool:
-        """Whether this node takes part in an operation on the slot."""
+        """Return whether this node takes part in an operation on the slot."""
         return any(operation.subject == subject for operation in self._operations)
 
     async def find_mirror(self, subject: str, wait_s: Seconds) -> Mirror | None:
-        """The slot's mirror, if the session names this node as its source, now or soon."""
+        """Return the slot's mirror if this node is its source, waiting up to `wait_s` for the session."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(wait_s):
                 while True:
@@ -316,7 +329,10 @@ class MirrorKeeper:
     # ---- rounds
 
     async def _keep_images(self, mirror_id: str, images: StandbyImages) -> None:
-        """Run beside the rounds, so that neither a slow pull nor a slow round delays the other."""
+        """Fetch and report the slot's images, until cancelled.
+
+        This runs beside the rounds, so that a slow pull and a slow round do not delay each other.
+        """
 
         async def report(problem: str | None) -> Sequence[Sequence[Pull]]:
             request = pack(ImageReport(id=mirror_id, problem=problem))
@@ -330,7 +346,9 @@ class MirrorKeeper:
         """Fetch and report a snapshot at each interval, while this node is the target."""
         clock = self._ports.clock
         failing_since: Seconds | None = None
-        while mirror := next((m for m in self._list_incoming_mirrors() if m.id == mirror_id), None):
+        while mirror := next(
+            (other for other in self._list_incoming_mirrors() if other.id == mirror_id), None
+        ):
             started_at = clock.monotonic()
             report = await self._run_round(mirror)
             age = int((clock.monotonic() - started_at) * SECOND)
@@ -355,24 +373,33 @@ class MirrorKeeper:
                     break
 
     def _get_interval_s(self, mirror_id: str, is_recorded: bool) -> Seconds:
-        """The time from one round's start to the next.  The interval may change meanwhile."""
-        interval_s = (
-            next((m.interval for m in self._mirrors or () if m.id == mirror_id), 0) / SECOND
-        )
+        """Return the time from one round's start to the next.
+
+        The interval may change meanwhile.
+        """
+        intervals = (mirror.interval for mirror in self._mirrors or () if mirror.id == mirror_id)
+        interval_s = next(intervals, 0) / SECOND
         return interval_s if is_recorded else min(interval_s, _RETRY_INTERVAL_S)
 
     async def _run_round(self, mirror: Mirror) -> Round:
         """Fetch one snapshot, and return the report for the leader."""
         failures = self._failures.pop(mirror.id, 0)
-        home = (mirror.run, mirror.source, mirror.source_address)
-        source = Source(mirror.subject, *home, mirror.volumes, is_whole=failures == _MAX_FAILURES)
+        source = Source(
+            mirror.subject,
+            mirror.run,
+            mirror.source,
+            mirror.source_address,
+            mirror.volumes,
+            is_whole=failures == _MAX_FAILURES,
+        )
         report = Round(id=mirror.id, run=mirror.run)
         try:
             async with self._get_lock(mirror.subject):
                 received = await fetch_snapshot(self._ports, self._peers, source, lambda _: None)
         except (SwarmError, OSError) as error:
             if isinstance(error, PoolFullError) and not failures:
-                # An incremental stream has a new hole in a file as zeros, and a full one has not.
+                # An incremental stream sends a new hole in a file as zeros, while a full stream
+                # keeps it sparse and may fit.
                 self._failures[mirror.id] = _MAX_FAILURES
             elif isinstance(error, ProgramError) or source.is_whole:
                 self._failures[mirror.id] = failures % _MAX_FAILURES + 1
@@ -391,7 +418,7 @@ class MirrorKeeper:
     # ---- operations
 
     async def fetch_last_round(self, failover: Operation) -> bool:
-        """Try to fetch a snapshot from a home that is fenced by now; return whether it has sent one."""
+        """Try to fetch a last snapshot from a home that is fenced, and return whether that worked."""
         mirrors = (mirror for mirror in self._mirrors or () if mirror.subject == failover.subject)
         mirror = next((mirror for mirror in mirrors if mirror.target == self._node_id), None)
         if mirror is None:

@@ -1,8 +1,8 @@
 """Decides which node mirrors each slot, and what the leader accepts from it.  Pure.
 
-A recorded copy is always of the data that the slot has now.  When that ends, by a move, a restore or
-an import, the mirror begins a new `run`.  While the home is away, its record stays as it is,
-unless the node with the copy leaves the swarm.
+A recorded copy is always of the data that the slot has now.  When a move, a restore or an import
+replaces that data, the mirror begins a new `run`.  While the home is away, the mirror's record
+stays as it is, unless the node with the copy leaves the swarm.
 """
 
 from collections.abc import Iterator, Sequence
@@ -42,7 +42,8 @@ from swarmd.volumes.slots import (
 )
 
 _MINUTE = 60 * SECOND
-#: A task has run this long before it is stopped for the pool: it may be making its first files.
+#: A task must have run this long before it is stopped to move its volumes into the pool, because it
+#: may be creating its first files.
 _MIN_TASK_UPTIME = _MINUTE
 _MOVE_RETRY_DELAY = 30 * _MINUTE
 _MAINTENANCE_TIME = 10 * _MINUTE
@@ -104,7 +105,7 @@ def _forget_departed(view: View, mirror: Mirror) -> Mirror:
 
 
 def _has_last_copy(view: View, mirror: Mirror) -> bool:
-    """Whether the slot's home is down, gone or reverted, so that nobody may end the copy yet."""
+    """Return whether the mirror's copy must be kept, because the home is down, gone or reverted."""
     if find_mirror_conflict(view, mirror.id):
         return True
     homes = homes_of(view, mirror.id)
@@ -132,7 +133,10 @@ def _update_mirror(view: View, service: Service, slot: int, home: Node, now: Tim
 
 
 def _clear_problems(mirror: Mirror) -> Mirror:
-    """Clear the errors but `is_refused`: no backup may rely on a snapshot until a round works."""
+    """Clear the mirror's errors, except `is_refused`.
+
+    That flag stays because no backup may rely on a snapshot until a round has worked.
+    """
     return replace(mirror, problem="", needs_move=False)
 
 
@@ -144,7 +148,7 @@ def _set_target(mirror: Mirror, target: NodeID) -> Mirror:
 
 
 def list_mirrored_volumes(view: View, service: Service, slot: int, home: Node) -> tuple[str, ...]:
-    """The names of the volumes to mirror: the same that a backup would save."""
+    """Return the names of the volumes to mirror, which are those that a backup would save."""
     try:
         volumes = slot_volumes(view, service, slot, home, writable_only=True, skip_binds=True)
     except PreconditionError:
@@ -212,7 +216,10 @@ def _choose_target(
 
 
 def _is_in_maintenance(node: Node, now: Timestamp) -> bool:
-    """Whether it was just drained, or has stopped in order.  Another target would need a whole copy."""
+    """Return whether the node was recently drained, or has stopped in order.
+
+    It then stays the target, because another node would need a full copy.
+    """
     is_drained = node.spec.availability is Availability.DRAIN
     is_planned = (is_drained or not node.status.engine_reachable) and not node.status.has_left
     return is_planned and now - node.meta.updated_at < _MAINTENANCE_TIME
@@ -221,7 +228,7 @@ def _is_in_maintenance(node: Node, now: Timestamp) -> bool:
 def _move_into_pool(
     view: View, service: Service, mirror: Mirror, home: Node, now: Timestamp
 ) -> Iterator[Change]:
-    """Queue the one short stop by which existing data enters the pool."""
+    """Queue the move that brings existing data into the pool, which stops the slot briefly."""
     is_busy = any(other.service == service.name for other in view.open_operations().values())
     if not (mirror.needs_move and mirror.target) or is_busy or home.pool is not PoolState.READY:
         return
@@ -242,14 +249,14 @@ def _move_into_pool(
 
 
 def find_move_into_pool(view: View, mirror: Mirror) -> Operation | None:
-    """The slot's latest move, if that was meant to bring its volumes into the pool of its home."""
+    """Return the slot's latest move, if that was meant to bring its volumes into the pool of its home."""
     move = view.operations().get(operation_id(mirror.service, mirror.slot, Action.MOVE))
     is_in_place = move and move.node_id == mirror.source and move.source in (NO_NODE, mirror.source)
     return move if move and is_in_place and (move.is_pooled or not move.source) else None
 
 
 def accept_round(view: View, node_id: str, report: Round, now: Timestamp) -> Sequence[Change]:
-    """The change that records a round, whose report arrived at `now`; none if its run is over."""
+    """Return the change that records a round whose report arrived at `now`, unless its run is over."""
     mirror = view.mirrors().get(report.id)
     if mirror is None or mirror.run != report.run or mirror.has_conflict:
         return ()
@@ -281,7 +288,7 @@ def accept_round(view: View, node_id: str, report: Round, now: Timestamp) -> Seq
 
 
 def accept_images(view: View, node_id: str, report: ImageReport) -> Sequence[Change]:
-    """The change that records whether a mirror's target, or the node with its copy, has the images."""
+    """Return the change that records whether a node with the mirror has the slot's images."""
     mirror = view.mirrors().get(report.id)
     if mirror is None or report.problem is None:
         return ()
@@ -305,7 +312,10 @@ def _shorten(problem: str) -> str:
 
 
 def _replace_copy(mirror: Mirror, copy: MirrorCopy) -> Mirror:
-    """Return the mirror with this copy.  Another node that had the last one is a former target."""
+    """Return the mirror with this copy.
+
+    If another node had the previous copy, that node becomes a former target.
+    """
     snapshots = {node: mirror.former_snapshots.get(node, "") for node in mirror.former_targets}
     if mirror.copy:
         snapshots[mirror.copy.node_id] = mirror.copy.snapshot
@@ -319,7 +329,10 @@ def _replace_copy(mirror: Mirror, copy: MirrorCopy) -> Mirror:
 
 
 def _choose_next_target(view: View, mirror: Mirror) -> NodeID:
-    """The node that takes over from a failing target, if any.  All that fit get their turn."""
+    """Return the node that takes over from a failing target, or `NO_NODE`.
+
+    The suitable nodes take turns in the order of their ids.
+    """
     service = view.service_named(mirror.service)
     home = view.node(mirror.source)
     if service is None or home is None or absence(home):

@@ -1,4 +1,4 @@
-"""This node's pool: finds it, and gives volumes their places in it."""
+"""Finds this node's pool, and gives volumes their places in it."""
 
 import asyncio
 import contextlib
@@ -47,7 +47,10 @@ class OutsidePoolError(PreconditionError):
 
 
 async def inspect_pool(ports: Ports) -> PoolInfo | None:
-    """The state of the node's pool; None if it has none.  Raises SwarmError or OSError."""
+    """Return the state of the node's pool, or None if it has none.
+
+    Raises SwarmError or OSError.
+    """
     return await ports.pool.inspect((await ports.engine.info()).root_dir) if ports.pool else None
 
 
@@ -68,7 +71,7 @@ async def grow_if_due(ports: Ports, path: str, incoming_bytes: int = 0) -> None:
 
 
 async def make_room(ports: Ports, needed_bytes: int) -> None:
-    """Let the pool grow until so much is free, if it may.  Else raises SwarmError or OSError."""
+    """Grow the pool until `needed_bytes` are free.  Raises SwarmError or OSError if it cannot."""
     pool = await LocalPool.open(ports)
 
     async def inspect() -> PoolInfo:
@@ -126,15 +129,15 @@ class LocalPool:
         await self.port.set_volume_id(path, f"id-{self.make_id()}")
 
     def locate_tree(self, tree: Tree) -> str:
-        """The path of a tree."""
+        """Return the path of a tree."""
         return f"{self.path}/{LIVE}/{tree}"
 
     def locate_snapshot(self, subject: str, snapshot: Snapshot | str) -> str:
-        """The path of one of a slot's snapshots."""
+        """Return the path of one of a slot's snapshots."""
         return f"{self.path}/{SNAPSHOTS}/{subject}/{snapshot}"
 
     def locate_save(self, run: str) -> str:
-        """The path of the snapshot that an operation has taken before a release."""
+        """Return the path of the snapshot that an operation has taken before a release."""
         return f"{self.path}/{SAVED}/{run}/snapshot"
 
     async def list_snapshots(self, subject: str) -> list[Snapshot]:
@@ -174,7 +177,7 @@ class LocalPool:
     ) -> list[str]:
         """Put an operation's new volumes into a tree, and return their paths.
 
-        `incoming` has them by the names that they will get.
+        `incoming` maps the name that each volume will get to the new volume.
         """
         tree_id = operation.run[-ID_CHARS:]
         lineage = snapshot.lineage if snapshot else tree_id
@@ -197,7 +200,10 @@ class LocalPool:
         return paths
 
     async def adopt(self, subject: str, names: Collection[str]) -> None:
-        """Bring these small volumes into the slot's tree.  No container may start with them meanwhile."""
+        """Bring these small volumes into the slot's tree.
+
+        The caller must keep containers from starting with them meanwhile.
+        """
         volumes = await self._engine.list_volumes()
         trees = sorted(
             (volume.name not in names, tree)
@@ -235,12 +241,16 @@ class LocalPool:
     async def freeze(
         self, subject: str, volumes: Sequence[Volume]
     ) -> AsyncIterator[tuple[str, ...]]:
-        """Take a temporary snapshot, and yield the volumes' paths in it, stable for restic."""
+        """Take a temporary snapshot, and yield the volumes' paths in it.
+
+        The paths are the same each time, for restic's sake.
+        """
         # Only these paths are read, so another service's volume may still be in the tree.
         tree = await self._find_common_tree(volumes)
         frozen = f"{self.path}/{FROZEN}/{subject}"
         await self.port.delete(frozen)
-        await self.port.take_snapshot(self.locate_tree(tree), snapshot := f"{frozen}/snapshot")
+        snapshot = f"{frozen}/snapshot"
+        await self.port.take_snapshot(self.locate_tree(tree), snapshot)
         yield tuple(make_volume_path(f"{snapshot}/{SUBVOLUME}", volume.name) for volume in volumes)
         await self.port.delete(frozen)
 
@@ -253,12 +263,14 @@ class LocalPool:
             path = f"{self.path}/{LIVE}/{name}"
             tree = parse_tree(name.removesuffix(PARTIAL_SUFFIX))
             if tree and not is_busy(tree.subject):
-                is_partial = name.endswith(PARTIAL_SUFFIX)
-                await (self.port.delete if is_partial else self.port.delete_if_unused)(path)
+                if name.endswith(PARTIAL_SUFFIX):
+                    await self.port.delete(path)
+                else:
+                    await self.port.delete_if_unused(path)
 
 
 async def check_move_in_place(ports: Ports, move: Operation, volumes: Sequence[Volume]) -> None:
-    """Raise PreconditionError if the volumes are where the move would put them."""
+    """Raise PreconditionError if the volumes are already where the move would put them."""
     if move.is_pooled:
         with contextlib.suppress(OutsidePoolError):
             await (await LocalPool.open(ports)).find_tree(volumes)
@@ -268,7 +280,10 @@ async def check_move_in_place(ports: Ports, move: Operation, volumes: Sequence[V
 
 
 def find_own_tree(volume: Volume) -> Tree | None:
-    """The tree that holds the volume under its own name; None for a new or set-aside volume."""
+    """Return the tree that holds the volume under its own name.
+
+    Returns None for a volume that is outside the pool, incoming or set aside.
+    """
     tree, name = split_volume_path(volume.path)
     return parse_tree(posixpath.basename(tree)) if volume.link and name == volume.name else None
 
@@ -276,9 +291,10 @@ def find_own_tree(volume: Volume) -> Tree | None:
 def describe_removed_volumes(
     mirror: Mirror, names: Collection[str], volumes: Sequence[Volume]
 ) -> str:
-    """The error for those `names` that the mirror has and the home's pool lacks; else empty.
+    """Return the error for those `names` that the mirror has and the home's pool lacks, or "".
 
-    A move, restore or import would have ended that copy.  So somebody has removed them, as by a prune.
+    A move, restore or import would have ended the mirror's copy.  So somebody must have removed
+    these volumes, for example by a prune.
     """
     copied = {*mirror.copy.volumes} - {*mirror.copy.absent} if mirror.copy else set()
     removed = copied.intersection(names) - {volume.name for volume in volumes if volume.link}
@@ -293,7 +309,7 @@ def describe_removed_volumes(
 
 
 def describe_missing_files(volume: Volume) -> str:
-    """The error message for a volume whose link leads nowhere."""
+    """Return the error message for a volume whose link leads nowhere."""
     return (
         f"volume {volume.name} is in the pool, which lacks it or is not mounted: see "
         "`swarmd volume pool show` on its host"

@@ -1,7 +1,8 @@
 """Deletes snapshots, but never the last state of a volume that this node was given.
 
-A received copy goes only if a later one of the very same volume exists.  Otherwise it becomes an
-ordinary old copy, `NAME-before-TIME`.  That holds whatever the leader knows or has forgotten.
+A received copy is deleted only if a later copy of the same volume, by its id, exists.  Otherwise it
+becomes an ordinary old copy, `NAME-before-TIME`.  This does not depend on what the leader knows or
+has forgotten.
 """
 
 import itertools
@@ -37,14 +38,17 @@ class Retention:
         self._subject = subject
 
     async def read_ids(self, snapshot: Snapshot, volumes: Collection[str]) -> dict[str, str]:
-        """The `VOLUME_ID` of each of these volumes in a snapshot; empty for one that has none."""
+        """Return the `VOLUME_ID` of each of these volumes in a snapshot, or "" where there is none."""
         tree = f"{self._pool.locate_snapshot(self._subject, snapshot)}/{SUBVOLUME}"
         return {
             name: await self._pool.read_volume_id(make_volume_path(tree, name)) for name in volumes
         }
 
     async def prune(self, kept: Collection[Snapshot], superseded: Collection[str] = ()) -> None:
-        """Delete all snapshots but `kept`.  Another node has later copies of `superseded` ids."""
+        """Delete all snapshots except `kept`.
+
+        `superseded` are the ids of the volumes of which another node has later copies.
+        """
         later_ids = set(superseded)
         for snapshot in reversed(await self._pool.list_snapshots(self._subject)):
             path = self._pool.locate_snapshot(self._subject, snapshot)
@@ -66,7 +70,7 @@ class Retention:
         await self._port.delete(f"{self._pool.path}/{SNAPSHOTS}/{self._subject}")
 
     async def keep(self, snapshot: Snapshot) -> None:
-        """Keep a received snapshot's volumes as old copies, whatever follows it."""
+        """Keep a received snapshot's volumes as old copies, even if a later snapshot arrives."""
         path = self._pool.locate_snapshot(self._subject, snapshot)
         if received := await self._port.list_names(f"{path}/{RECEIVED}"):
             await self._set_aside(snapshot, list(received))

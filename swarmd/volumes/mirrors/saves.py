@@ -30,7 +30,10 @@ _REPORT_TIMEOUT_S: Seconds = 2.0
 
 
 async def omit_new_volumes(ports: Ports, save: Operation) -> Operation:
-    """The operation; a save without the volumes that only its release will create."""
+    """Return a save without the volumes that its release has yet to create.
+
+    Any other operation is returned unchanged.
+    """
     if not save.is_save:
         return save
     known = {volume.name for volume in await ports.engine.list_volumes()}
@@ -63,7 +66,7 @@ async def save_in_pool(ports: Ports, save: Operation, progress: Progress) -> Non
 
 
 async def restore_from_pool(ports: Ports, undo: Operation, progress: Progress) -> tuple[str, ...]:
-    """Make the restore's new volumes.  Returns warnings."""
+    """Create the restore's new volumes from a save in the pool, and return any warnings."""
     local = LocalVolumes(ports)
     pool = await LocalPool.open(ports)
     files = ports.volume_files
@@ -71,32 +74,39 @@ async def restore_from_pool(ports: Ports, undo: Operation, progress: Progress) -
     if not (saved := await pool.port.list_names(tree)):
         raise NotInBackupError("the pool no longer has the snapshot")
     names = [volume.name for volume in undo.volumes]
-    # In the pool, the new volumes are clones.
-    sources = {n: make_volume_path(tree, n) for n in names if n in saved and not undo.is_pooled}
-    # Such as the volume of a service that the release has removed.
+    # New volumes in the pool are clones of the save, so its files need not be copied.
+    sources = {
+        name: make_volume_path(tree, name) for name in names if name in saved and not undo.is_pooled
+    }
+    # A volume that the save lacks keeps its files, as for a service that the release has removed.
     present = await ports.engine.list_volumes() if undo.source == undo.node_id else ()
-    sources |= {v.name: v.path for v in present if v.name in names and v.name not in saved}
+    sources |= {
+        volume.name: volume.path
+        for volume in present
+        if volume.name in names and volume.name not in saved
+    }
     size = sum([await files.size(source) for source in sources.values()])
     paths = await local.prepare(undo, size, may_run=undo.task_prefixes)
     for name, path in zip(names, paths, strict=True):
         if name in sources:
             await files.copy(sources[name], path, progress, is_live=False)
-    # A clone has the saved volume's id.  If the data has got another since, as on a reverted disk,
-    # the clone must not replace the copies that other nodes have under the former id.
+    # A clone has the id of the saved volume.  If the data has been given another id since, as on a
+    # reverted disk, the clone must not replace the copies that other nodes have under the former
+    # id.
     current = {await pool.read_volume_id(volume.path) for volume in present if volume.name in names}
     for name, path in zip(names, paths, strict=True):
         is_clone = undo.is_pooled and name in saved
         if is_clone and current and await pool.read_volume_id(path) not in current:
             await pool.renew_volume_id(path)
     return tuple(
-        f"Volume {n} was not saved, and {'stays as it was' if n in sources else 'is empty'}."
-        for n in names
-        if n not in saved
+        f"Volume {name} was not saved, and {'stays as it was' if name in sources else 'is empty'}."
+        for name in names
+        if name not in saved
     )
 
 
 async def restore_old_copies(ports: Ports, undo: Operation, progress: Progress) -> tuple[str, ...]:
-    """Make the restore's new volumes from what an undo has set aside.  Returns warnings."""
+    """Create the restore's new volumes from what an undo has set aside, and return any warnings."""
     files = ports.volume_files
     present = {volume.name: volume for volume in await ports.engine.list_volumes()}
     names = [volume.name for volume in undo.volumes]
@@ -120,7 +130,9 @@ async def restore_old_copies(ports: Ports, undo: Operation, progress: Progress) 
     for name, path in zip(names, paths, strict=True):
         if name in sources:
             await files.copy(sources[name], path, progress, is_live=False)
-    return tuple(f"Volume {n} was not set aside, and is empty." for n in names if n not in sources)
+    return tuple(
+        f"Volume {name} was not set aside, and is empty." for name in names if name not in sources
+    )
 
 
 async def tidy_saves(
@@ -131,10 +143,10 @@ async def tidy_saves(
     *,
     is_full: bool,
 ) -> None:
-    """Delete the saves that are not `wanted`.  In a full pool the oldest of those gives way too.
+    """Delete the saves that are not `wanted`, or else the oldest wanted one if the pool is full.
 
-    The leader learns of that first, so that it never offers a deleted one.  If it does not answer,
-    the room matters more, and a later call reports the save as missing.
+    The leader is told first, so that it never offers a deleted save.  If it does not answer, the
+    free space matters more, and a later call reports the save as missing.
     """
 
     async def report(lost: LostSaves) -> None:
@@ -147,9 +159,11 @@ async def tidy_saves(
     used = {run for operation in operations for run in (operation.run, operation.snapshot)}
     idle = [name for name in names if name not in used]
     deleted = [name for name in idle if name not in wanted]
-    if is_full and not deleted and (deleted := [run for run in wanted if run in idle][:1]):
-        log.warning("the pool is full, and gives up data from before a release")
-        await report(LostSaves(snapshots=tuple(deleted), is_for_room=True))
+    if is_full and not deleted:
+        deleted = [run for run in wanted if run in idle][:1]
+        if deleted:
+            log.warning("the pool is full, and gives up data from before a release")
+            await report(LostSaves(snapshots=tuple(deleted), is_for_room=True))
     for name in deleted:
         await pool.port.delete(f"{pool.path}/{SAVED}/{name}")
         if is_full:

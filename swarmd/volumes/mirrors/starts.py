@@ -1,6 +1,6 @@
 """Brings a mirrored slot's small volumes into the pool before a task starts with them.
 
-So a new service needs no move, which would stop a database while it makes its first files.
+A new service then needs no move, which would stop a database while it creates its first files.
 """
 
 import contextlib
@@ -44,7 +44,9 @@ class TaskStarts:
     async def guard(self, container_id: str) -> AsyncIterator[None]:
         """Wrap a container's start: prepare its volumes, and keep them in place meanwhile."""
         tasks = self._list_tasks()
-        local = next((t for t in tasks if t.container and t.container.id == container_id), None)
+        local = next(
+            (task for task in tasks if task.container and task.container.id == container_id), None
+        )
         if local is None or not volumes_of(local.spec) or not await self._has_pool(local):
             yield
             return
@@ -53,7 +55,8 @@ class TaskStarts:
         wait_s = _SESSION_TIMEOUT_S if mirror_interval(local.spec.labels) else 0
         mirror = await self._keeper.find_mirror(subject, wait_s)
         async with self._keeper.rearranging:
-            # The stamps decide, but a volume may have been removed before it got its first.
+            # The stamps normally catch this, but a volume may have been removed before it got its
+            # first stamp.
             conditions = {copy.condition for copy in local.task.copies}
             if mirror and (not conditions or Condition.NEW in conditions):
                 await self._check_volumes(local, mirror)
@@ -107,7 +110,7 @@ class TaskStarts:
 def _select_adoptable(
     local: Local, volumes: Sequence[Volume], starting: Collection[str]
 ) -> set[str]:
-    """The task's named volumes with data that no other container is using, and their stores."""
+    """Return the task's named volumes with data that no other container is using, and their stores."""
     read_only = {volume.name for volume in volumes_of(local.spec) if not volume.is_writable}
     names = set()
     for volume in volumes:

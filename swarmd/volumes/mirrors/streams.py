@@ -41,12 +41,14 @@ log = logging.getLogger(__name__)
 #: The home may learn of a mirror or a move later than the receiver.
 _SESSION_TIMEOUT_S: Seconds = 20.0
 _POLL_INTERVAL_S: Seconds = 0.1
-#: The longest silence of a home that measures its volumes, or compares two snapshots.
+#: How long a home may be silent while it measures its volumes, or compares two snapshots.
 _SILENCE_TIMEOUT_S: Seconds = 600.0
-#: While a fail-over waits.  Usually the home is dead, and the first of these is added to the outage.
+#: The timeout for connecting while a fail-over waits.  Usually the home is dead, so this time is
+#: added to the outage.
 _URGENT_DIAL_S = 1.5
+#: How long a connected home may be silent while a fail-over waits.
 _URGENT_SILENCE_S = 8.0
-#: No receiver may use up the digits of a name.
+#: Higher numbers are ignored, so that a receiver cannot use up the digits of a snapshot's name.
 _MAX_SNAPSHOT_NUMBER = 10**11
 
 
@@ -57,11 +59,11 @@ class SnapshotRequest(Record, frozen=True, kw_only=True):
     run: str
     #: the receiver's snapshots of the slot
     known: tuple[str, ...] = ()
-    #: the slot has stopped for its move
+    #: whether the slot has stopped for its move
     is_final: bool = False
     #: requests a full stream, because the receiver could not apply an incremental one
     is_whole: bool = False
-    #: the receiver understands `SnapshotAnswer.is_unchanged`
+    #: whether the receiver understands `SnapshotAnswer.is_unchanged`
     takes_unchanged: bool = False
 
 
@@ -71,16 +73,17 @@ class SnapshotAnswer(Record, frozen=True, kw_only=True):
     error: str = ""
     needs_move: bool = False
     name: str = ""
-    #: the snapshot whose differences follow; empty if it is sent whole
+    #: the snapshot on which the incremental stream is based; empty for a full stream
     parent: str = ""
-    #: the volumes that the snapshot has, and those that do not exist
+    #: the volumes that the snapshot has
     present: tuple[str, ...] = ()
+    #: the slot's volumes that do not exist on the home
     absent: tuple[str, ...] = ()
     #: the size of a snapshot that is sent whole
     size_bytes: int = 0
     #: `name` is the receiver's newest snapshot, which lacks no write; no stream follows
     is_unchanged: bool = False
-    #: the home would have refused if its disk had been reverted, which none before 0.6 does
+    #: whether the home has checked that its disk was not reverted; none before 0.6 does
     is_checked: bool = False
 
 
@@ -123,13 +126,13 @@ class SnapshotSender:
         self._list_work = list_work
         self._local = LocalVolumes(ports)
         self._locks = WeakValueDictionary[str, asyncio.Lock]()
-        #: by slot and receiver: the snapshot that it had, and the one that it was sent last
+        #: by slot and receiver: the snapshot that the receiver had, and the last one sent to it
         self._needed = defaultdict[str, dict[str, list[Snapshot]]](dict)
         #: the slots whose last snapshot has failed, or is being taken
         self._unfinished: set[str] = set()
 
     def is_struggling(self) -> bool:
-        """Whether the last snapshot of a slot that is still here has not succeeded so far."""
+        """Return whether the last snapshot of a slot that is still here has failed or is pending."""
         self._unfinished &= {work.subject for work in self._list_work()}
         return bool(self._unfinished)
 
@@ -234,7 +237,8 @@ class SnapshotSender:
         await pool.port.take_snapshot(pool.locate_tree(tree), path)
         self._unfinished.discard(work.subject)
         if not self._find_work(work.run, work.source, receiver):
-            # A frozen pool has held it up.  This node may be receiving the slot's newer data by now.
+            # A frozen pool has delayed the snapshot.  This node may be receiving the slot's newer
+            # data by now.
             await pool.port.delete(path)
             raise PreconditionError("the data has left this node meanwhile")
         # After a restart, it is not known which snapshot another receiver has.
@@ -267,7 +271,7 @@ async def fetch_snapshot(
 ) -> Received:
     """Fetch a new snapshot from the home, replacing the last.  Raises SwarmError or OSError.
 
-    With `is_urgent` it gives a silent home up within seconds.
+    With `is_urgent`, give up on a silent home within seconds.
     """
     fetch = partial(_fetch, ports, peers, progress=progress, is_urgent=is_urgent)
     try:
@@ -326,7 +330,10 @@ async def _fetch(
 
 
 def _may_lack_writes(source: Source, answer: SnapshotAnswer, new: Snapshot, last: Snapshot) -> bool:
-    """Whether an older home, which cannot tell why, no longer has this node's last snapshot."""
+    """Return whether a home before 0.6 no longer has this node's last snapshot.
+
+    Such a home cannot tell whether its disk was reverted, so it may lack writes.
+    """
     if answer.is_checked or source.is_whole:
         return False
     return new.lineage == last.lineage and answer.parent != str(last)

@@ -1,4 +1,4 @@
-"""The services and homes that a name stands for, and which of the homes can become one."""
+"""Finds the services and homes that a name stands for, and which homes can be merged."""
 
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
@@ -34,32 +34,32 @@ class Home(NamedTuple):
     node: Node
     members: Sequence[Service]
     volumes: Sequence[str]
-    #: the other nodes that could run it, the best first; none if each replica has its own home
+    #: the other nodes that could run the home, best first; none if each replica has its own home
     spares: Sequence[Node]
     #: what in its specs prevents a fail-over
     obstacles: Sequence[str]
 
     @property
     def subject(self) -> str:
-        """`shop_db.1`."""
+        """The name of the home's slot, such as `shop_db.1`."""
         return f"{self.owner.name}.{self.slot}"
 
     def can_run_on(self, node: Node) -> bool:
-        """Whether the node is its present one, or a spare."""
+        """Return whether the node is the home's current node, or one of its spares."""
         return any(other.id == node.id for other in (self.node, *self.spares))
 
 
 def list_stack_services(view: View, stack: str) -> list[Service]:
-    """The stack's lasting services, by name."""
+    """Return the stack's services without the one-offs, sorted by name."""
     services = (item for item in view.services_in(stack) if not is_one_off(view.spec(item).labels))
     return sorted(services, key=lambda service: service.name)
 
 
 def list_services(view: View, stack: str) -> list[Service]:
-    """The lasting services that a name stands for, by name.  Raises PreconditionError.
+    """Return the services that a name stands for, without the one-offs, sorted by name.
 
-    The name is that of a stack, or else of a service.  That comes with the services of its stack that
-    share its home or its volumes.
+    The name is that of a stack, or else of a service.  A service comes with the others of its stack
+    that share its home or its volumes.  Raises PreconditionError if the name matches nothing.
     """
     if services := list_stack_services(view, stack):
         return services
@@ -75,15 +75,22 @@ def list_services(view: View, stack: str) -> list[Service]:
 
 
 def find_stack(view: View, name: str) -> str:
-    """The stack of `list_services`.  A service outside the stacks becomes one of its own name."""
+    """Return the stack of the services that a name stands for.
+
+    A service outside any stack becomes a stack with its own name.
+    """
     spec = view.spec(list_services(view, name)[0])
     return spec.labels.get(NAMESPACE_LABEL) or spec.name
 
 
 def group_by_data(view: View, services: Sequence[Service]) -> list[list[Service]]:
-    """Split the services into those that share a home, or a local volume to which one writes."""
+    """Group the services that share a home, or a local volume to which one of them writes."""
     specs = list(map(view.spec, services))
-    written = {m.source.removesuffix(REPLICA_SUFFIX) for s in specs for m in list_kept_mounts(s)}
+    written = {
+        mount.source.removesuffix(REPLICA_SUFFIX)
+        for spec in specs
+        for mount in list_kept_mounts(spec)
+    }
     links = [(spec.name, spec.name) for spec in specs]
     for spec in specs:
         names = (name for name in list_local_volumes(spec) & written if ".Service." not in name)
@@ -94,13 +101,16 @@ def group_by_data(view: View, services: Sequence[Service]) -> list[list[Service]
 
 
 def list_placed_tasks(view: View, service: Service) -> list[Task]:
-    """The tasks that have their volumes now, or are about to."""
+    """Return the tasks that have their volumes now, or are about to."""
     tasks = view.tasks_of(service.id).values()
     return [task for task in tasks if task.is_wanted and may_run(view, task)]
 
 
 def list_homes(view: View, stack: str) -> list[Home]:
-    """The homes of `list_services` that have volumes.  Those that make the best owner of all come first."""
+    """Return the homes of `list_services` that have volumes.
+
+    The homes whose owners are best suited to own a merged home come first.
+    """
     own = {service.id for service in list_services(view, stack)}
     homes = []
     for owner, slot, node in bound_slots(view):
@@ -127,7 +137,7 @@ def list_homes(view: View, stack: str) -> list[Home]:
 
 
 def can_join(view: View, unit: Sequence[Home], home: Home) -> bool:
-    """Whether a home can become a part of the unit, without costing either its fail-over."""
+    """Return whether a home can be merged with those in `unit`, and no fail-over is lost by that."""
     first = unit[0]
     labels = view.spec(home.owner).labels
     if has_own_settings(labels) or SHARED_HOME not in labels.keys() & view.spec(first.owner).labels:
@@ -139,19 +149,19 @@ def can_join(view: View, unit: Sequence[Home], home: Home) -> bool:
 
 
 def list_places(unit: Sequence[Home]) -> list[Node]:
-    """The nodes on which each of these homes could run."""
+    """Return the nodes that could run all of these homes."""
     nodes = (unit[0].node, *unit[0].spares)
     return [node for node in nodes if all(home.can_run_on(node) for home in unit)]
 
 
 def join_words(words: Iterable[str]) -> str:
-    """`a, b and c`."""
+    """Join words as in `a, b and c`."""
     *first, last = words
     return f"{', '.join(first)} and {last}" if first else last
 
 
 def name_homes(view: View, homes: Iterable[Home]) -> str:
-    """Their services, as the files name them."""
+    """List the homes' services in a phrase, by the names that the Compose files use."""
     names = []
     for home in homes:
         suffix = "" if SHARED_HOME in view.spec(home.owner).labels else f".{home.slot}"

@@ -1,8 +1,8 @@
 """Finds the data of services that have no home yet, because `swarmd up` has not deployed them.
 
-Their tasks have had Docker's meaning, so any node may have a volume of the same name.  The one that a
-task has now counts, and without a task the only one.  The rest of the plan then treats them as it
-treats a project.
+Their tasks were scheduled as Docker does it, so any node may have a volume of the same name.  The
+volume that a task uses now is the real one.  If no task runs, there must be only one such volume.
+The rest of the plan then treats these services as it treats a project.
 """
 
 import posixpath
@@ -50,19 +50,19 @@ def _is_plain(volume: NodeVolume) -> bool:
 
 
 def _is_left_out(spec: ServiceSpec) -> bool:
-    """Whether the service is meant to have other data on each node."""
+    """Return whether the service is meant to have other data on each node."""
     has_opted_out = spec.labels.get(STICKY) == "no" or bool(move_after(spec.labels))
     return has_opted_out or spec.mode.kind is not ModeKind.REPLICATED
 
 
-def _list_holders(directory: str) -> Iterator[str]:
-    """Yield the directory and those above it, at which a volume could hold it."""
+def _list_mount_candidates(directory: str) -> Iterator[str]:
+    """Yield the directory and its parents: the paths at which a volume could be mounted to hold it."""
     while directory.strip("/"):
         yield directory
         directory = posixpath.dirname(directory)
 
 
-def _refuse(specs: Sequence[ServiceSpec], reason: str) -> PreconditionError:
+def _make_refusal(specs: Sequence[ServiceSpec], reason: str) -> PreconditionError:
     names = join_words(spec.name for spec in specs)
     return PreconditionError(f"{names} cannot be protected: {reason}")
 
@@ -95,7 +95,9 @@ class HomeFinder:
         if not (named or self._has_local_data(specs)):
             return
         if all(map(_is_left_out, specs)):
-            self.gaps += [f"The volumes of {s.name}: {explain_obstacle(s)}." for s in specs]
+            self.gaps += [
+                f"The volumes of {spec.name}: {explain_obstacle(spec)}." for spec in specs
+            ]
             return
         if not any(spec.replicas for spec in specs):
             self.gaps += [f"The volumes of {spec.name}, while it is scaled to 0." for spec in specs]
@@ -104,7 +106,7 @@ class HomeFinder:
         for spec in specs:
             if obstacle := explain_obstacle(spec):
                 sharing = f"{spec.name} shares a volume, but " if specs[1:] else ""
-                raise _refuse(specs, sharing + obstacle)
+                raise _make_refusal(specs, sharing + obstacle)
         for service in group:
             self._check_left_data(service)
         home = self._place(sorted(group, key=self._rank), named)
@@ -112,7 +114,10 @@ class HomeFinder:
         self._describe(home)
 
     def _check_left_data(self, service: Service) -> None:
-        """A fail-over or a move to that node would make an old copy of what may be the real data."""
+        """Raise if the service runs without data that it has left on another node.
+
+        A fail-over or a move to that node would make an old copy of what may be the real data.
+        """
         view = self._view
         spec = self._view.spec(service)
         if is_sticky(spec.labels):
@@ -120,10 +125,12 @@ class HomeFinder:
         slots = {task.slot for task in view.tasks_of(service.id).values() if task.is_wanted}
         for record in view.slot_volumes().values():
             is_own = record.service == service.name and record.slot in slots
-            if is_own and (nodes := {c.node_id for c in record.left if view.node(c.node_id)}):
+            if is_own and (
+                nodes := {copy.node_id for copy in record.left if view.node(copy.node_id)}
+            ):
                 hosts = self._name_nodes(nodes)
                 reason = f"{record.subject} runs without the data that it left on {hosts}"
-                raise _refuse([spec], reason).with_steps(
+                raise _make_refusal([spec], reason).with_steps(
                     *merge_steps(list_returns(view, record, record.left)),
                     advise_accepting(record.subject, "go on without it"),
                 )
@@ -132,11 +139,19 @@ class HomeFinder:
         return {name for spec in specs for name in list_kept_names(self._view, spec, slot, node)}
 
     def _has_local_data(self, specs: Sequence[ServiceSpec]) -> bool:
-        """A mount does not tell that its volume was made beforehand, on a file server for example."""
+        """Return whether the services keep data in plain local volumes, and note the others as gaps.
+
+        A mount does not show whether its volume was created beforehand with a driver or options, as
+        for a file server.  So this looks at the volumes that the nodes have reported.
+        """
         names = self._list_names(specs, 1, None)
-        remote = {v.name for v in self._volumes if v.name in names and not _is_plain(v)}
+        remote = {
+            volume.name
+            for volume in self._volumes
+            if volume.name in names and not _is_plain(volume)
+        }
         if remote and names - remote:
-            raise _refuse(
+            raise _make_refusal(
                 specs,
                 f"volume {min(remote)} has a driver or options that its mount does not name, so "
                 "swarmd would try to copy it. Name them in the mount too",
@@ -168,19 +183,25 @@ class HomeFinder:
                 yield from ((volume, key) for key in volume.tasks.values() if key in tasks)
 
     def _name_volumes(self, service: Service) -> Iterator[NamedVolume]:
-        """Only a database's files are kept.  Other services may rely on a new volume for each task."""
+        """Yield the anonymous volumes that are to get a name.
+
+        Only those with a database's files do.  Other services may rely on a new volume for each
+        task.
+        """
         spec = self._view.spec(service)
         if explain_obstacle(spec) or not can_share_home(spec):
             return
         mounted = {
-            posixpath.normpath(m.target) for m in spec.mounts if m.source or m.type != "volume"
+            posixpath.normpath(mount.target)
+            for mount in spec.mounts
+            if mount.source or mount.type != "volume"
         }
         anonymous = {volume.target: (volume, key) for volume, key in self._list_anonymous(service)}
         nodes = {task.node_id for task in list_placed_tasks(self._view, service)}
         present = {volume.name for volume in self._volumes if volume.node_id in nodes}
         found = {}
         for directory in list_database_directories(spec):
-            for path in _list_holders(directory):
+            for path in _list_mount_candidates(directory):
                 name = f"{self._stack}_{name_anonymous_volume(short_name(spec), path)}"
                 if path in mounted:
                     break
@@ -210,15 +231,17 @@ class HomeFinder:
         nodes = {task.node_id for task in tasks}
         has_slot_volumes = self._list_names(specs, 1, None) != self._list_names(specs, 2, None)
         is_shared = can_share_home(specs[0]) or (len(nodes) == 1 and not has_slot_volumes)
-        if group[1:] and any(".Task." in name for s in specs for name in list_local_volumes(s)):
-            raise _refuse(specs, "they share a volume, and have one for each replica too")
+        if group[1:] and any(
+            ".Task." in name for spec in specs for name in list_local_volumes(spec)
+        ):
+            raise _make_refusal(specs, "they share a volume, and have one for each replica too")
         if group[1:] or is_shared:
             # A task that is about to restart may be on its way to an empty volume.
             if self._list_copies(specs, 1) and not any(task.has_process for task in tasks):
                 nodes.clear()
             last = (self._view.task(TaskID(volume.task)) for volume in named)
             nodes |= {task.node_id for task in last if task}
-            places = [self._locate(specs, 1, nodes)]
+            places = [self._find_data_node(specs, 1, nodes)]
         else:
             places = self._place_replicas(specs[0], tasks)
         for slot, node in enumerate(places, 1):
@@ -235,10 +258,12 @@ class HomeFinder:
         users = dict[tuple[NodeID, str], int]()
         count = max(1, spec.replicas, *(task.slot for task in tasks))
         for slot in range(1, count + 1):
-            node = self._locate([spec], slot, {task.node_id for task in tasks if task.slot == slot})
+            node = self._find_data_node(
+                [spec], slot, {task.node_id for task in tasks if task.slot == slot}
+            )
             for name in self._list_names([spec], slot, node):
                 if (other := users.setdefault((node.id, name), slot)) != slot:
-                    raise _refuse(
+                    raise _make_refusal(
                         [spec],
                         f"its replicas {other} and {slot} share volume {name} on {name_of(node)}, "
                         "while others have their own. Run one replica on each node, or all on one",
@@ -250,32 +275,38 @@ class HomeFinder:
         nodes = self._view.nodes()
         names = {key: self._list_names(specs, slot, nodes[key]) for key in self._answered}
         copies = (volume for volume in self._volumes if volume.name in names[volume.node_id])
-        # A volume's state does not tell that while a service without a home could mount it.
-        return [c for c in copies if not is_old_copy(self._view, nodes[c.node_id], c.name)]
+        # A volume's state does not show that it is an old copy while a service without a home could
+        # mount it.
+        return [
+            copy for copy in copies if not is_old_copy(self._view, nodes[copy.node_id], copy.name)
+        ]
 
-    def _locate(self, specs: Sequence[ServiceSpec], slot: int, in_use: set[NodeID]) -> Node:
-        """The node of the tasks, or else the one that has been the home, or has the only volumes."""
+    def _find_data_node(self, specs: Sequence[ServiceSpec], slot: int, in_use: set[NodeID]) -> Node:
+        """Return the node that has the slot's data.
+
+        That is the node of its tasks or its earlier home, or else the only node with its volumes.
+        """
         view = self._view
         labels = [make_home_label(spec, slot) for spec in specs if is_sticky(spec.labels)]
         for loss in filter(None, map(view.losses().get, labels)):
             if not (loss.is_accepted or homes_of(view, loss.id)):
-                raise _refuse(specs, f"{loss.subject} has lost its data. See `swarmd status`")
+                raise _make_refusal(specs, f"{loss.subject} has lost its data. See `swarmd status`")
         nodes = in_use | {node.id for label in labels for node in homes_of(view, label)}
         if len(nodes) > 1:
-            raise _refuse(
+            raise _make_refusal(
                 specs,
                 f"their tasks have different volumes of one name, on {self._name_nodes(nodes)}. "
                 "Constrain them to the node with the right data",
             )
         node = view.nodes()[nodes.pop() if nodes else self._find_only_copy(specs, slot)]
         if node.id not in self._answered:
-            raise _refuse(specs, f"{name_of(node)} has the data, and does not answer")
+            raise _make_refusal(specs, f"{name_of(node)} has the data, and does not answer")
         return node
 
     def _find_only_copy(self, specs: Sequence[ServiceSpec], slot: int) -> NodeID:
         for node in self._view.nodes().values():
             if node.id not in self._answered and not node.status.has_left:
-                raise _refuse(
+                raise _make_refusal(
                     specs,
                     f"no task runs, and {name_of(node)} may have the data, but does not answer. "
                     "See `swarmd status`",
@@ -283,10 +314,12 @@ class HomeFinder:
         copies = self._list_copies(specs, slot)
         nodes = {copy.node_id for copy in copies}
         if not nodes:
-            raise _refuse(specs, "no node has the volumes yet. Try again when a task has started")
+            raise _make_refusal(
+                specs, "no node has the volumes yet. Try again when a task has started"
+            )
         if len(nodes) > 1:
             marks = " ".join(sorted({f"--label-add {old_copy_label(c.name)}=yes" for c in copies}))
-            raise _refuse(
+            raise _make_refusal(
                 specs,
                 f"no task runs, and {self._name_nodes(nodes)} each have a volume. Mark each node "
                 f"with old data by `swarmd node update {marks} NODE`",
@@ -294,7 +327,7 @@ class HomeFinder:
         return nodes.pop()
 
     def _list_users(self, copy: NodeVolume) -> Iterator[str]:
-        """The containers that run with the volume, and then the services that are about to."""
+        """Yield the containers that run with the volume, and then the services that are about to."""
         if copy.state is State.IN_USE:
             yield from copy.used_by
         for task in self._view.tasks_on(copy.node_id).values():
@@ -304,14 +337,17 @@ class HomeFinder:
                     yield spec.name
 
     def _check_users(self, specs: Sequence[ServiceSpec], slot: int, node: Node) -> None:
-        """A task with a home waits for such a container, and its volumes could not move."""
+        """Raise if another container or service uses the slot's volumes on the node.
+
+        A task with a home would wait for that container, and its volumes could not move.
+        """
         own = {spec.name for spec in specs}
         for copy in self._list_copies(specs, slot):
             if copy.node_id != node.id:
                 continue
             others = [user for user in self._list_users(copy) if user.partition(".")[0] not in own]
             if others:
-                raise _refuse(
+                raise _make_refusal(
                     specs,
                     f"{others[0]} on {name_of(node)} uses volume {copy.name} too, and could not "
                     "follow it. Stop that, or deploy it in the same stack",

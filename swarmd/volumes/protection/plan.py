@@ -41,10 +41,12 @@ from swarmd.volumes.requests import backup_mode
 from swarmd.volumes.slots import assume_moved, refusal
 
 _GIB = 1 << 30
-#: The home, its mirror, and a node for the next mirror after a fail-over.
+#: A unit gets pools on its home, on its mirror's node, and on a node for the next mirror after a
+#: fail-over.
 _POOLS_PER_UNIT = 3
-#: A pool needs room for a restore beside the data, and should have some to grow.
+#: A pool needs room for twice the data, so that a restore fits beside it.
 _NEEDED_COPIES = 2
+#: A new pool of a fixed size gets room for this many copies if it can, so that the data can grow.
 _WANTED_COPIES = 4
 _USUAL_POOL_BYTES = 10 * _GIB
 
@@ -53,23 +55,23 @@ class Survey(NamedTuple):
     """What the nodes have reported."""
 
     hosts: Mapping[NodeID, HostFacts]
-    #: by the subject of a home
+    #: the bytes of each home's data, by `Home.subject`
     sizes: Mapping[str, int]
 
 
 class _Unit(NamedTuple):
-    """Homes that become one.  The first one's owner owns it."""
+    """Homes that are merged into one.  The owner of the first becomes the owner of all."""
 
     homes: Sequence[Home]
     node: Node
-    #: the nodes that are to have a pool for it, beginning with its own
+    #: the nodes that are to have a pool for the unit, beginning with its own node
     pools: Sequence[Node]
-    #: why it does not fit
+    #: why the unit cannot be placed; empty if it can
     problem: str = ""
 
 
 class Planner:
-    """Plans one project.  The keys of `options.devices` are ids."""
+    """Plans the protection of one project.  The keys of `options.devices` are node ids."""
 
     def __init__(self, view: View, stack: str, options: Options, survey: Survey) -> None:
         self._view = view
@@ -77,11 +79,11 @@ class Planner:
         self._options = options
         self._survey = survey
         self._location = location_of(view) or options.location
-        #: by node: the data that the units so far bring into its pool
+        #: the bytes that the units planned so far bring into each node's pool
         self._planned = Counter[NodeID]()
 
     def plan(self, homes: Sequence[Home]) -> Plan:
-        """Raises PreconditionError, with the remedy."""
+        """Return the plan that protects these homes.  Raises PreconditionError, with the remedy."""
         units = list(self._form_units(homes))
         if not (self._location or any(unit.pools for unit in units)):
             raise PreconditionError(
@@ -92,7 +94,9 @@ class Planner:
             )
         nodes = {node.id: node for unit in units for node in unit.pools}
         nodes |= {node.id: node for node in map(self._view.node, self._options.devices) if node}
-        pools = [self._plan_pool(n) for n in nodes.values() if not self._survey.hosts[n.id].pool]
+        pools = [
+            self._plan_pool(node) for node in nodes.values() if not self._survey.hosts[node.id].pool
+        ]
         pools.sort(key=lambda pool: pool.hostname)
         is_first = bool(self._location) and not location_of(self._view)
         lines = list(_describe_repository(self._location)) if is_first else []
@@ -121,7 +125,9 @@ class Planner:
                     if not joined.problem:
                         unit = joined
                         waiting.remove(home)
-            self._planned.update({node.id: self._count_new(unit.homes) for node in unit.pools})
+            self._planned.update(
+                {node.id: self._count_new_bytes(unit.homes) for node in unit.pools}
+            )
             yield unit
 
     def _place(self, homes: Sequence[Home]) -> _Unit:
@@ -129,13 +135,17 @@ class Planner:
         places = [node for node in list_places(homes) if self._can_run_all(homes, node)]
         if len(places) < (2 if homes[0].spares else 1):
             return _Unit(homes, homes[0].node, (), "no node can run them all")
-        node = max(places, key=lambda n: self._measure([h for h in homes if h.node.id == n.id]))
+
+        def measure_local_data(place: Node) -> int:
+            return self._measure([home for home in homes if home.node.id == place.id])
+
+        node = max(places, key=measure_local_data)
         others = [other for other in places if other.id != node.id]
         if self._options.pool_bytes == 0:
             others = list(filter(self._needs_no_file, others)) if self._needs_no_file(node) else []
         if not others:
             return _Unit(homes, node, ())
-        size = self._count_new(homes)
+        size = self._count_new_bytes(homes)
         others.sort(key=lambda other: not self._needs_no_file(other))
         fitting = [other for other in others if not self._check_room(other, size, 0)]
         arriving = self._measure([home for home in homes if home.node.id != node.id])
@@ -148,7 +158,10 @@ class Planner:
         return bool(self._survey.hosts[node.id].pool) or node.id in self._options.devices
 
     def _can_run_all(self, homes: Sequence[Home], node: Node) -> bool:
-        """Each may fit the node alone, but not beside the others."""
+        """Return whether the node can run all of these homes.
+
+        Each may fit alone, but not together.
+        """
         moved: dict[str, str] = {}
         for home in (home for home in homes if home.node.id != node.id):
             if moved and refusal(assume_moved(self._view, moved), home.owner, home.slot, node):
@@ -163,12 +176,15 @@ class Planner:
         mirror = self._view.mirrors().get(home_label(home.owner.name, home.slot))
         return bool(mirror and mirror.copy and not mirror.needs_move)
 
-    def _count_new(self, homes: Sequence[Home]) -> int:
-        """How many bytes enter the pools.  Homes that become one are all copied again."""
+    def _count_new_bytes(self, homes: Sequence[Home]) -> int:
+        """Return how many bytes enter the pools.  Homes that are merged are all copied again."""
         return 0 if len(homes) == 1 and self._is_mirrored(homes[0]) else self._measure(homes)
 
     def _check_room(self, node: Node, size: int, arriving: int) -> str:
-        """Why the node cannot take so much more into a pool; `arriving` comes by way of its disk."""
+        """Return why the node's pool cannot take `size` more bytes, or "" if it can.
+
+        `arriving` is the size of the data that first moves to the node's own disk.
+        """
         facts = self._survey.hosts[node.id]
         needed = _NEEDED_COPIES * (size + self._planned[node.id]) + SPARE_BYTES
         if facts.pool and not facts.pool_problem:
@@ -196,7 +212,7 @@ class Planner:
         )
 
     def _would_grow(self, node: Node) -> bool:
-        """Whether a new file of this node would grow by itself."""
+        """Return whether a new pool in a file on this node would grow by itself."""
         return self._options.pool_bytes is None and node.feature_level >= POOL_GROWTH_LEVEL
 
     def _check_new_pool(self, node: Node, needed: int, arriving: int) -> str:
@@ -245,17 +261,23 @@ class Planner:
         return policy | {key for key in (MIRROR, FAILOVER_MAX_LOSS) if labels.get(key)}
 
     def _needs_backup(self, unit: _Unit) -> bool:
-        """A service that was created since its last backup may have new volumes."""
+        """Return whether the unit needs a backup now.
+
+        A service that was created since its last backup may have new volumes, so it needs another.
+        """
         owner = unit.homes[0].owner
         last = find_last_backup(self._view, (owner.name, unit.homes[0].slot))
         is_current = last and last.at > owner.meta.created_at and not unit.homes[1:]
         return bool(self._location) and not (is_current and BACKUP in self._view.spec(owner).labels)
 
     def _collect_settings(self, units: Sequence[_Unit]) -> Settings:
-        """A service without data gets all that any unit has, for the day when it has some."""
-        whole = set[str]().union(*map(self._choose_policy, units)) or {BACKUP}
+        """Return the policy of each service, and the new owners of merged homes.
+
+        A service without data gets everything that any unit has, in case it gets data later.
+        """
+        combined_policy = set[str]().union(*map(self._choose_policy, units)) or {BACKUP}
         services = list_services(self._view, self._stack)
-        policies = {service.name: format_policy(whole) for service in services}
+        policies = {service.name: format_policy(combined_policy) for service in services}
         owners: dict[str, str] = {}
         for unit in units:
             for member in (member for home in unit.homes for member in home.members):

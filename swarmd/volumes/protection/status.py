@@ -1,4 +1,4 @@
-"""What a stack's first copies wait for, what a dead host costs it, and what is still exposed."""
+"""Says what a stack's first copies wait for, what a dead host costs it, and what is exposed."""
 
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
@@ -36,12 +36,12 @@ from swarmd.volumes.recovery import (
 from swarmd.volumes.repository import last_good, location_of
 from swarmd.volumes.slots import has_new_home, list_read_only_volumes
 
-_WORK = {Action.MOVE: "moving the data", Action.BACKUP: "making a backup"}
+_ACTION_TEXTS = {Action.MOVE: "moving the data", Action.BACKUP: "making a backup"}
 _COMMANDS = {
     Method.RESTORE: RESTORE_LOST,
     Method.REBUILD: "swarmd restore --from LOCATION --secret-file FILE --nodes 1",
 }
-_AGAIN = "and run this command again"
+_RERUN_ADVICE = "and run this command again"
 
 
 class _Forecasts(NamedTuple):
@@ -54,14 +54,21 @@ class _Forecasts(NamedTuple):
 
 
 def assess(view: View, stack: str, now: Timestamp) -> Status:
-    """Judge by the copies that exist, whatever the labels ask for.  Raises PreconditionError."""
+    """Assess a stack's protection by the copies that exist, whatever its labels ask for.
+
+    Raises PreconditionError.
+    """
     homes = list_homes(view, stack)
     services = list_services(view, stack)
     specs = list(map(view.spec, services))
     by_home = [_forecast(view, home, now) for home in homes]
-    states = [_assess_home(view, *pair, now) for pair in zip(homes, by_home, strict=True)]
-    pairs = list(zip(homes, states, strict=True))
-    exposures = [text for pair in pairs for text in _list_home_exposures(view, *pair)]
+    states = [
+        _assess_home(view, home, forecasts, now)
+        for home, forecasts in zip(homes, by_home, strict=True)
+    ]
+    exposures: list[str] = []
+    for home, state in zip(homes, states, strict=True):
+        exposures += _list_home_exposures(view, home, state)
     exposures += _list_project_exposures(view, specs, homes)
     details = [text for forecasts in by_home for text in _list_details(view, forecasts)]
     if any(forecasts.rebuild.copy for forecasts in by_home) and lacks_last_deployment(view, stack):
@@ -97,7 +104,7 @@ def _assess_home(view: View, home: Home, forecasts: _Forecasts, now: Timestamp) 
     """Say which of the first copies exist, and what `protect` still waits for."""
     labels = view.spec(home.owner).labels
     mirror = _find_mirror(view, home)
-    broken = (each for each in (forecasts.death, forecasts.rebuild) if each.is_broken)
+    broken = (recovery for recovery in (forecasts.death, forecasts.rebuild) if recovery.is_broken)
     last = view.operations().get(operation_id(home.owner.name, home.slot, Action.BACKUP))
     backup = last_good(view, last) if last and not last.failure else None
     copy = mirror.copy if mirror and not mirror.is_late(now) else None
@@ -114,20 +121,20 @@ def _assess_home(view: View, home: Home, forecasts: _Forecasts, now: Timestamp) 
     if conflict := advise_on_mirror_conflict(view, home_label(home.owner.name, home.slot)):
         return replace(state, waits_for=str(conflict))
     for operation in view.open_operations().values():
-        if operation.subject == home.subject and operation.action in _WORK:
-            text = operation.problem or _WORK[operation.action]
+        if operation.subject == home.subject and operation.action in _ACTION_TEXTS:
+            text = operation.problem or _ACTION_TEXTS[operation.action]
             return replace(state, waits_for=text, is_busy=operation.is_under_way)
     is_mirror_ready = state.has_mirror and not (mirror and mirror.awaits_images)
     if labels.get(MIRROR) and not is_mirror_ready and not _lacks_second_host(view, home):
         return _await_mirror(view, state, mirror)
     if labels.get(BACKUP) and location_of(view) and not state.has_backup:
-        return replace(state, waits_for=_WORK[Action.BACKUP], next_action=Action.BACKUP)
+        return replace(state, waits_for=_ACTION_TEXTS[Action.BACKUP], next_action=Action.BACKUP)
     state = replace(state, waits_for=_find_last_wait(view, home, forecasts.death))
     return _await_swarm_state(view, state, last) if last and backup else state
 
 
 def _lacks_second_host(view: View, home: Home) -> bool:
-    """Whether no mirror can come about before a host is added or returns, as after a rebuild."""
+    """Return whether a mirror is impossible until a host is added or returns, as after a rebuild."""
     mirror = _find_mirror(view, home)
     has_target = mirror is not None and bool(mirror.target)
     return not has_target and not has_new_home(view, home.owner, home.slot, home.node)
@@ -137,7 +144,7 @@ def _await_mirror(view: View, state: HomeStatus, mirror: Mirror | None) -> HomeS
     if mirror is None or not mirror.target:
         return replace(state, waits_for="choosing a second host for the mirror")
     if mirror.needs_move:
-        # The leader makes the first attempt, and would put a second one off.
+        # The leader makes the first attempt by itself, but would delay a second one.
         action = Action.MOVE if find_move_into_pool(view, mirror) else ""
         text = "the data enters the pool once its services have run for a minute"
         return replace(state, waits_for=text, next_action=action)
@@ -148,7 +155,7 @@ def _await_mirror(view: View, state: HomeStatus, mirror: Mirror | None) -> HomeS
 
 
 def _find_last_wait(view: View, home: Home, death: Recovery) -> str:
-    """What is left once the copies exist: the start after a move, and the fence."""
+    """Return what is still awaited once the copies exist: the start after a move, or the fence."""
     for member in home.members:
         if any(task.is_active and not task.is_ready for task in view.tasks_of(member.id).values()):
             return f"waiting for {short_name(view.spec(member))} to run"
@@ -158,7 +165,10 @@ def _find_last_wait(view: View, home: Home, death: Recovery) -> str:
 
 
 def _await_swarm_state(view: View, state: HomeStatus, backup: Operation) -> HomeStatus:
-    """A rebuild finds the project and its backup in the swarm's state, which is saved next."""
+    """Return the status with the wait for the swarm's state, which is saved after the backup.
+
+    A rebuild finds the project and its backup in that state.
+    """
     saving = view.operations().get(operation_id("", 0, Action.BACKUP))
     if saving and saving.phase is Phase.FAILED:
         return replace(state, waits_for=f"the swarm's state was not saved: {saving.problem}")
@@ -170,9 +180,10 @@ def _await_swarm_state(view: View, state: HomeStatus, backup: Operation) -> Home
 
 
 def _forecast(view: View, home: Home, now: Timestamp) -> _Forecasts:
-    place = (view, home.owner, home.slot, home.node)
-    death = forecast_recovery(*place, now)
-    rebuild = forecast_recovery(*place, now, disaster=Disaster.ALL_HOSTS_LOST)
+    death = forecast_recovery(view, home.owner, home.slot, home.node, now)
+    rebuild = forecast_recovery(
+        view, home.owner, home.slot, home.node, now, disaster=Disaster.ALL_HOSTS_LOST
+    )
     return _Forecasts(name_homes(view, [home]), home.node, death, rebuild)
 
 
@@ -233,7 +244,7 @@ def _list_home_exposures(view: View, home: Home, state: HomeStatus) -> Iterator[
         yield f"Volume {name} has no copy, because it is only mounted read-only."
     if labels.get(MIRROR) and _lacks_second_host(view, home):
         reason = describe_idle_pool(view, home.node) or (
-            f"no other host that could run it is up: add hosts with `swarmd node add`, {_AGAIN}"
+            f"no other host that could run it is up: add hosts with `swarmd node add`, {_RERUN_ADVICE}"
         )
         yield f"There is no mirror of {state.title}, because {reason}."
         return
@@ -247,15 +258,15 @@ def _list_failover_exposures(view: View, home: Home, state: HomeStatus) -> Itera
     if SHARED_HOME not in labels or labels.get(FAILOVER_MAX_LOSS):
         return
     if len(view.nodes()) == 1:
-        yield f"There is only one host: add two with `swarmd node add`, {_AGAIN}."
+        yield f"There is only one host: add two with `swarmd node add`, {_RERUN_ADVICE}."
     elif not home.spares:
-        yield f"No other host can run {state.title}: check constraints and `up --node`, {_AGAIN}."
+        yield f"No other host can run {state.title}: check constraints and `up --node`, {_RERUN_ADVICE}."
     elif home.obstacles:
         yield f"There is no fail-over of {state.title}, because {home.obstacles[0]}."
     elif not has_enough_managers(view):
         yield (
             "A fail-over needs three managers: promote more, or add a small host with "
-            f"`swarmd node add --witness`, {_AGAIN}."
+            f"`swarmd node add --witness`, {_RERUN_ADVICE}."
         )
     elif is_protected(labels) and labels.get(MIRROR) and FAILOVER_MAX_LOSS not in labels:
         yield f"There is no fail-over of {state.title} yet: `swarmd protect` can set one now."

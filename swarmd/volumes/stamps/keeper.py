@@ -1,6 +1,6 @@
-"""This node's stamps: it writes those that the leader names, checks them at starts, and reports.
+"""Writes the stamps that the leader names, checks them when tasks start, and reports them.
 
-It also has the engine hold each kept copy, so that a prune passes over it.
+It also has the engine hold each kept copy, so that a prune does not delete it.
 """
 
 import asyncio
@@ -33,10 +33,10 @@ from swarmd.wire.packed import pack
 
 log = logging.getLogger(__name__)
 
-#: A prune tells nobody, so the stamps are read at this interval too.
+#: The stamps are also read at this interval, because a prune of volumes is not announced.
 _SCAN_INTERVAL_S: Seconds = 60.0
 _RETRY_INTERVAL_S: Seconds = 2.0
-#: The pause after a scan, so that a large deployment causes few.
+#: The pause before a scan that a change has caused, so that a large deployment causes few scans.
 _MIN_SCAN_INTERVAL_S: Seconds = 0.25
 #: The longest that a removal waits for the leader to learn of it.
 _REPORT_TIMEOUT_S: Seconds = 10.0
@@ -58,15 +58,17 @@ class StampKeeper:
         self._ask_leader = ask_leader
         self._list_tasks = list_tasks
         self._get_root: Callable[[], str | None] = lambda: None
-        #: by name; None while the swarm keeps no records
+        #: the copies that the leader expects here, by name; None while the swarm keeps no records
         self._expected: Mapping[str, ExpectedCopy] | None = None
         #: the volumes that an operation works on
         self._busy: frozenset[str] = frozenset()
         self._session_id = ""
-        #: what the leader has, unless something has happened since that it may have ignored
+        #: the last report that the leader got; None if it should be sent again, because the leader
+        #: may have ignored it
         self._reported: StampReport | None = None
+        #: the volumes that a user has removed and the leader has yet to learn of, as an ordered set
         self._removed: dict[str, None] = {}
-        #: None until the engine was told
+        #: the volumes that the engine holds against prunes, or None until it was first told
         self._held: set[str] | None = None
         self._bell = Bell()
         self._reporting = asyncio.Lock()
@@ -76,7 +78,9 @@ class StampKeeper:
         if message.copies is None:
             return
         expected = {copy.stamp.name: copy for copy in message.copies}
-        busy = frozenset(v.name for operation in message.operations for v in operation.volumes)
+        busy = frozenset(
+            volume.name for operation in message.operations for volume in operation.volumes
+        )
         if (busy, message.session_id) != (self._busy, self._session_id):
             self._reported = None
         if expected != self._expected or self._reported is None:
@@ -86,14 +90,14 @@ class StampKeeper:
         self._session_id = message.session_id
 
     def on_containers_changed(self) -> None:
-        """Look again, because a prune of containers may have taken the holders."""
+        """Scan again, because a prune of containers may have removed those that hold the volumes."""
         if self._held:
             self._bell.ring()
 
     async def run(self, get_root: Callable[[], str | None]) -> None:
         """Keep stamps and reports up to date, until cancelled.
 
-        `get_root` returns the engine's data directory; None while the engine is away.
+        `get_root` returns the engine's data directory, or None while the engine is unreachable.
         """
         self._get_root = get_root
         last_error = ""
@@ -113,10 +117,13 @@ class StampKeeper:
             elif await self._bell.wait(_SCAN_INTERVAL_S):
                 await asyncio.sleep(_MIN_SCAN_INTERVAL_S)
             else:
-                self._reported = None  # the leader may believe now what it has ignored
+                self._reported = None  # the leader may now accept what it has ignored
 
     async def _synchronize(self) -> bool:
-        """Write the stamps that are due, and tell the leader what differs.  False without an engine."""
+        """Write the stamps that are due, and tell the leader what differs from its records.
+
+        Returns False if the engine is unreachable.
+        """
         if (root := self._get_root()) is None or self._expected is None:
             return False
         async with self._reporting:
@@ -130,7 +137,7 @@ class StampKeeper:
             revisions = {copy.stamp.id: copy.revision for copy in expected.values()}
             report = StampReport(sightings=sightings, revisions=revisions, removed=removed)
             if report != self._reported and (removed or _has_news(expected, sightings)):
-                self._reported = report  # first, so that a session meanwhile can reset it
+                self._reported = report  # first, so that a new session can reset it meanwhile
                 try:
                     await self._ask_leader(methods.REPORT_STAMPS, pack(report))
                 except BaseException:
@@ -141,13 +148,20 @@ class StampKeeper:
         return True
 
     async def restore_holders(self) -> None:
-        """Before a prune of volumes, bring back what a prune of containers may just have taken."""
+        """Hold the volumes again before a prune of volumes.
+
+        A prune of containers may just have removed their holders.
+        """
         if self._held:
             async with self._reporting:
                 await self._engine.hold_volumes(self._held)
 
     async def _hold(self, names: Iterable[str]) -> None:
-        """A failure is only logged: the stamps matter more, and the next scan tries again."""
+        """Have the engine hold these volumes against prunes.
+
+        If the engine refuses, that is only logged: the stamps matter more, and the next scan tries
+        again.
+        """
         wanted = set(names)
         is_due = bool(wanted) or self._held != wanted
         self._held = wanted
@@ -173,7 +187,9 @@ class StampKeeper:
                 continue  # the task's status will confirm it, at no extra cost
             is_due = needs_stamp(copy, sighting) or await self._can_repair(copy, sighting)
             if is_due and name in files and name not in self._busy:
-                await self._files.write_stamp(_locate(root, name), encode_stamp(copy.stamp))
+                await self._files.write_stamp(
+                    _make_mountpoint(root, name), encode_stamp(copy.stamp)
+                )
                 sighting = Sighting(stamp=copy.stamp)
             sightings[name] = sighting
         for name in sorted(files.keys() - expected.keys()):
@@ -182,12 +198,18 @@ class StampKeeper:
         return sightings
 
     async def _can_repair(self, copy: ExpectedCopy, sighting: Sighting) -> bool:
-        """Whether a lost stamp's volume is proven by a sticky task that was admitted, and still runs."""
+        """Return whether a lost stamp may be written again.
+
+        It may if a sticky task still runs with the volume, because the stamp was checked when that
+        task started.
+        """
         name = copy.stamp.name
         if sighting.stamp or sighting.is_unchecked or copy.condition is not Condition.STAMPED:
             return False
         sticky = {local.task.id for local in self._list_tasks() if is_sticky(local.spec.labels)}
-        users = (v.running for v in await self._engine.list_volumes() if v.name == name)
+        users = (
+            volume.running for volume in await self._engine.list_volumes() if volume.name == name
+        )
         if sticky.isdisjoint(user.rpartition(".")[2] for user in next(users, ())):
             return False
         log.warning(
@@ -196,7 +218,7 @@ class StampKeeper:
         return True
 
     async def _interpret(self, name: str, files: Mapping[str, bytes | None]) -> Sighting | None:
-        """What the node has under this name; None if there is no such volume."""
+        """Return what the node has under this name, or None if there is no such volume."""
         sighting = parse_stamp(name, files.get(name))
         if sighting.stamp or sighting.is_damaged:
             return sighting
@@ -208,7 +230,7 @@ class StampKeeper:
     async def admit(self, copies: Sequence[ExpectedCopy]) -> str:
         """Check and stamp the volumes of a task that is about to start.
 
-        Returns why it must not; empty if it may.  Raises EngineError.
+        Returns why the task must not start, or "" if it may.  Raises EngineError.
         """
         try:
             async with self._lock:
@@ -226,7 +248,7 @@ class StampKeeper:
             name = copy.stamp.name
             volume = await self._engine.inspect_volume(name)
             if volume is None or volume.driver != "local" or volume.options:
-                continue  # a volume goes only with its container, whose start then fails
+                continue  # if the volume is gone, so is its container, whose start fails
             if not await self._files.can_stamp(volume.mountpoint):
                 log.warning("swarmd does not see a volume's files, so it checks no stamp")
                 continue
@@ -240,7 +262,7 @@ class StampKeeper:
         return ""
 
     async def remove_if_kept(self, name: str) -> bool:
-        """`remove` a kept volume, and return whether that has happened."""
+        """Remove the volume if the swarm keeps it, and return whether it was removed."""
         if name not in (self._expected or ()) and name not in (self._held or ()):
             return False
         try:
@@ -251,7 +273,10 @@ class StampKeeper:
         return is_present
 
     async def remove(self, name: str) -> None:
-        """Remove a volume on a user's request, so that no slot or undo counts on it.  Raises EngineError."""
+        """Remove a volume at a user's request, and tell the leader.  Raises EngineError.
+
+        Afterwards, no slot or undo relies on the volume.
+        """
         async with self._reporting:
             self._bell.ring()  # if the engine refuses, the volume needs its holder back
             await self._engine.remove_volume(name)
@@ -263,18 +288,18 @@ class StampKeeper:
                 await self._synchronize()
 
 
-def _locate(root: str, name: str) -> str:
+def _make_mountpoint(root: str, name: str) -> str:
     return f"{root}/volumes/{name}/_data"
 
 
 def _list_task_stamps(tasks: Iterable[Local]) -> set[Stamp]:
-    """The stamps that the active tasks write when they start."""
+    """Return the stamps that the active tasks write when they start."""
     active = (local for local in tasks if local.is_wanted and not local.state.is_terminal)
     return {copy.stamp for local in active for copy in local.task.copies}
 
 
 def _has_news(expected: Mapping[str, ExpectedCopy], sightings: Mapping[str, Sighting]) -> bool:
-    """Whether the records may differ from what the node has found."""
+    """Return whether the records may differ from what the node has found."""
     return bool(sightings.keys() - expected.keys()) or any(
         not copy.is_confirmed_by(sightings.get(name)) for name, copy in expected.items()
     )

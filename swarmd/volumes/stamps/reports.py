@@ -1,7 +1,7 @@
 """Applies a node's report of its stamps to the records of volumes.  Pure.
 
-A node is believed about its own copies.  What it says never moves a slot by itself: the slot's home
-has to agree that its copy is old (`store.data_location`).
+The leader believes what a node says about its own copies.  But a report never moves a slot by
+itself: the slot's home has to agree that its copy is old (`store.data_location`).
 """
 
 from collections.abc import Iterator
@@ -37,12 +37,13 @@ from swarmd.store.volume_records import (
 )
 
 _MAX_ID_CHARS = 64
-#: A later generation is no decision of a leader, and counting on from it would spoil the record.
+#: A generation that is further in the future than this cannot come from a leader.  Counting on from
+#: it would spoil the record.
 _MAX_CLOCK_ERROR = 24 * HOUR
 
 
 def accept_stamps(view: View, node_id: NodeID, report: StampReport, now: Timestamp) -> list[Change]:
-    """The changes that record what a node has found."""
+    """Return the changes that record what a node has found."""
     if view.node(node_id) is None or not keeps_records(view):
         return []
     draft = Draft(view, now)
@@ -64,13 +65,15 @@ def accept_stamps(view: View, node_id: NodeID, report: StampReport, now: Timesta
         if stamp is None or stamp.name != name or not _is_valid(stamp):
             continue
         is_known = find_record_on(view, name, node_id) or stamp.id in report.revisions
-        if room > 0 and not is_known and name not in busy:
-            room -= bool(draft.add(_apply_unknown(draft.after, node_id, stamp, now)))
+        if room <= 0 or is_known or name in busy:
+            continue
+        if draft.add(_apply_unknown(draft.after, node_id, stamp, now)):
+            room -= 1
     return draft.changes()
 
 
 def _is_valid(stamp: Stamp) -> bool:
-    """Whether its texts are fit to be stored, and shown in commands."""
+    """Return whether the stamp's strings are safe to store, and to show in commands."""
     service = home_service(stamp.home)
     number = stamp.home.rpartition(".")[2]
     is_home = len(stamp.home) <= MOST_LABEL_CHARS and number.isascii() and number.isdecimal()
@@ -124,23 +127,31 @@ def _apply_unknown(view: View, node_id: NodeID, stamp: Stamp, now: Timestamp) ->
 
 
 def _may_be_forgotten(view: View, node_id: NodeID, stamp: Stamp) -> bool:
-    """Any node can make up a stamp.  But records lose only what came before a restore or a join."""
+    """Return whether the stamp is old enough that the records may have lost it.
+
+    Any node can make up a stamp.  But the records lose only what came before a restore of the
+    swarm, or before the node joined.
+    """
     assert view.cluster is not None
     joined_at = to_logical_time(view.cluster, view.nodes()[node_id].meta.created_at)
     return stamp.generation < max(view.cluster.begun_at, joined_at)
 
 
 def _may_be_same_data(view: View, record: VolumeRecord, stamp: Stamp) -> bool:
-    """Whether a stamp with another id is newer than the record, or that was made in its ignorance."""
+    """Return whether a stamp with another id may be of the record's data.
+
+    It may if it is newer than the record, or if it is from before a restore of the swarm and the
+    record was made afterwards, without knowing of it.
+    """
     assert view.cluster is not None
     is_from_before = stamp.generation < view.cluster.begun_at <= record.generation
     return is_from_before or record.generation < stamp.generation
 
 
 def _is_credible(view: View, node_id: NodeID, record: VolumeRecord, stamp: Stamp) -> bool:
-    """Whether to believe a node that does not have the current copy.
+    """Return whether to believe a node that does not have the current copy.
 
-    A former home knows the volume's id, and must not be able to hold the slot up again and again.
+    A former home knows the volume's id, and must not be able to block the slot repeatedly.
     """
     is_replaced = record.condition is Condition.REPLACED
     return (

@@ -1,4 +1,4 @@
-"""The stamps that an operation expects and writes, and the records that it leaves.  Pure."""
+"""Computes the stamps that an operation expects and writes, and the records it leaves.  Pure."""
 
 from collections.abc import Iterator
 
@@ -42,7 +42,7 @@ _READING = (Action.MOVE, Action.BACKUP, Action.EXPORT, Action.SNAPSHOT)
 
 
 def _list_kept(view: View, operation: Operation) -> list[KeptVolume]:
-    """The operation's volumes that have a record, or are to get one."""
+    """Return the operation's volumes that have a record, or are to get one."""
     label = home_label(operation.service, operation.slot)
     node = view.node(operation.source) or view.node(operation.node_id)
     slot = None if operation.is_unmounted else find_sticky_slot(view, label)
@@ -62,7 +62,7 @@ def _list_kept(view: View, operation: Operation) -> list[KeptVolume]:
 
 
 def check_current(view: View, operation: Operation, service: Service) -> None:
-    """Raise PreconditionError if the operation would pass off another copy for the current one."""
+    """Raise PreconditionError if the operation would read a copy that is not the current one."""
     if operation.action not in _READING or operation.allows_empty:
         return
     for spec in list_home_members(view, view.spec(service)):
@@ -74,7 +74,7 @@ def check_current(view: View, operation: Operation, service: Service) -> None:
 
 
 def with_stamps(view: View, operation: Operation, now: Timestamp) -> Operation:
-    """The planned operation, with the stamps of what it reads and of what it fills."""
+    """Return the planned operation with the stamps of the volumes that it reads and fills."""
     if not keeps_records(view):
         return operation
     kept = _list_kept(view, operation)
@@ -104,13 +104,14 @@ def with_stamps(view: View, operation: Operation, now: Timestamp) -> Operation:
 
 
 def record_switch(view: View, operation: Operation, now: Timestamp) -> Iterator[Change]:
-    """The changes that make the operation's new volumes the current copies."""
+    """Yield the changes that make the operation's new volumes the current copies."""
     if not keeps_records(view) or operation.adds_to_store:
         return
     node = view.nodes()[operation.node_id]
     label = home_label(operation.service, operation.slot)
     stamps = {stamp.name: stamp for stamp in operation.new_stamps}
-    # The swarm may have reached its level, or a volume got its record, since the operation began.
+    # Since the operation began, the swarm may have reached the level for records, or a volume may
+    # have got one.
     for name, stack, known in _list_kept(view, operation):
         identity = id_from("volume", name, operation.run)
         record = known or volume_record.create(identity, name, operation.source, generation=1)
@@ -123,21 +124,25 @@ def record_switch(view: View, operation: Operation, now: Timestamp) -> Iterator[
 
 
 def _forget_set_aside(view: View, record: VolumeRecord, node_id: NodeID) -> Iterator[Change]:
-    """The switch has given another name to whatever the node had under the record's."""
+    """Discard the node's copies from other records of this name, because the switch renamed them."""
     for other in view.volumes_named(record.name):
         if other.id != record.id and node_id in other.node_ids:
             yield from store_record(view, volume_record.discard(other, node_id))
 
 
 def accept_saved(view: View, backup: Operation, now: Timestamp) -> Iterator[Change]:
-    """The changes that go on with what a backup with `--allow-empty` has saved."""
+    """Yield the changes that accept as current what a backup with `--allow-empty` has saved."""
     records = (volume.record for volume in _list_kept(view, backup))
-    lost = (r for r in records if r and r.node_id == backup.node_id and r.condition.blocks_starts)
+    lost = (
+        record
+        for record in records
+        if record and record.node_id == backup.node_id and record.condition.blocks_starts
+    )
     yield from accept_copies(view, lost, now)
 
 
 def forecast_switch(view: View, label: str, node_id: NodeID) -> list[VolumeRecord]:
-    """For a plan: the records of a slot's volumes after their move to this node."""
+    """Return the records that a slot's volumes would have after a move to this node, for a plan."""
     if (slot := find_sticky_slot(view, label)) is None:
         return []
     home = next(iter(homes_of(view, label)), None)

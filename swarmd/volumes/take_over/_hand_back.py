@@ -1,7 +1,7 @@
-"""The work of Compose's node in each stage of a hand-back.
+"""Does the work of Compose's node in each stage of a hand-back.
 
-It saves nothing.  The swarm's copies stay as they are until the leader commits, so after a restart
-of swarmd it is enough to copy again, or to fail.
+The node saves no state of its own.  The swarm's copies stay as they are until the leader commits,
+so after a restart of swarmd it is enough to copy again, or to fail.
 """
 
 import asyncio
@@ -24,10 +24,11 @@ from swarmd.volumes.take_over.installation import capture_error
 from swarmd.volumes.take_over.runner import TakeOvers
 from swarmd.volumes.transfer import Ask, Transfers
 
-#: On a volume that a hand-back fills.  The value is the project.
+#: The label on a volume that a hand-back fills.  Its value is the project's name.
 _LABEL = "io.swarmd.hand-back"
 _ANSWER_TIMEOUT_S: Seconds = 1.0
-#: The node gives up the stack's ports a little after its removal.
+#: How long a start is retried, because the node releases the stack's ports a little after the
+#: stack's removal.
 _RELEASE_TIMEOUT_S: Seconds = 60.0
 _RETRY_INTERVAL_S: Seconds = 0.25
 _STAGES = list(Stage)
@@ -54,30 +55,35 @@ class HandBack:
         self._local = LocalVolumes(ports)
         self.record = record
         copied = (item for item in record.returns if not item.is_in_place)
-        #: an outer folder comes before those in it
+        #: the volumes to copy; an outer folder comes before those in it
         self._copied = sorted(copied, key=lambda item: item.destination)
         self._destinations = {item.destination for item in record.returns}
         self._stage = record.stage
         self._task: asyncio.Task[Exception | None] | None = None
-        self._is_prepared = self._is_switching = False
+        self._is_prepared = False
+        self._is_switching = False
         self._done_bytes: dict[str, int] = {}
         self._total_bytes = 0
         self._kept: list[str] = []
 
     async def follow(self, stage: Stage) -> Step:
-        """Work on the stage, and answer when that has ended or soon.  No stage comes twice."""
+        """Work on the stage, and return its progress when it has ended or after a short wait.
+
+        No stage is begun twice.
+        """
         if self._task is None or _STAGES.index(stage) > _STAGES.index(self._stage):
             work = self._work(stage, self._task)
             self._stage = stage
             self._task = self._take_overs.spawn(work)
         done, _ = await asyncio.wait([self._task], timeout=_ANSWER_TIMEOUT_S)
         is_done = bool(done) and stage is self._stage
+        error = self._task.result() if is_done else None
         return Step(
             is_done=is_done,
             done_bytes=min(sum(self._done_bytes.values()), self._total_bytes),
             total_bytes=self._total_bytes,
             kept=tuple(self._kept),
-            error=str(error) or repr(error) if is_done and (error := self._task.result()) else "",
+            error=(str(error) or repr(error)) if error else "",
         )
 
     def cancel(self) -> None:
@@ -99,7 +105,7 @@ class HandBack:
         return await capture_error(convert_bugs(work, SwarmError, SwarmError, OSError))
 
     def _find_root(self, item: Return) -> str:
-        """The outermost folder that is replaced along with the item's; empty for a volume."""
+        """Return the outermost folder that is replaced along with the item's, or "" for a volume."""
         paths = (other.destination for other in self._copied if other.destination.startswith("/"))
         return next((path for path in paths if is_within(item.destination, path)), "")
 
@@ -143,13 +149,14 @@ class HandBack:
         for writer in await self._engine.list_writers(""):
             is_own = is_live and writer.name.startswith(f"{self.record.id}_")
             for source in writer.sources:
-                if writer.is_running and not is_own and any(is_within(source, d) for d in replaced):
+                is_replaced = any(is_within(source, destination) for destination in replaced)
+                if writer.is_running and not is_own and is_replaced:
                     raise PreconditionError(
                         f"container {writer.name} writes to {describe_source(source)}: stop it"
                     )
 
     async def _check_room(self) -> None:
-        #: by the size of a file system, which is all that tells them apart
+        # The bytes needed on each file system, by its total size, which is all that tells them apart.
         needed = Counter[int]()
         for item in self._copied:
             if address := self._addresses.get(item.move.source):
@@ -219,7 +226,7 @@ class HandBack:
                 return await self._take_overs.forget(self.record.id)
 
     async def _discard(self) -> None:
-        """Remove the unfinished copies, also those from before a crash."""
+        """Remove the unfinished copies, including those from before a crash."""
         for volume in await self._engine.list_volumes():
             if volume.labels.get(_LABEL) == self.record.id and INCOMING_INFIX in volume.name:
                 await self._engine.remove_volume(volume.name)

@@ -15,32 +15,34 @@ class Journal(Record, frozen=True, kw_only=True):
     phase: Phase = Phase.COPYING
     #: the containers as they were before the stop; empty until then
     containers: tuple[ComposeContainer, ...] = ()
-    #: name → the request that creates it again
+    #: the request that recreates each network, by name
     networks: Mapping[str, bytes] = {}
-    #: by container, its last start before the stop
+    #: when each container was last started before the stop, by id
     last_starts: Mapping[str, str] = {}
-    #: by the host's clock; 0 if a version before 0.5 has made it
+    #: when Compose was stopped, by the host's clock; 0 in a journal from before 0.5
     stopped_at: Timestamp = 0
-    #: each copied path → where its links led
+    #: for each copied path, where its links led
     paths: Mapping[str, str] = {}
-    #: Compose has started a container since, which may be gone by now
+    #: whether Compose has started a container since the stop, even one that is gone by now
     has_run_again: bool = False
 
     def has_compose_run(self, containers: Iterable[ComposeContainer]) -> bool:
-        """Whether Compose may have written since the stop, given its present containers."""
-        return self.has_run_again or any(c.has_run and self.has_changed(c) for c in containers)
+        """Return whether Compose may have written since the stop, given its present containers."""
+        return self.has_run_again or any(
+            container.has_run and self.has_changed(container) for container in containers
+        )
 
     def find_original(self, container: ComposeContainer) -> ComposeContainer | None:
-        """The container as it was recorded, also if a hand-back has created it again."""
+        """Return the container as it was recorded, even if a hand-back has created it again."""
         ids = (container.id, container.replaces)
         return next((original for original in self.containers if original.id in ids), None)
 
     def has_changed(self, container: ComposeContainer) -> bool:
-        """Whether Compose has created or started the container since the stop."""
+        """Return whether Compose has created or started the container since the stop."""
         if container.replaces in self.last_starts:
             return container.has_run
         return self.last_starts.get(container.id) != container.started_at
 
     def was_taken(self, container: ComposeContainer) -> bool:
-        """Whether a service has taken the container's place."""
+        """Return whether a service has taken the container's place."""
         return container.service in self.order.dependencies and not container.is_one_off

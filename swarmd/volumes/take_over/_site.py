@@ -1,4 +1,4 @@
-"""Brings Compose's containers on this node back for a hand-back, as the take-over has recorded them."""
+"""Brings Compose's containers back for a hand-back, as the take-over has recorded them."""
 
 import asyncio
 import contextlib
@@ -23,14 +23,20 @@ _SEARCH_TIMEOUT_S = 5.0
 
 
 def _name_volume(mount: ComposeMount) -> str:
-    """A store's directory in a container becomes an anonymous volume, whose files can be replaced."""
+    """Return the name of the volume for a mount.
+
+    A store's directory inside a container becomes an anonymous volume, whose files can be replaced.
+    """
     if mount.is_in_container:
         return hashlib.sha256(mount.source.encode()).hexdigest()
     return mount.source
 
 
 class LocalSite:
-    """A project's containers, and the journal of its take-over.  Methods raise SwarmError or OSError."""
+    """A project's containers on this node, with the journal of its take-over.
+
+    Its methods raise SwarmError or OSError.
+    """
 
     def __init__(self, ports: Ports, project: str, journal: Journal) -> None:
         self._ports = ports
@@ -40,23 +46,28 @@ class LocalSite:
         self._journal = journal
 
     async def _list_containers(self) -> tuple[list[ComposeContainer], list[ComposeContainer]]:
-        """Those that exist, and the recorded ones that were removed without a successor."""
+        """Return the existing containers, and the recorded ones that are gone without a successor."""
         present = list(await self._engine.list_compose_containers(self._project))
-        present = [c for c in present if c.is_running or not c.is_one_off]
+        present = [
+            container for container in present if container.is_running or not container.is_one_off
+        ]
         originals = [self._journal.find_original(container) for container in present]
         if not all(originals):
             return present, []
-        gone = (c for c in self._journal.containers if c not in originals and c.request)
-        return present, [
-            replace(c, is_running=False, started_at="0") for c in gone if self._journal.was_taken(c)
+        gone = [
+            replace(container, is_running=False, started_at="0")
+            for container in self._journal.containers
+            if container not in originals and container.request
+            if self._journal.was_taken(container)
         ]
+        return present, gone
 
     async def describe(self) -> Site:
-        """What the leader plans a hand-back with."""
+        """Return the facts from which the leader plans a hand-back."""
         present, gone = await self._list_containers()
         if not (containers := [*present, *gone]):
             return Site()
-        described = [await self._local.describe_container(c) for c in containers]
+        described = [await self._local.describe_container(container) for container in containers]
         problems = [
             f"container {container.name} and its image were removed"
             for container in described[len(present) :]
@@ -74,9 +85,9 @@ class LocalSite:
             has_run_again=self._journal.has_compose_run(present),
             changed=await self._find_changes(),
             variables={
-                c.name: frozenset(map(hash_variable, list_variables(c)))
-                for c in containers
-                if c.request
+                container.name: frozenset(map(hash_variable, list_variables(container)))
+                for container in containers
+                if container.request
             },
             networks=tuple(missing),
             is_origin=bool(self._journal.containers),
@@ -84,7 +95,10 @@ class LocalSite:
         )
 
     async def _find_changes(self) -> dict[str, str]:
-        """A path that cannot be searched, or not in time, counts as changed."""
+        """Return a file that has changed since the take-over, for each copied path that has one.
+
+        A path that cannot be searched, or not in time, counts as changed.
+        """
         paths = self._journal.paths.values()
         files = self._ports.volume_files
         changed = {path: path for path in paths}
@@ -100,17 +114,25 @@ class LocalSite:
         return [name for name in names if not await self._engine.inspect_network(name)]
 
     async def _find_destination(self, mount: ComposeMount) -> str:
-        """Empty for a part of the system, and for a volume with a driver or options."""
+        """Return the path or volume that a mount leads to.
+
+        Returns "" for a system path, and for a volume with a driver or options.
+        """
         if mount.source.startswith("/"):
             path = await self._ports.volume_files.resolve(mount.source) or mount.source
             return "" if is_system_path(mount.source) or is_system_path(path) else path
-        volume = await self._engine.inspect_volume(name := _name_volume(mount))
+        name = _name_volume(mount)
+        volume = await self._engine.inspect_volume(name)
         return "" if volume and (volume.driver != "local" or volume.options) else name
 
     def _list_taken(self) -> dict[str, Taken]:
         journal = self._journal
         taken = {}
-        mounts = {(c.id, mount.target): mount for c in journal.containers for mount in c.mounts}
+        mounts = {
+            (container.id, mount.target): mount
+            for container in journal.containers
+            for mount in container.mounts
+        }
         for copy in journal.order.copies:
             mount = mounts[copy.container, copy.target]
             destination = journal.paths.get(mount.source) or _name_volume(mount)
@@ -130,9 +152,17 @@ class LocalSite:
             raise PreconditionError(f"no container of Compose leads to {destination} any more")
 
     async def check_links(self, folders: Collection[str]) -> None:
-        """Raise if a link in the returned folders leads a mount out of them, as the engine would follow it."""
+        """Raise if a link in the returned folders leads a mount out of them.
+
+        The engine would follow such a link.
+        """
         containers = await self._engine.list_compose_containers(self._project)
-        sources = {m.source for c in containers for m in c.mounts if m.source.startswith("/")}
+        sources = {
+            mount.source
+            for container in containers
+            for mount in container.mounts
+            if mount.source.startswith("/")
+        }
         paths = {source: await self._ports.volume_files.resolve(source) for source in sources}
         for source, path in sorted(paths.items()):
             is_inner = any(is_within(source, outer) for outer in sources if paths[outer] in folders)
@@ -142,7 +172,7 @@ class LocalSite:
                 )
 
     async def create_containers(self, hostnames: Mapping[str, str]) -> None:
-        """Create those that are gone, and replace those that lack their host name or a volume."""
+        """Create the containers that are gone, and replace those that lack their host name or a volume."""
         present, gone = await self._list_containers()
         containers = [*present, *gone]
         names = {container.id: container.name for container in containers}
@@ -166,7 +196,9 @@ class LocalSite:
             raise PreconditionError(f"the image of {container.name} was removed: pull or build it")
         tagged = await self._engine.inspect_image(container.image)
         original = self._journal.find_original(container) or container
-        volumes = {m.target: _name_volume(m) for m in container.mounts if m.is_anonymous}
+        volumes = {
+            mount.target: _name_volume(mount) for mount in container.mounts if mount.is_anonymous
+        }
         wanted = replace(
             container,
             image=container.image if tagged and tagged.id == image.id else image.id,
@@ -187,7 +219,9 @@ class LocalSite:
     async def _save_stores(self, container: ComposeContainer) -> None:
         for mount in container.mounts:
             if mount.is_in_container:
-                await self._engine.remove_volume(_name_volume(mount))  # of an interrupted attempt
+                await self._engine.remove_volume(
+                    _name_volume(mount)
+                )  # left by an interrupted attempt
                 volume = await self._engine.create_volume(_name_volume(mount), {})
                 archive = self._engine.export_directory(container.id, mount.target)
                 async with contextlib.aclosing(archive):
@@ -196,19 +230,19 @@ class LocalSite:
     async def start(self, hostnames: Mapping[str, str]) -> None:
         """Restore networks and restart policies, and start what ran before the take-over."""
         present, gone = await self._list_containers()
-        if gone:  # by a prune
+        if gone:  # a prune has removed them
             await self.create_containers(hostnames)
             present, _ = await self._list_containers()
         if not present:
             raise PreconditionError("its containers were removed")
-        containers = [self._recall(container) for container in present]
+        containers = [self._get_desired_state(container) for container in present]
         used = {name for container in containers for name in container.endpoints}
         networks = {name: body for name, body in self._journal.networks.items() if name in used}
         await self._local.restore(containers, networks)
         await self._local.release_volumes()
 
-    def _recall(self, container: ComposeContainer) -> ComposeContainer:
-        """The container as it is to be."""
+    def _get_desired_state(self, container: ComposeContainer) -> ComposeContainer:
+        """Return the container as it should be after the hand-back."""
         journal = self._journal
         if (original := journal.find_original(container)) is None:
             return replace(container, is_running=True)

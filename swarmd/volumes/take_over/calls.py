@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from swarmd.volumes.take_over._hand_back import HandBack
 
 _CALL_TIMEOUT_S: Seconds = 20.0
-#: Well below the time that a request to the leader may take.
+#: This is well below the time that a request to the leader may take.
 _SITE_TIMEOUT_S: Seconds = 10.0
 
 
@@ -44,7 +44,7 @@ class TakeOverCalls:
         self._peers = peers
         self._ports = ports
         self._transfers = transfers or Transfers(ports, peers, tuple)
-        #: by project
+        #: the latest hand-back of each project
         self._hand_backs: dict[str, HandBack] = {}
         self.own = TakeOvers(ports, remove_volume)
         self.handlers = {
@@ -75,11 +75,12 @@ class TakeOverCalls:
             raise PreconditionError(str(error)) from error
 
     async def _handle_hand_back(self, _peer: Peer, payload: bytes) -> bytes:
-        """Compose's node works on the stage.  The others let it fetch their volumes."""
+        """Work on the stage if this is Compose's node, or else let that node fetch the volumes."""
         from swarmd.volumes.take_over._hand_back import HandBack  # noqa: PLC0415 - seldom used
 
         record, addresses = unpack(payload, tuple[Handover, dict[str, str]])
-        if record.node_id != (node_id := self._identity().node_id):
+        node_id = self._identity().node_id
+        if record.node_id != node_id:
             for item in record.returns:
                 if item.move.source == node_id:
                     self._transfers.offer(item.move)

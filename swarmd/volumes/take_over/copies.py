@@ -17,7 +17,7 @@ from swarmd.ports.compose import ComposeContainer
 from swarmd.volumes.local import LocalVolumes, name_kept_copy
 from swarmd.volumes.take_over.installation import find_path
 
-#: Marks each volume that a take-over has created, with its run.  It removes no other volume.
+#: Marks each volume that a take-over has created, with its run.  A revert removes only these.
 _RUN_LABEL = "io.swarmd.take-over"
 _SHORT_COPY_S: Seconds = 5.0
 _MAX_LIVE_COPIES = 3
@@ -27,7 +27,7 @@ RemoveVolume = Callable[[str], Awaitable[None]]
 
 
 async def copy_until_quick(clock: Clock, copy: Callable[[], Awaitable[None]]) -> None:
-    """Repeat a copy of data in use while it takes long, so that little is left after the stop."""
+    """Repeat a copy of data in use until one is quick, so that little is left after the stop."""
     for _ in range(_MAX_LIVE_COPIES):
         started_at = clock.monotonic()
         await copy()
@@ -36,7 +36,7 @@ async def copy_until_quick(clock: Clock, copy: Callable[[], Awaitable[None]]) ->
 
 
 async def set_aside(ports: Ports, volume: Volume, replacement: str = "") -> str:
-    """Move a volume's files to a new one, and return its name; empty if it has no files.
+    """Move a volume's files to a new volume, and return its name, or "" if there are no files.
 
     The directory `replacement` takes their place.
     """
@@ -58,7 +58,7 @@ class _Transfer(NamedTuple):
     incoming_path: str
     volume: str
     labels: Mapping[str, str]
-    #: if it is set, `source_path` is in that container
+    #: If this is set, `source_path` is a path inside this container.
     container: ComposeContainer | None = None
 
 
@@ -75,8 +75,10 @@ class Copies:
         self._order = order
         self._labels = {_RUN_LABEL: order.run}
         self._transfers: list[_Transfer] = []
-        self.done_bytes = self.total_bytes = self._pass_bytes = 0
-        #: each volume that stays in use → its copy
+        self.done_bytes = 0
+        self.total_bytes = 0
+        self._pass_bytes = 0
+        #: for each volume that stays in use, the name of its copy
         self.kept: dict[str, str] = {}
         #: the swarm's earlier volumes, under the names with which they were set aside
         self.replaced: list[str] = []
@@ -87,20 +89,25 @@ class Copies:
         """Create empty volumes, if there is room."""
         for copy in self._order.copies:
             self._files.check_programs()
-            self._transfers.append(transfer := await self._prepare_transfer(copy, containers))
+            transfer = await self._prepare_transfer(copy, containers)
+            self._transfers.append(transfer)
             if transfer.container:
-                self.total_bytes += (
-                    await self._engine.inspect_writes(transfer.container)
-                ).size_bytes
+                writes = await self._engine.inspect_writes(transfer.container)
+                self.total_bytes += writes.size_bytes
             else:
                 self.total_bytes += await self._files.size(transfer.source_path)
-        for transfer in self._transfers[:1]:
-            await LocalVolumes(self._ports).check_room(transfer.incoming_path, self.total_bytes)
+        if self._transfers:
+            path = self._transfers[0].incoming_path
+            await LocalVolumes(self._ports).check_room(path, self.total_bytes)
 
     async def _prepare_transfer(
         self, copy: Copy, containers: Sequence[ComposeContainer]
     ) -> _Transfer:
-        mounts = {(c.id, mount.target): (c, mount) for c in containers for mount in c.mounts}
+        mounts = {
+            (container.id, mount.target): (container, mount)
+            for container in containers
+            for mount in container.mounts
+        }
         refusal = PreconditionError(f"Compose has no folder or local volume at {copy.target}")
         if (copy.container, copy.target) not in mounts:
             raise refusal
@@ -129,10 +136,15 @@ class Copies:
         return _Transfer(path, copy.file_name, incoming, created.path, name, labels)
 
     async def _check_unused(self, name: str) -> Volume | None:
-        """Return the volume that has this name, if it may be set aside."""
+        """Return the volume with this name, or None.
+
+        Raises if it exists and may not be set aside.
+        """
         if await self._engine.inspect_volume(name) is None:
             return None
-        volume = next((v for v in await self._engine.list_volumes() if v.name == name), None)
+        volume = next(
+            (other for other in await self._engine.list_volumes() if other.name == name), None
+        )
         may_replace = any(copy.may_replace and copy.volume == name for copy in self._order.copies)
         if not (volume and may_replace) or volume.driver != "local" or volume.options:
             raise PreconditionError(f"volume {name} exists already: see `swarmd volume ls`")
@@ -157,7 +169,10 @@ class Copies:
             )
 
     async def export_from_containers(self) -> None:
-        """Copy the directories that are no mounts.  Call it once, when their containers have stopped."""
+        """Copy the directories that are not mounts.
+
+        Call this once, after their containers stop.
+        """
         for transfer in self._transfers:
             if transfer.container:
                 archive = self._engine.export_directory(transfer.container.id, transfer.source_path)
@@ -165,7 +180,7 @@ class Copies:
                     await self._files.unpack(transfer.incoming_path, archive)
 
     def _update_progress(self, offset: int, done: int) -> None:
-        """A later pass copies only the changes, and takes no progress back."""
+        """Record the progress of a pass.  A later pass copies less, but never lowers the total."""
         self._pass_bytes = min(offset + done, self.total_bytes)
         self.done_bytes = max(self.done_bytes, self._pass_bytes)
 
@@ -183,7 +198,7 @@ class Copies:
             await self._engine.remove_volume(transfer.incoming)
 
     async def remove(self) -> None:
-        """Remove all copies, also those from before a crash."""
+        """Remove all copies, including those from before a crash."""
         for volume in await self._engine.list_volumes():
             if volume.labels.get(_RUN_LABEL) == self._order.run:
                 await self._remove_volume(volume.name)

@@ -20,14 +20,15 @@ from swarmd.ports.compose import ComposeContainer, ComposeMount, Writes
 
 log = logging.getLogger(__name__)
 
-#: For all containers of a project.  A manager waits only a little longer for the whole answer.
+#: The timeout for all containers of a project together.  A manager waits only a little longer for
+#: the whole answer.
 _WRITES_TIMEOUT_S: Seconds = 8.0
 _DEPENDENCY_TIMEOUT_S: Seconds = 120.0
 _POLL_INTERVAL_S: Seconds = 0.25
 
 
 async def find_path(ports: Ports, mount: ComposeMount) -> str:
-    """The directory or file with a mount's data; empty if there is none that can be copied."""
+    """Return the directory or file with a mount's data, or "" if none can be copied."""
     if mount.source.startswith("/"):
         path = await ports.volume_files.resolve(mount.source)
         return "" if is_system_path(mount.source) or is_system_path(path) else path
@@ -41,7 +42,8 @@ def group_by_start_order(containers: Sequence[ComposeContainer]) -> list[list[Co
     remaining = list(containers)
     while remaining:
         waiting = {container.service for container in remaining}
-        groups.append([c for c in remaining if waiting.isdisjoint(c.depends_on)] or remaining)
+        ready = [container for container in remaining if waiting.isdisjoint(container.depends_on)]
+        groups.append(ready or remaining)
         remaining = [container for container in remaining if container not in groups[-1]]
     return groups
 
@@ -62,7 +64,8 @@ class LocalInstallation:
             return Installation()
         networks = {}
         project_ids = {container.id for container in containers}
-        bridges = await find_bridges(self._engine, (n for c in containers for n in c.endpoints))
+        names = (name for container in containers for name in container.endpoints)
+        bridges = await find_bridges(self._engine, names)
         for name in sorted({*await self._list_networks(), *bridges}):
             members = await self._engine.list_members([name], TASK_ID_LABEL)
             others = [
@@ -86,7 +89,7 @@ class LocalInstallation:
         return replace(installation, containers=tuple(containers))
 
     async def describe_container(self, container: ComposeContainer) -> ComposeContainer:
-        """Add its image and the content of its mounts, and leave out what only this node needs."""
+        """Return the container with its image and its mounts' content, without node-local details."""
         image = await self._engine.find_image_of(container)
         return replace(
             container,
@@ -111,7 +114,7 @@ class LocalInstallation:
         return tuple(containers)
 
     async def list_tasks(self) -> list[Container]:
-        """The containers that the stack of the same name has here."""
+        """Return the containers that the stack of the same name has here."""
         ids = await self._engine.list_containers(f"{NAMESPACE_LABEL}={self._project}")
         return [
             container for key in ids if (container := await self._engine.inspect_container(key))
@@ -140,8 +143,9 @@ class LocalInstallation:
         for container in containers:
             await self._engine.set_restart_policy(container.id, "no", 0)
         for group in reversed(group_by_start_order(containers)):
-            for error in await _gather_errors(self._engine.stop_container(c.id) for c in group):
-                raise error
+            stops = (self._engine.stop_container(container.id) for container in group)
+            if errors := await _gather_errors(stops):
+                raise errors[0]
 
     async def restore(
         self, containers: Sequence[ComposeContainer], networks: Mapping[str, bytes]
@@ -150,7 +154,10 @@ class LocalInstallation:
         for name in sorted(networks.keys() - (await self._list_networks()).keys()):
             await self._create_network(networks[name])
         network_ids = await self._list_networks()
-        current = {c.id: c for c in await self._engine.list_compose_containers(self._project)}
+        current = {
+            existing.id: existing
+            for existing in await self._engine.list_compose_containers(self._project)
+        }
 
         async def restore_container(container: ComposeContainer) -> None:
             await self._engine.set_restart_policy(container.id, *container.restart_policy)
@@ -164,13 +171,18 @@ class LocalInstallation:
                 await self._engine.start_container(container.id)
 
         errors = []
-        for group in group_by_start_order([c for c in containers if c.id in current]):
+        for group in group_by_start_order(
+            [existing for existing in containers if existing.id in current]
+        ):
             errors += await _gather_errors(map(restore_container, group))
-        for error in errors:
-            raise error
+        if errors:
+            raise errors[0]
 
     async def _create_network(self, request: bytes) -> None:
-        """Another network may have got its subnet meanwhile.  The engine then chooses one."""
+        """Create a network.
+
+        If another one has taken its subnet meanwhile, the engine chooses one.
+        """
         try:
             await self._engine.create_network(request)
         except EngineError as error:
@@ -182,15 +194,14 @@ class LocalInstallation:
     async def _await_dependencies(
         self, container: ComposeContainer, others: Iterable[ComposeContainer]
     ) -> None:
-        """Wait until the conditions of its `depends_on` are decided, whether they hold or not."""
+        """Wait until each condition of the container's `depends_on` has been met or has failed."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(_DEPENDENCY_TIMEOUT_S):
                 for other in others:
                     condition = container.conditions.get(other.service)
                     while condition:
-                        if not _is_awaited(
-                            await self._engine.inspect_container(other.id), condition
-                        ):
+                        dependency = await self._engine.inspect_container(other.id)
+                        if not _is_awaited(dependency, condition):
                             break
                         await asyncio.sleep(_POLL_INTERVAL_S)
 

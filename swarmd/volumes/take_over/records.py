@@ -1,4 +1,4 @@
-"""What a handover does to the records of volumes, and to homes.  Pure."""
+"""Updates the records of volumes, and the homes, for a take-over or a hand-back.  Pure."""
 
 from collections.abc import Collection, Iterable, Mapping
 
@@ -31,11 +31,11 @@ class Ownership:
         self._now = now
 
     def list_changes(self) -> list[Change]:
-        """Those of all calls so far."""
+        """Return the changes of all calls so far."""
         return self._draft.changes()
 
     def release(self, name: str, nodes: Collection[NodeID], *, has_own_writes: bool) -> None:
-        """Compose has the volume's data, so its copies on these nodes are old from now on."""
+        """Record that Compose has the volume's data, so that its copies on these nodes are old."""
         for record in self._find_records(name, nodes):
             released = volume_record.release(record, has_own_writes=has_own_writes)
             self._draft.add(list(store_record(self._draft.after, released)))
@@ -46,7 +46,7 @@ class Ownership:
             self._put(mark_old(node, [name]))
 
     def claim(self, name: str, former_nodes: Collection[NodeID] = ()) -> None:
-        """The host's volume of this name is the current copy."""
+        """Record that the host's volume of this name is the current copy."""
         for record in self._find_records(name, [self._host, *former_nodes])[:1]:
             generation = next_generation(self._draft.after, record, self._now)
             chosen = volume_record.take_over(record, self._host, generation)
@@ -55,7 +55,7 @@ class Ownership:
             self._put(unmark_old(host, [name]))
 
     def set_homes(self, homes: Mapping[str, NodeID | None]) -> None:
-        """Give each slot without a service this home or none, and forget what it has lost."""
+        """Set or remove the home of each slot that has no service, and forget its loss and mirror."""
         for label, node_id in homes.items():
             view = self._draft.after
             if find_sticky_slot(view, label):

@@ -1,7 +1,7 @@
 """Decides where a hand-back puts each volume, and what the user has to know first.  Pure.
 
-A volume goes to what Compose's container of the same service mounts at the same path.  Failing that,
-as after a rename, it goes to where the take-over got it.
+A volume goes to whatever Compose's container of the same service mounts at the same path.  If there
+is no such mount, as after a rename, the volume goes to where the take-over got it from.
 """
 
 import posixpath
@@ -47,7 +47,7 @@ _BEFORE_RECREATING = (
 
 
 def advise_new_containers(host: str) -> str:
-    """How to hand a project back to other containers than those from before its take-over."""
+    """Say how to hand a project back to new containers, instead of those from before its take-over."""
     return (
         f"run `docker compose up --no-start --force-recreate` with the current files and images "
         f"on {host} {_BEFORE_RECREATING}, then `swarmd down --hand-back`"
@@ -55,7 +55,10 @@ def advise_new_containers(host: str) -> str:
 
 
 def _advise_new_builds(host: str) -> str:
-    """No container of Compose is known to have a build of the swarm, so that question stays."""
+    """Say how to hand a project with built images back to new containers.
+
+    No container of Compose is known to have the swarm's build, so the question about it remains.
+    """
     return (
         f"run `docker compose up --no-start --force-recreate --build` with the current sources on "
         f"{host} {_BEFORE_RECREATING}. The warning about builds stays even then, because they "
@@ -64,7 +67,7 @@ def _advise_new_builds(host: str) -> str:
 
 
 def choose_host(view: View, stack: str, sites: Mapping[NodeID, Site]) -> Node:
-    """The node on which Compose is to run the project.  Raises PreconditionError."""
+    """Return the node on which Compose is to run the project.  Raises PreconditionError."""
     found = [node for node in view.nodes().values() if sites.get(node.id, Site()).containers]
     chosen = [node for node in found if sites[node.id].is_origin] or found
     if len(chosen) > 1:
@@ -83,7 +86,7 @@ def choose_host(view: View, stack: str, sites: Mapping[NodeID, Site]) -> Node:
 
 
 def _list_specs(view: View, stack: str) -> list[ServiceSpec]:
-    """The stack's services; after a `down`, those that it had last."""
+    """Return the specs of the stack's services, or after a `down` those that it had last."""
     specs = [
         spec for spec in map(view.spec, view.services_in(stack)) if not is_one_off(spec.labels)
     ]
@@ -102,12 +105,19 @@ def _has_image_of(container: ComposeContainer, image: str) -> bool:
 
 
 def _list_unmounted_files(spec: ServiceSpec, container: ComposeContainer) -> list[str]:
-    """Compose copies a secret or config without a file into the container."""
+    """List the paths of the secrets and configs that the container does not mount.
+
+    Compose copies a secret or config without a file into the container.
+    """
     own = spec.task_template.container_spec
     assert own is not None
     paths = [posixpath.join("/run/secrets", item.file.name) for item in own.secrets if item.file]
     paths += [posixpath.join("/", item.file.name) for item in own.configs if item.file]
-    return [p for p in paths if not any(is_within(p, mount.target) for mount in container.mounts)]
+    return [
+        path
+        for path in paths
+        if not any(is_within(path, mount.target) for mount in container.mounts)
+    ]
 
 
 class ReturnPlan:
@@ -115,7 +125,7 @@ class ReturnPlan:
 
     Attributes:
         questions: what the user has to accept.
-        alternative: how to avoid those about outdated containers.
+        alternative: how to avoid the questions about outdated containers.
     """
 
     def __init__(self, view: View, stack: str, host: Node, site: Site, run: str) -> None:
@@ -151,27 +161,29 @@ class ReturnPlan:
         advise = _advise_new_builds if has_builds else advise_new_containers
         self.alternative = advise(self._name) if has_differences else ""
 
-    def _refuse(self, text: str) -> PreconditionError:
+    def _make_refusal(self, text: str) -> PreconditionError:
         return PreconditionError(f"{self._stack} is not handed back to {self._name}: {text}")
 
-    def _refuse_containers(self, cause: str) -> PreconditionError:
-        return self._refuse(f"{cause}: {advise_new_containers(self._name)}")
+    def _make_container_refusal(self, cause: str) -> PreconditionError:
+        return self._make_refusal(f"{cause}: {advise_new_containers(self._name)}")
 
     def _check_site(self) -> None:
         if self._site.problem:
-            raise self._refuse_containers(self._site.problem)
+            raise self._make_container_refusal(self._site.problem)
         if not (self._specs or self._site.is_origin):
-            raise self._refuse("the swarm has no such project: see `swarmd stack ls`")
+            raise self._make_refusal("the swarm has no such project: see `swarmd stack ls`")
         for container in self._site.containers:
             if container.is_running:
-                raise self._refuse(
+                raise self._make_refusal(
                     f"{container.name} runs there: first run `docker compose -p {self._stack} stop`"
                 )
         networks = {self._view.id_by_name("network", name): name for name in self._site.networks}
         for spec in self._list_foreign_specs():
             for attachment in spec.task_template.networks:
                 if name := networks.get(attachment.target):
-                    raise self._refuse(f"{spec.name} uses its network {name}: take it out of that")
+                    raise self._make_refusal(
+                        f"{spec.name} uses its network {name}: take it out of that"
+                    )
 
     def _list_foreign_specs(self) -> list[ServiceSpec]:
         specs = map(self._view.spec, self._view.services().values())
@@ -179,7 +191,11 @@ class ReturnPlan:
 
     def _add_service(self, spec: ServiceSpec) -> None:
         name = short_name(spec)
-        own = (c for c in self._site.containers if c.service == name and not c.is_one_off)
+        own = (
+            candidate
+            for candidate in self._site.containers
+            if candidate.service == name and not candidate.is_one_off
+        )
         containers = dict(enumerate(sorted(own, key=lambda container: container.number), 1))
         assert spec.task_template.container_spec is not None
         image = spec.task_template.container_spec.image
@@ -252,7 +268,7 @@ class ReturnPlan:
                 self._add_return(volume, theirs.source, file_name, node)
 
     def _find_node(self, spec: ServiceSpec, slot: int) -> Node | None:
-        """The slot's home, or else the one node on which it has run."""
+        """Return the slot's home, or else the one node on which it has run."""
         if is_sticky(spec.labels):
             nodes = {node.id for node in homes_of(self._view, make_home_label(spec, slot))}
         else:
@@ -263,7 +279,10 @@ class ReturnPlan:
         return self._view.node(nodes.pop()) if len(nodes) == 1 else None
 
     def _add_by_origin(self) -> None:
-        """A node's word alone gets it no volume of another stack."""
+        """Add the volumes that return to where the take-over got them from.
+
+        A volume of another stack is never added just because a node has named it.
+        """
         for source, destination in self._site.destinations.items():
             taken = self._site.taken.get(source) or Taken(destination=destination, volume=source)
             volume = taken.volume
@@ -281,7 +300,11 @@ class ReturnPlan:
         view = self._view
         records = self._view.volumes_named(volume)
         at_home = [record for record in records if home and home.id in record.node_ids]
-        records = at_home or [r for r in records if r.stack == self._stack] or list(records)
+        records = (
+            at_home
+            or [candidate for candidate in records if candidate.stack == self._stack]
+            or list(records)
+        )
         if not records:
             return None
         record, *others = records
@@ -289,7 +312,7 @@ class ReturnPlan:
         is_in_doubt = any(whereabouts(view, label).is_in_doubt for label in record.homes)
         if others or is_lost or is_in_doubt or list_rivals(view, record) or record.requested_node:
             cause = f"the current copy of volume {volume} is missing or in doubt"
-            raise self._refuse(cause).with_steps(_advise_on_doubt(view, self._stack))
+            raise self._make_refusal(cause).with_steps(_advise_on_doubt(view, self._stack))
         return record
 
     def _add_return(self, volume: str, source: str, file_name: str, home: Node | None) -> None:
@@ -320,7 +343,9 @@ class ReturnPlan:
             move=move, destination=destination, file_name=file_name, generation=generation
         )
         if self._returns.setdefault(destination, item) != item:
-            raise self._refuse_containers(f"two volumes would go to {describe_source(destination)}")
+            raise self._make_container_refusal(
+                f"two volumes would go to {describe_source(destination)}"
+            )
 
     def _check_returns(self) -> None:
         volumes = [item.volume for item in self.returns]
@@ -329,7 +354,7 @@ class ReturnPlan:
             is_current = any(record.node_id == self._host.id for record in records)
             is_other = item.destination != item.volume and item.destination in self._mounted
             if volumes.count(item.volume) > 1 or is_other or (is_current and not item.is_in_place):
-                raise self._refuse_containers(
+                raise self._make_container_refusal(
                     f"the mounts of volume {item.volume} have changed since Compose ran"
                 )
 
@@ -340,7 +365,8 @@ class ReturnPlan:
             if item.destination.startswith("/") and item.destination not in recorded:
                 yield f"{item.destination} is replaced, although no take-over has recorded that path"
             if file := self._site.changed.get(item.destination):
-                # The file is left out, so that the question stays the same while the user reads it.
+                # The question does not name the file, so that it stays the same while the user
+                # reads it.
                 self._lines.append(f"{file} may have changed since the take-over")
                 yield (
                     f"{item.destination} has changes on {self._name}. Those that no `swarmd up` has "
@@ -394,11 +420,13 @@ class ReturnPlan:
                 node = self._view.nodes()[item.move.source]
                 yield f"{title} gets the data of volume {item.volume} on {name_of(node)}"
         yield f"Compose's containers start with their own settings and {self._name}'s read-only files"
-        shared = {a.target for spec in self._specs for a in spec.task_template.networks}
+        shared = {
+            attachment.target for spec in self._specs for attachment in spec.task_template.networks
+        }
         if any(
-            a.target in shared
+            attachment.target in shared
             for spec in self._list_foreign_specs()
-            for a in spec.task_template.networks
+            for attachment in spec.task_template.networks
         ):
             yield (
                 "a proxy that needs its upstreams' names to start, as nginx does, may fail while one "
@@ -406,10 +434,18 @@ class ReturnPlan:
             )
 
     def group_services(self) -> tuple[tuple[str, ...], ...]:
-        """The services to stop, dependents first."""
+        """Return the services to stop in groups, dependents first."""
         groups = reversed(group_by_start_order(self._site.containers))
-        ranks = {f"{self._stack}_{c.service}": n for n, group in enumerate(groups) for c in group}
-        names = sorted(s.name for s in self._view.services_in(self._stack) if not s.is_stopped)
+        ranks = {
+            f"{self._stack}_{container.service}": rank
+            for rank, group in enumerate(groups)
+            for container in group
+        }
+        names = sorted(
+            service.name
+            for service in self._view.services_in(self._stack)
+            if not service.is_stopped
+        )
         return tuple(
             tuple(name for name in names if ranks.get(name, 0) == rank)
             for rank in sorted({ranks.get(name, 0) for name in names})
@@ -417,7 +453,10 @@ class ReturnPlan:
 
 
 def _advise_on_doubt(view: View, stack: str) -> NextStep:
-    """`status` says where a volume's data is only while a service needs it."""
+    """Advise on a volume in doubt.
+
+    `swarmd status` locates its data only while a service needs it.
+    """
     if view.services_in(stack):
         return NextStep("see what to do", ("swarmd", "status"))
     return NextStep("deploy the project first, in its folder", ("swarmd", "up"))

@@ -1,7 +1,8 @@
 """Takes each take-over of this node through its phases, or back.
 
-The node writes down how to restore Compose before it changes anything.  Until the commit, an error,
-a silent client or a restart of swarmd restores it.  What leaves the application down is a standing fault.
+The node saves how to restore Compose before it changes anything.  Until the commit, an error, a
+silent client or a restart of swarmd restores Compose.  If a take-over leaves the application down,
+the node reports a fault for as long as that lasts.
 """
 
 import asyncio
@@ -85,7 +86,7 @@ class TakeOvers:
         return self._group.create_task(work)
 
     def get_journal(self, project: str) -> Journal:
-        """That of the project's completed take-over; an empty one if there is none."""
+        """Return the journal of the project's committed take-over, or an empty one if there is none."""
         journal = self._journals.get(project)
         return journal if journal and journal.phase.is_committed else Journal(order=Order())
 
@@ -116,13 +117,15 @@ class TakeOvers:
             self._journals = journals
 
     async def describe(self, project: str) -> Installation:
-        """The project's installation here.  Raises SwarmError or OSError."""
+        """Return the project's installation here.  Raises SwarmError or OSError."""
         previous = self._jobs[project].phase if project in self._jobs else Phase.NONE
         local = LocalInstallation(self._ports, project)
         installation = await local.describe()
         journal = self.get_journal(project)
         if journal.has_run_again and not installation.containers:
-            removed = tuple([await local.describe_container(c) for c in journal.containers])
+            removed = tuple(
+                [await local.describe_container(container) for container in journal.containers]
+            )
             return Installation(containers=removed, has_run_again=True, is_removed=True)
         if previous in (Phase.NONE, Phase.REVERTED) or self._has_run_again(project, installation):
             installation = await local.add_writes(installation)
@@ -137,22 +140,28 @@ class TakeOvers:
         return bool(job and job.phase.is_committed and job.has_run_again(installation.containers))
 
     def list_faults(self) -> Iterator[Fault]:
-        """The take-overs that have left Compose's containers stopped, and did not complete."""
+        """Yield the take-overs that have left Compose's containers stopped, and did not complete."""
         for job in self._jobs.values():
             yield from job.list_faults()
 
     def on_containers_changed(self) -> None:
-        """Look whether Compose has started a project again."""
+        """Check whether Compose has started a project again."""
         for job in self._jobs.values():
             job.on_containers_changed()
 
     async def before_removal(self, container_id: str) -> None:
-        """Remember that a task has run: with a short history of tasks, nothing else will tell."""
+        """Record that a task has run before its container is removed.
+
+        With a short task history, nothing else would show it afterwards.
+        """
         for job in list(self._jobs.values()):
             await job.note_start(container_id)
 
     async def follow(self, project: str, order: Order) -> Status:
-        """Work towards the order's goal, and answer at the next phase or soon.  Raises SwarmError."""
+        """Work towards the order's goal, and return the status at the next phase or after a short wait.
+
+        Raises SwarmError.
+        """
         job = self._jobs.get(project)
         if order.goal not in _GOALS:
             raise PreconditionError(f"the goal must be one of {', '.join(_GOALS)}")
@@ -201,12 +210,15 @@ class _Job:
         self._is_resumed = is_resumed
         self._error = "swarmd was restarted there" if is_resumed and journal.phase.is_busy else ""
         self._revert_error = ""
-        self._has_news = self._is_compose_running = False
-        #: when the volumes lose their holder; None while Compose's containers exist
+        self._have_containers_changed = False
+        self._is_compose_running = False
+        #: when the container that holds the volumes is removed; None while Compose's containers
+        #: exist
         self._release_at: float | None = None
-        #: whether Compose's containers were still as the take-over left them, at the last look
+        #: whether Compose's containers were still as the take-over left them, at the last check
         self._is_left_stopped = False
-        #: whether a container that is gone may have written; a restart of swarmd leaves that open
+        #: whether a container that is gone may have written; after a restart of swarmd, that is
+        #: assumed
         self._may_have_started = is_resumed and journal.phase.is_committed
         self.task: asyncio.Task[None] | None = None
 
@@ -215,12 +227,15 @@ class _Job:
         return self._journal.phase
 
     def is_for(self, order: Order) -> bool:
-        """Whether the order is for this job.  After the commit, any client may complete it."""
+        """Return whether the order is for this job.
+
+        After the commit, any client may complete it.
+        """
         is_completion = self.phase.is_committed and order.goal is Phase.DEPLOYED
         return is_completion or order.run == self._journal.order.run
 
     def has_run_again(self, containers: tuple[ComposeContainer, ...]) -> bool:
-        """Whether any of Compose's containers was started or replaced since the stop."""
+        """Return whether any of Compose's containers was started or replaced since the stop."""
         return any(map(self._journal.has_changed, containers))
 
     def list_faults(self) -> Iterator[Fault]:
@@ -338,12 +353,12 @@ class _Job:
             replace(found, depends_on=found.depends_on or order.dependencies.get(found.service, ()))
             for found in await self._local.list_containers(order.containers)
         )
-        networks = await self._local.export_networks(
-            {name for c in containers for name in c.endpoints} | {*order.networks}
-        )
+        network_names = {name for container in containers for name in container.endpoints}
+        networks = await self._local.export_networks(network_names | {*order.networks})
         await self._save_phase(Phase.STOPPING, containers=containers, networks=networks)
         await self._local.stop(containers)
-        starts = {c.id: c.started_at for c in await self._local.list_containers(order.containers)}
+        stopped = await self._local.list_containers(order.containers)
+        starts = {container.id: container.started_at for container in stopped}
         await self._copy_while_wanted(is_live=False)
         await self._copies.export_from_containers()
         await self._local.remove_networks(order.networks)
@@ -372,29 +387,30 @@ class _Job:
                 await self._save_phase(Phase.REVERTING)
         elif self._goal is Phase.DEPLOYED and self.phase is Phase.COMMITTED:
             await self._save_phase(Phase.DEPLOYED)
-        elif not await self._order_bell.wait(interval_s) or self._has_news:
+        elif not await self._order_bell.wait(interval_s) or self._have_containers_changed:
             await self._watch_compose()
 
     def on_containers_changed(self) -> None:
         if self.phase is Phase.DEPLOYED:
-            self._has_news = True
+            self._have_containers_changed = True
             self._order_bell.ring()
 
     async def _watch_compose(self) -> None:
-        self._has_news = False
+        self._have_containers_changed = False
         journal = self._journal
         now = self._ports.clock.monotonic()
         containers = tuple(await self._ports.engine.list_compose_containers(self._project))
         self._is_left_stopped = bool(containers) and not self.has_run_again(containers)
-        self._is_compose_running = any(c.is_running and journal.was_taken(c) for c in containers)
+        self._is_compose_running = any(
+            container.is_running and journal.was_taken(container) for container in containers
+        )
         if not journal.has_run_again and journal.has_compose_run(containers):
             await self._save_phase(self.phase, has_run_again=True)
         if any(map(journal.find_original, containers)):
             self._release_at = None
         elif self._release_at is None:
-            self._release_at = (
-                now + _CLEANUP_INTERVAL_S / 2
-            )  # Compose removes volumes after containers
+            # Compose removes the volumes after the containers, so keep holding them for a while.
+            self._release_at = now + _CLEANUP_INTERVAL_S / 2
         elif now > self._release_at:
             await self._local.release_volumes()
             self._release_at = math.inf
@@ -431,7 +447,8 @@ class _Job:
             try:
                 return await _convert_bugs(step())
             except (SwarmError, OSError) as error:
-                attempts += not (isinstance(error, EngineError) and error.is_unreachable)
+                if not (isinstance(error, EngineError) and error.is_unreachable):
+                    attempts += 1
                 reason = str(error)
             await asyncio.sleep(_RETRY_INTERVAL_S)
         log.error("could not revert a take-over", extra={"stack": self._project, "reason": reason})

@@ -120,7 +120,7 @@ async def test_the_receiver_can_neither_write_nor_leave_the_volume(
     receiver = End()
     sender.other = receiver
     receiver.other = sender
-    argv = (*volume_files._ON_THREE, "rsync", "-r", *volume_files._THROUGH_RELAY, *words)
+    argv = (*volume_files._SOCKET_ON_FD_3, "rsync", "-r", *volume_files._THROUGH_RELAY, *words)
     async with asyncio.timeout(stretch(30)), asyncio.TaskGroup() as group:
         group.create_task(FILES.send(str(source), sender))
         ended = await run_connected(
@@ -182,7 +182,7 @@ async def test_a_copy_works_with_a_node_of_version_0_3(
     else:
         await programs.run(("ip", "link", "set", "lo", "up"))
         argv = [
-            *volume_files._ON_THREE,
+            *volume_files._SOCKET_ON_FD_3,
             "rsync",
             *volume_files.OPTIONS,
             "rsync://source/volume/",

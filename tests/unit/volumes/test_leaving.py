@@ -186,7 +186,7 @@ def test_a_home_that_cannot_ask_the_leader_judges_by_its_tasks(
     story.await_copy(story.other)
     if reason == "no leader answers":
         story.world.kill(story.scene.swarm.first, power=True)
-    monkeypatch.setattr(Operations, "_see_off", refuse)
+    monkeypatch.setattr(Operations, "_commit_departure", refuse)
     assert f"the data of db.1, and {reason}" in story.user.refused(story.home, LEAVE)
     left = story.user.run(story.home, f"{LEAVE} --force")
     assert (left.code, f"{reason}, so the data of db.1 stays" in left.err) == (0, True)

@@ -382,7 +382,7 @@ def test_a_shutdown_waits_half_a_minute_for_a_slow_copy(story: MirrorStory, monk
 def test_a_shutdown_outwaits_an_election_once_a_move_has_begun(
     story: MirrorStory, monkeypatch
 ) -> None:
-    see_off = Operations._see_off
+    see_off = Operations._commit_departure
     calls = itertools.count()
 
     async def stutter(*args) -> bytes:
@@ -391,7 +391,7 @@ def test_a_shutdown_outwaits_an_election_once_a_move_has_begun(
         return await see_off(*args)
 
     settle(story)
-    monkeypatch.setattr(Operations, "_see_off", stutter)
+    monkeypatch.setattr(Operations, "_commit_departure", stutter)
     vacate(story, story.home)
     assert story.mirror.source != story.home.node_id
 
