@@ -1,5 +1,11 @@
 """Decides the writes of clients against the cluster's state.  All modules are pure.
 
+The invariant is that a write is committed whole or not at all, and that it was checked against the
+state to which it applies. Most modules return a `Decide`, a function that takes a view and a time,
+and either returns all the changes of the write or raises. It changes nothing itself, so a plan can
+run the same code. `transaction` lets each step of a larger write see the steps before it, and
+`policies` adds the checks and effects that all writes share.
+
 swarm node service network  the writes of one kind of object
 payload                     those of secrets and configs
 payload_refs                checks a spec's references to them
@@ -10,27 +16,27 @@ _backup_keys                gives the swarm's repository other keys
 _data_guards                refuses another stack's volume, and a database's second server
 subnet_checks               checks the subnets of a new network
 quota                       sets a stack's quota, and holds writes to it
-ttl                         which stack may get a TTL; counts it down
-expired                     what an expired stack takes along
+ttl                         decides which stack may get a TTL, and counts it down
+expired                     decides what is deleted with an expired stack
 steering                    pauses, resumes, promotes and aborts an update
 following                   refuses to follow an image that cannot change; warns of one that was taken back
 route_options               refuses options of routes that lack another, or that a node is too old for
-_stored_files               whose files the console may deploy again
+_stored_files               decides whose files the console may deploy again
 _protection                 begins, changes or ends a stack's protection, and gives its data homes
 _deployments                what differs when an update comes from a stack's files
 route_guards                refuses what would leave a route open by mistake
 traefik                     updates services when the swarm begins or ceases to read Traefik's labels
 rollback                    returns a whole stack to one of its revisions
-saves                       saves its data before a release
-undo                        returns it to a revision with that data
+saves                       saves a stack's data before a release
+undo                        returns a stack to a revision together with its saved data
 verdict                     promotes or aborts a canary by its figures; fails an update by its answers
 atomic                      ends an atomic deployment, or takes it back
 cleanup                     deletes old plans, revisions and retired networks
-arrival                     the objects of a Docker swarm, with their ids
+arrival                     imports the objects of a Docker swarm, with their ids
 handovers                   the stages of a take-over or a hand-back
 handover_guards             keeps tasks from starting beside Compose
 policies                    what every write passes: quotas, branches, TTLs, backups, revisions
 transaction                 combines several writes into one log entry
-rehearsal                   those of a stack, against a swarm that has nothing
+rehearsal                   tries the writes of a stack against an empty swarm
 levels                      refuses what older managers cannot read
 """

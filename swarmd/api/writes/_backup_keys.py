@@ -21,7 +21,7 @@ from swarmd.volumes.repository import find_credentials, find_secret_name, locati
 
 
 def merge_keys(view: View, crypto: Crypto, new: NewKeys) -> dict[str, str]:
-    """The swarm's credentials as they would be with these keys.  Raises SwarmError."""
+    """Return the repository's credentials with the new keys in them.  Raises SwarmError."""
     credentials = find_credentials(view, crypto)
     if new.location != location_of(view):
         raise ConflictError(f"the swarm now keeps its backups at {location_of(view)}: try again")
@@ -29,7 +29,10 @@ def merge_keys(view: View, crypto: Crypto, new: NewKeys) -> dict[str, str]:
 
 
 def store_keys(new: NewKeys, crypto: Crypto, secret_id: SecretID, sealing_key: bytes) -> Decide:
-    """The keys get a secret of their own, because a service or a stack may have the former one."""
+    """Return the write that stores the new keys of the swarm's repository.
+
+    They get a secret of their own, because a service or a stack may use the former one.
+    """
 
     def decide(view: View, now: Timestamp) -> Sequence[Change]:
         credentials = merge_keys(view, crypto, new)

@@ -16,7 +16,10 @@ from swarmd.store.volume_records import has_open_loss, list_kept_mounts, list_ke
 
 
 def check_data_guards(view: View, changes: Sequence[Change]) -> None:
-    """Raises PreconditionError for a write that newly does either.  What runs already may stay."""
+    """Raise PreconditionError if a write shares another stack's volume or duplicates a database.
+
+    Services that do so already may stay as they are.
+    """
     for stored in [change.record for change in changes if isinstance(change, PutSpec)]:
         container = stored.spec.task_template.container_spec
         if container and container.mounts:
@@ -26,7 +29,7 @@ def check_data_guards(view: View, changes: Sequence[Change]) -> None:
 
 
 def _check_owner(view: View, spec: ServiceSpec) -> None:
-    """A stack declares a volume as its own unless it is external."""
+    """Refuse a spec that declares another stack's volume as its own instead of as external."""
     if not any(mount.stack for mount in list_kept_mounts(spec)):
         return
     for name, stack in list_kept_names(view, spec, 1, None).items():
@@ -41,7 +44,10 @@ def _check_owner(view: View, spec: ServiceSpec) -> None:
 
 
 def _is_at_home(view: View, record: VolumeRecord) -> bool:
-    """Whether a slot has had the current copy, even if that is lost.  A node's report alone makes no owner."""
+    """Return whether the current copy is on a slot's home, or was there until it was lost.
+
+    A volume that a node has merely reported belongs to no stack.
+    """
     node = view.node(record.node_id)
     is_home = node is not None and not node.homes.keys().isdisjoint(record.homes)
     return is_home or has_open_loss(view, record)
@@ -53,7 +59,7 @@ def _is_mounted(view: View, stack: str, name: str) -> bool:
 
 
 def _count_servers(spec: ServiceSpec) -> int:
-    """How many servers the spec may run on one database's files."""
+    """Return how many servers the spec may run on one database's files."""
     if not (
         is_sticky(spec.labels) and spec.labels.get(SHARED_HOME) and find_database_volumes(spec)
     ):

@@ -18,12 +18,15 @@ from swarmd.store.view import View
 
 
 def is_deployment(request: Request) -> bool:
-    """Whether an update says that it comes from files.  The clients of 0.4 say so only for routes."""
+    """Return whether the request says that its update comes from a stack's files.
+
+    Clients of version 0.4 say so only for services with routes.
+    """
     return any(map(request.flag, request.query.keys() & {"keepSettings", "keepGuards"}))
 
 
 class ServiceDeployment:
-    """One such update.  `sent` is the spec that the files describe."""
+    """An update of one service from a stack's files.  `sent` is the spec that they describe."""
 
     def __init__(self, view: View, service: Service, sent: ServiceSpec) -> None:
         self.sent = sent
@@ -35,7 +38,10 @@ class ServiceDeployment:
         self._spec = replace(sent, labels={**sent.labels, **self._kept}) if self._kept else sent
 
     def complete(self, check: Callable[[ServiceSpec, ServiceSpec], None]) -> ServiceSpec:
-        """The spec with the settings that were made by hand.  `check` raises for an invalid one."""
+        """Return the sent spec together with the settings that were made by hand.
+
+        `check` is called with the new and the stored spec, and raises if the new one is invalid.
+        """
         try:
             check(self._spec, self._stored)
         except InvalidArgumentError as error:
@@ -62,7 +68,7 @@ class ServiceDeployment:
         return describe_kept_settings(self.sent.name, self._kept)
 
     def list_risks(self) -> list[str]:
-        """Those of the update's warnings for which an unattended deployment waits for a person."""
+        """Return the warnings that make an unattended deployment wait for a person."""
         old = self._stored
         new = with_traefik(self._spec, self._cluster)
         return [

@@ -48,12 +48,12 @@ from swarmd.volumes.protection.homes import (
 
 
 def is_of_project(view: View, name: str) -> bool:
-    """Whether `swarmd up` has deployed the stack or service of this name."""
+    """Return whether `swarmd up` has deployed the stack or service of this name."""
     return any(is_compose(view.spec(service)) for service in list_services(view, name))
 
 
 def check_protectable(view: View, name: str) -> None:
-    """Raises PreconditionError if a manager is too old, or a service cannot become a stack."""
+    """Raise PreconditionError if a manager is too old, or a service cannot become a stack."""
     check_level(view, PROTECTION_LEVEL, "`swarmd protect`")
     stack = find_stack(view, name)
     if not (stack == name and is_of_project(view, name)):
@@ -67,13 +67,13 @@ def check_protectable(view: View, name: str) -> None:
 
 
 def check_not_deploying(view: View, name: str) -> None:
-    """Raises ConflictError while a deployment may yet be taken back, and these writes with it."""
+    """Raise ConflictError during an atomic deployment, whose rollback would undo these writes."""
     if open_deployment(view, stack := find_stack(view, name)):
         raise ConflictError(f"a deployment of {stack} is under way: try again when it has ended")
 
 
 def give_homes(name: str, homes: Sequence[NewHome]) -> Decide:
-    """The write that binds services to the nodes on which a plan has found their data."""
+    """Return the write that binds services to the nodes on which a plan has found their data."""
 
     def decide(view: View, now: Timestamp) -> Sequence[Change]:
         check_level(view, STACK_PROTECTION_LEVEL, "protecting a stack")
@@ -84,7 +84,7 @@ def give_homes(name: str, homes: Sequence[NewHome]) -> Decide:
         write = Transaction(view, now)
         for home in homes:
             if not _is_current(view, services, home):
-                raise _describe_change(name)
+                raise _make_stale_plan_error(name)
             owner = home.services[0]
             for service in (services[member] for member in home.services):
                 named = [v for v in home.named_volumes if v.service == service.name]
@@ -99,12 +99,12 @@ def give_homes(name: str, homes: Sequence[NewHome]) -> Decide:
     return decide
 
 
-def _describe_change(name: str) -> ConflictError:
+def _make_stale_plan_error(name: str) -> ConflictError:
     return ConflictError(f"{name} has changed since it was planned: try again")
 
 
 def _is_current(view: View, services: Mapping[str, Service], home: NewHome) -> bool:
-    """Whether the services can still have a home, and no task has gone to another node."""
+    """Return whether the services can still have a home, and no task has gone to another node."""
     if not (home.services and home.nodes and services.keys() >= set(home.services)):
         return False
     nodes = dict(enumerate(home.nodes, 1))
@@ -118,7 +118,7 @@ def _is_current(view: View, services: Mapping[str, Service], home: NewHome) -> b
 
 
 def _make_mount(stack: str, volume: NamedVolume) -> Mount:
-    """As in a project, a second replica would get a volume of its own."""
+    """Return the volume's mount.  As in a project, each replica gets a volume of its own."""
     return Mount(
         type="volume",
         source=volume.name + REPLICA_SUFFIX,
@@ -128,7 +128,7 @@ def _make_mount(stack: str, volume: NamedVolume) -> Mount:
 
 
 def _bind(write: Transaction, owner: str, slot: int, home: Node) -> None:
-    """Make the node the slot's only home, as a user would who chooses its copy."""
+    """Make the node the slot's only home, as if a user had chosen the copy on it."""
     label = home_label(owner, slot)
     if label not in home.homes:
         _label_node(write, home, {**home.spec.labels, label: "yes"})
@@ -143,13 +143,17 @@ def _label_node(write: Transaction, node: Node, labels: Mapping[str, str]) -> No
 
 
 def set_protection(stack: str, settings: Settings) -> Decide:
-    """`stack` may also name one service.  Homes can become one only if they are on the same node."""
+    """Return the write that begins, changes or ends the protection of a stack.
+
+    `stack` may also name one service. Services can share a home only if their data is on the same
+    node.
+    """
 
     def decide(view: View, now: Timestamp) -> Sequence[Change]:
         check_protectable(view, stack)
         services = list_stack_services(view, find_stack(view, stack))
         if settings.policies and not services:
-            raise _describe_change(stack)
+            raise _make_stale_plan_error(stack)
         specs = {service.name: view.spec(service) for service in services}
         wanted = protect_specs(specs, _choose_protection(view, stack, specs, settings))
         write = Transaction(view, now)
@@ -166,7 +170,10 @@ def set_protection(stack: str, settings: Settings) -> Decide:
 def _choose_protection(
     view: View, name: str, specs: Mapping[str, ServiceSpec], settings: Settings
 ) -> Protection:
-    """The services of the stack that the name does not stand for stay as they are."""
+    """Return the labels that say how each service is protected, or none if the protection ends.
+
+    If `name` names one service, the other services of its stack stay as they are.
+    """
     chosen = {service.name for service in list_services(view, name)}
     protection = {}
     for member, spec in specs.items():
@@ -177,7 +184,7 @@ def _choose_protection(
             protection[member] = {**spec.labels, PROTECTED: policy}
     for member, owner in settings.owners.items():
         if member not in protection or homes_of(view, member, 1) != homes_of(view, owner, 1):
-            raise _describe_change(name)
+            raise _make_stale_plan_error(name)
         protection[member][SHARED_HOME] = owner
     is_ended = not (settings.policies or any(map(is_protected, protection.values())))
     return {} if is_ended else protection
@@ -186,7 +193,8 @@ def _choose_protection(
 def _relabel(view: View, service: Service, spec: ServiceSpec, now: Timestamp) -> Iterator[Change]:
     check_shared_home(spec)
     check_copies(spec.labels)
-    # As settings made by hand, they would stay with a service that no longer owns the home.
+    # The added labels count as coming from a file. As settings made by hand, they would stay with a
+    # service that no longer owns the home.
     added = {key: text for key, text in spec.labels.items() if key not in view.spec(service).labels}
     update = service_writes.update(
         service.id, service.seen_version, spec, "", auth_from="spec", file_labels=added

@@ -20,9 +20,10 @@ from swarmd.store.view import View
 def strip_untrusted_inputs(
     view: View, changes: Sequence[Change], caller: Caller
 ) -> Iterator[Change]:
-    """Yield the changes, without the inputs of new files for a stack that needs other grants.
+    """Yield the changes, and strip the inputs from files that the caller may not deploy.
 
-    Such files also replace none that a revision has.
+    That applies to new files of a stack whose services need grants that the caller lacks. Such
+    files also never replace those that the revision already has.
     """
     for change in changes:
         if isinstance(change, PutStackRevision) and _is_untrusted(view, change.record, caller):

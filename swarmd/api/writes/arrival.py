@@ -82,7 +82,7 @@ _ENDED = "ended in Docker's swarm"
 
 
 def check_id(object_id: str) -> None:
-    """Raises InvalidArgumentError unless Docker could have given this id."""
+    """Raise InvalidArgumentError unless Docker could have given this id."""
     if not _ID.fullmatch(object_id):
         raise InvalidArgumentError(f"an id has {ID_LENGTH} lowercase letters and digits")
 
@@ -119,20 +119,26 @@ def _is_new(view: View, kind: Kind, object_id: str) -> bool:
 
 
 def _invite_node(view: View, arriving: ArrivingObject, now: Timestamp) -> list[Change]:
-    """The record that a host gets by joining with its invitation.  The founder has one already."""
+    """Create the record that a host takes by joining with its invitation.
+
+    The node that founded the swarm has a record already, which is updated.
+    """
     check_id(arriving.id)
     spec = convert(arriving.spec, NodeSpec)
     check_node_settings(spec.labels)
     assert view.cluster is not None
     spec = replace(spec, availability=limit_availability(view.cluster, spec.availability))
     invited = Node(id=NodeID(arriving.id), spec=spec, status=NodeStatus(since=now), role=spec.role)
-    # Like any node without records of its data, it gets them from its labels.
+    # Like any node without records of its homes and old copies, it derives them from its labels.
     node = replace(view.node(arriving.id) or invited, spec=spec, homes={}, old_copies={})
     return [PutNode(record=node)]
 
 
 def _complete(view: View) -> Iterator[Change]:
-    """A node that Docker had paused is active too, or its tasks could not start."""
+    """End the arrival, and activate all paused nodes.
+
+    That includes a node that Docker had paused, because its tasks could not start otherwise.
+    """
     assert view.cluster is not None
     yield PutCluster(record=replace(view.cluster, is_arriving=False, used_invitations={}))
     for node in view.nodes().values():
@@ -153,7 +159,7 @@ def _add_payloads(
 
 
 def _build_network(view: View, arriving: ArrivingNetwork, now: Timestamp) -> Network:
-    """What Docker has allocated is recorded as allocated, and not as the user's wish."""
+    """Build a network's record.  What Docker has allocated is not stored as the user's request."""
     spec = network_wire.decode_create(msgspec.json.encode(arriving.spec))
     try:
         network = _create_network(view, arriving.id, spec, now)
@@ -218,7 +224,7 @@ def _read_spec(document: Mapping[str, Any]) -> ServiceSpec:
 def _create_service(
     write: Transaction, service_id: str, spec: ServiceSpec
 ) -> tuple[StoredSpec, Service]:
-    """The records of an ordinary creation, with Docker's id.  They are not added to the write."""
+    """Return the records of an ordinary creation with Docker's id, without writing them."""
     check_service(spec)
     payload_refs.check_form(spec)
     check_templates(spec)
@@ -233,7 +239,7 @@ def _create_service(
 
 
 def _build_previous(write: Transaction, arriving: ArrivingService) -> StoredSpec | None:
-    """The spec for a rollback; None if there is none, or if it names something that is gone."""
+    """Return the spec for a rollback, or None if there is none or it names a removed object."""
     if arriving.previous_spec is None:
         return None
     try:
@@ -244,7 +250,10 @@ def _build_previous(write: Transaction, arriving: ArrivingService) -> StoredSpec
 
 
 def _check_node(view: View, arriving: ArrivingTask) -> None:
-    """A slot that a drained node evicts would start, and get its home, away from its data."""
+    """Refuse an unknown node, and a live slot on a drained node.
+
+    The drain would evict the slot, which would then get a home away from its data.
+    """
     node = view.node(arriving.node_id)
     if node is None:
         raise NotFoundError("node", arriving.node_id)
@@ -257,7 +266,7 @@ def _check_node(view: View, arriving: ArrivingTask) -> None:
 
 
 def _build_task(view: View, service: Service, arriving: ArrivingTask, now: Timestamp) -> Task:
-    """A new task on its node, or the record that keeps an ended slot from running again."""
+    """Build a new task on its node, or the record that keeps an ended slot from running again."""
     if arriving.node_id:
         _check_node(view, arriving)
     task = new_task(view, service, now, slot=arriving.slot, node_id=arriving.node_id)

@@ -37,15 +37,15 @@ from swarmd.store.view import View
 
 #: A client that sends nothing for this long, and has not reported its end, is gone.
 ABANDONED = 60 * SECOND
-#: Between a failure and the rollback.  A client reads the failed task's log in it: the rollback
-#: may remove that task's service.
+#: The delay between a failure and the rollback. It lets a client read the failed task's log,
+#: because the rollback may remove that task's service.
 _GRACE = 2 * SECOND
 _OUTCOME_CHARS = 600
 _PRINCIPAL = "swarmd"
 
 
 def conclude(view: View, stack: str, now: Timestamp) -> Sequence[Change]:
-    """The next step of the stack's open atomic deployment; none while it has to be watched."""
+    """Return the next step of the stack's open atomic deployment, or nothing while it runs."""
     revision = open_deployment(view, stack)
     if revision is None or (atomic := revision.atomic) is None:
         return ()
@@ -64,10 +64,11 @@ def _list_progress(view: View, stack: str, to: int, now: Timestamp) -> list[Prog
 
 
 def _judge(view: View, revision: StackRevision, atomic: Atomic, now: Timestamp) -> list[Change]:
-    found = _list_progress(view, revision.stack, atomic.to, now)
-    # No verdict on answers, nor the wait for one, puts an old image on a new one's data.
+    progress = _list_progress(view, revision.stack, atomic.to, now)
+    # A rollback that follows bad answers, or a timeout while waiting for their verdict, is guarded:
+    # it must not run an old image on the data of a new one.
     guarded = replace(revision, atomic=replace(atomic, is_guarded=True))
-    failures = [service for service in found if service.has_failed]
+    failures = [service for service in progress if service.has_failed]
     if failures and atomic.is_guarded:
         failures = select_triggers(view, revision.stack, atomic.to, failures)
     if failures:
@@ -75,17 +76,19 @@ def _judge(view: View, revision: StackRevision, atomic: Atomic, now: Timestamp) 
         if any(service.has_bad_answers for service in failures):
             revision = guarded
         return [failed(revision, f"{first.name}: {first.cause}", now)]
-    working = [service for service in found if service.state is not State.DONE]
+    working = [service for service in progress if service.state is not State.DONE]
     if not working:
-        own = {member.name for member in changed_in(view, revision) if member.service}
-        is_superseded = own.intersection(list_superseded(view, revision.stack, revision.number))
+        changed_names = {member.name for member in changed_in(view, revision) if member.service}
+        is_superseded = changed_names.intersection(
+            list_superseded(view, revision.stack, revision.number)
+        )
         return [_put(revision, AtomicState.SUCCEEDED, SUPERSEDED if is_superseded else CONVERGED)]
     if atomic.is_guarded and not any(service.state is State.WORKING for service in working):
         # The rest is up to the services' own failure actions, or to a user.
         return [PutStackRevision(record=replace(revision, atomic=None))]
     # A power cut may have used up the time.  A new leader gives the services a moment to come back.
-    least = view.contact.since + min(PATIENCE, atomic.deadline - revision.created_at)
-    if atomic.deadline and max(atomic.deadline, least) <= now:
+    earliest_timeout = view.contact.since + min(PATIENCE, atomic.deadline - revision.created_at)
+    if atomic.deadline and max(atomic.deadline, earliest_timeout) <= now:
         if all(find_pending_check(view, view.services()[service.id]) for service in working):
             revision = guarded
         return [failed(revision, f"timed out; {working[0].name}: {working[0].text}", now)]
@@ -93,7 +96,7 @@ def _judge(view: View, revision: StackRevision, atomic: Atomic, now: Timestamp) 
 
 
 def failed(revision: StackRevision, cause: str, now: Timestamp) -> Change:
-    """The change that records a deployment's failure.  An atomic one is then taken back."""
+    """Return the change that records a failed deployment.  An atomic one is then rolled back."""
     atomic = revision.atomic and replace(revision.atomic, state=AtomicState.FAILED, failed_at=now)
     outcome = f"failed: {cause}"[:_OUTCOME_CHARS]
     return PutStackRevision(record=replace(revision, atomic=atomic, outcome=outcome))
@@ -109,16 +112,16 @@ def _roll_back(
     view: View, revision: StackRevision, atomic: Atomic, now: Timestamp
 ) -> Sequence[Change]:
     try:
-        whole = _plan_rollback(view, revision, atomic.to, now)
+        full_rollback = _plan_rollback(view, revision, atomic.to, now)
     except ConflictError as error:
         problem = " ".join(str(error).split())[:_OUTCOME_CHARS]
         return [_put(revision, AtomicState.STUCK, f"{revision.outcome}; {problem}")]
-    after = forked(view, whole.changes, now)
-    judge = partial(find_risks, view, stack=revision.stack, is_guarded=atomic.is_guarded)
-    if not (risks := judge(after)):
+    after = forked(view, full_rollback.changes, now)
+    find_risks_in = partial(find_risks, view, stack=revision.stack, is_guarded=atomic.is_guarded)
+    if not (risks := find_risks_in(after)):
         if _follows_label(view, revision.stack, atomic, now):
-            whole = whole._replace(notes=[*whole.notes, HOW_TO_KEEP])
-        return _record(view, revision, whole, AtomicState.UNDONE, now)
+            full_rollback = full_rollback._replace(notes=[*full_rollback.notes, HOW_TO_KEEP])
+        return _record(view, revision, full_rollback, AtomicState.UNDONE, now)
     atomic = replace(atomic, is_guarded=True)  # clients look for a partial rollback only then
     revision = replace(revision, atomic=atomic)
     reason = f"not taken back, because {next(iter(risks.values()))[:_OUTCOME_CHARS]}"
@@ -126,16 +129,19 @@ def _roll_back(
     kept = split.select_kept(risks)
     if undone := tuple(sorted(split.changed - kept)):
         with suppress(ConflictError):  # a kept service has the port of a former one, for example
-            part = _plan_rollback(view, revision, atomic.to, now, kept)
-            if not judge(forked(view, part.changes, now)):
+            partial_rollback = _plan_rollback(view, revision, atomic.to, now, kept)
+            if not find_risks_in(forked(view, partial_rollback.changes, now)):
                 outcome = f"{revision.outcome}; {', '.join(sorted(kept))} {reason}"
                 in_part = replace(revision, atomic=replace(atomic, undone=undone), outcome=outcome)
-                return _record(view, in_part, part, AtomicState.KEPT, now)
+                return _record(view, in_part, partial_rollback, AtomicState.KEPT, now)
     return [_put(revision, AtomicState.KEPT, f"{revision.outcome}; {reason}")]
 
 
 def _follows_label(view: View, stack: str, atomic: Atomic, now: Timestamp) -> bool:
-    """Whether a label has asked for the rollback.  Bad answers name their own."""
+    """Return whether a label has asked for the rollback.
+
+    Bad answers do not count, because their message names the label that applies to them.
+    """
     if not atomic.is_guarded:
         return False
     failures = [
@@ -150,7 +156,7 @@ def _follows_label(view: View, stack: str, atomic: Atomic, now: Timestamp) -> bo
 def _plan_rollback(
     view: View, revision: StackRevision, to: int, now: Timestamp, kept: Collection[str] = ()
 ) -> _Rollback:
-    """The rollback of all but the `kept` services.  Raises ConflictError."""
+    """Plan the rollback of all but the `kept` services.  Raises ConflictError."""
     nothing = StackRevision(stack=revision.stack, number=0, created_at=now, changed_at=now)
     known = {former.number: former for former in (nothing, *revisions(view, revision.stack))}
     if to not in known:

@@ -1,6 +1,7 @@
-"""Adds to a write that gives a shared home another owner its node and its backups.  Pure.
+"""Lets a shared home keep its node and its backups when a write gives it another owner.  Pure.
 
-This follows the check of the caller's rights.  It stays within the stack that the caller has changed.
+This runs after the caller's rights were checked, so it stays within the stack that the caller has
+changed.
 """
 
 from collections.abc import Iterator, Sequence
@@ -24,7 +25,7 @@ from swarmd.volumes.former_names import inherit_backups
 def add_inherited_backups(
     view: View, changes: Sequence[Change], now: Timestamp
 ) -> Sequence[Change]:
-    """The changes, and then those that let a home and its backups follow a renamed service."""
+    """Return the changes, plus those that let a home and its backups follow a renamed service."""
     specs = list(_list_new_sharers(view, changes))
     if not specs or level_of(view.cluster) < FORMER_NAMES_LEVEL:
         return changes
@@ -40,7 +41,7 @@ def add_inherited_backups(
 
 
 def _list_new_sharers(view: View, changes: Sequence[Change]) -> Iterator[ServiceSpec]:
-    """The specs of a stack that name another home than their services have had."""
+    """Yield the written specs of a stack's services that name a new shared home."""
     for stored in (change.record for change in changes if isinstance(change, PutSpec)):
         service = view.service(stored.service_id)
         owner = stored.spec.labels.get(SHARED_HOME)

@@ -12,13 +12,14 @@ from swarmd.stacks.recording import Author, purged, recorded
 from swarmd.store.entry import Change, Delete, Kind
 from swarmd.store.view import View
 
-#: The revisions of a removed stack are kept for this long, and for this many stacks.
+#: How long the revisions of a removed stack are kept.
 REMOVED_FOR = 7 * 86_400 * SECOND
+#: How many removed stacks keep their revisions.
 REMOVED_STACKS = 20
 
 
 def cleanup(view: View, now: Timestamp) -> Sequence[Change]:
-    """The next deletions that are due.  Call it again until there are none."""
+    """Return the next deletions that are due.  Call it again until there are none."""
     if expired := [plan.id for plan in view.plans().values() if plan.expires_at <= now]:
         return [Delete(kind=Kind.PLAN, id=identity) for identity in expired]
     for last, network_id in _list_retired_networks(view):
@@ -28,7 +29,9 @@ def cleanup(view: View, now: Timestamp) -> Sequence[Change]:
             continue  # a container still uses it
         return recorded(view, changes, now, Author(last.principals[0], last.deployment))
     removed = sorted(
-        (last.changed_at, last.stack) for last in _newest(view) if _is_empty(view, last)
+        (last.changed_at, last.stack)
+        for last in _list_last_revisions(view)
+        if _is_empty(view, last)
     )
     expired = [stack for _, stack in removed if revisions(view, stack)[-1].action == EXPIRE]
     if expired and len(removed) > REMOVED_STACKS:
@@ -39,11 +42,16 @@ def cleanup(view: View, now: Timestamp) -> Sequence[Change]:
 
 
 def _list_retired_networks(view: View) -> list[tuple[StackRevision, str]]:
-    """Each rollback with the id of a network that it has yet to remove."""
-    return [(last, i) for last in _newest(view) for i in last.retired_networks if view.network(i)]
+    """List the networks that rollbacks have yet to remove, each after its stack's last revision."""
+    return [
+        (last, network_id)
+        for last in _list_last_revisions(view)
+        for network_id in last.retired_networks
+        if view.network(network_id)
+    ]
 
 
-def _newest(view: View) -> Iterator[StackRevision]:
+def _list_last_revisions(view: View) -> Iterator[StackRevision]:
     return (revisions(view, stack)[-1] for stack in view.stacks())
 
 

@@ -1,4 +1,4 @@
-"""Decides what an expired stack takes along.  Pure.  In doubt, data stays."""
+"""Decides what is deleted together with an expired stack.  Pure.  In doubt, data stays."""
 
 import contextlib
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
@@ -34,7 +34,7 @@ _MAX_NAMED_VOLUMES = 5
 
 
 def is_stack_volume(view: View, stack: str, volume: Volume) -> bool:
-    """Whether the volume's label, or else its name, is that of the stack."""
+    """Return whether the volume's label, or else its name, is that of the stack."""
     creator = volume.labels.get(NAMESPACE_LABEL)
     return creator == stack if creator else _is_stack_name(view, stack, volume.name)
 
@@ -56,12 +56,12 @@ def list_data_labels(view: View, stack: str, labels: Iterable[str]) -> Iterator[
 
 
 def list_node_data(view: View, stack: str, node: Node) -> list[str]:
-    """The node's homes and old copies that a removed stack has left, as the labels that show them."""
+    """Return the labels of the homes and old copies that a removed stack has left on the node."""
     return list(list_data_labels(view, stack, make_data_labels(node.homes, node.old_copies)))
 
 
 def is_busy(view: View, stack: str) -> bool:
-    """Whether a task or an operation of the expired stack may still create a volume."""
+    """Return whether a task or an operation of the expired stack may still create a volume."""
     operations = view.open_operations().values()
     return any(_is_stack_name(view, stack, operation.service) for operation in operations) or any(
         task.takes_room and stack_of(view.spec_of(task)) == stack
@@ -75,11 +75,14 @@ def is_busy(view: View, stack: str) -> bool:
 def is_disposable(
     view: View, expiry: Expiry, node_id: NodeID, volume: Volume, inventory: Inventory | None = None
 ) -> bool:
-    """Whether the stack has created this volume, and nobody else has used it.
+    """Return whether the stack has created this volume, and nobody else has used it.
 
-    The engine labels a volume only when it creates it, and a clean node had none from an earlier
-    stack of that name.  A folder's store has no label, but only `swarmd up` makes one.  Nor has a
-    copy that a mirror or restore has set aside, which shares the fate of its original.
+    The stack's label is proof on a clean node, which had no volume of an earlier stack with that
+    name, because the engine labels a volume only when it creates it.
+
+    Two kinds of volume have no label. One is a folder's store, which only `swarmd up` creates. The
+    other is a copy that a mirror or a restore has set aside, which is disposable if its original
+    is.
     """
     name = KEPT_SUFFIX.sub("", volume.name)
     is_copy = name != volume.name
@@ -109,7 +112,7 @@ def is_disposable(
 
 
 def _has_unlisted_data(view: View, stack: str, inventory: Inventory) -> bool:
-    """Whether a node that has not answered may have the original of a copy."""
+    """Return whether a node that has not answered may have the original of a copy."""
     silent = (node for node in view.nodes().values() if node.id not in inventory)
     return any(list_node_data(view, stack, node) for node in silent)
 
@@ -132,7 +135,11 @@ def remove_members(
 ) -> Sequence[Change]:
     """Return the removal of any stack's objects that nothing else uses, except those `kept`."""
     write = Transaction(view, now)
-    own = [(Kind(key[0]), m) for key, m in everything(view) if m.stack == stack and key not in kept]
+    own = [
+        (Kind(key[0]), member)
+        for key, member in everything(view)
+        if member.stack == stack and key not in kept
+    ]
     for kind, member in sorted(own, key=lambda item: -KINDS.index(item[0])):  # services first
         if kind is Kind.SERVICE:
             decide = service.remove(member.id)
@@ -148,7 +155,7 @@ def remove_members(
 def finish(
     expiry: Expiry, inventory: Inventory, view: View, now: Timestamp, mirrored: Iterable[str] = ()
 ) -> Sequence[Change]:
-    """Return the last changes of an expired stack; none while a node may have a volume to delete.
+    """Return the last changes of an expired stack, or none while a volume may await deletion.
 
     `mirrored` are the slots of which the nodes had snapshots before they listed their volumes.
     """
@@ -177,7 +184,7 @@ def finish(
 
 
 def _had_predecessor(view: View, stack: str) -> bool:
-    """Whether some revisions may be of an earlier, permanent stack with this name."""
+    """Return whether some revisions may be of an earlier, permanent stack with this name."""
     since = view.expiries()[stack].created_at
     return not since or any(revision.created_at < since for revision in revisions(view, stack))
 
@@ -185,7 +192,7 @@ def _had_predecessor(view: View, stack: str) -> bool:
 def list_disposable_backups(
     view: View, expiry: Expiry, inventory: Inventory
 ) -> dict[str, Timestamp]:
-    """By service, the time from which on its backups hold only data that the expiry has deleted."""
+    """Map each service to the time since which its backups hold only data that has expired."""
     stack = expiry.id
     if view.expiries().get(stack) != expiry or expiry.has_outside_data or expiry.shared:
         return {}
@@ -201,7 +208,7 @@ def list_disposable_backups(
 
 
 def _list_kept(view: View, expiry: Expiry, inventory: Inventory) -> list[str] | None:
-    """Name the stack's data that stays; None while a node may have a volume to delete."""
+    """Describe the stack's data that stays.  Return None while a volume may await deletion."""
     kept = []
     for node in view.nodes().values():
         if node.id not in inventory:

@@ -31,7 +31,7 @@ def check_followable(spec: ServiceSpec) -> None:
 
 
 def describe_retry(service: Service | None, spec: ServiceSpec) -> list[str]:
-    """A warning for a client that deploys an image which was taken back."""
+    """Return a warning if a client deploys an image that was rolled back before."""
     digest = spec.image.partition("@")[2]
     if not (service and service.following and digest in service.following.rejected):
         return []
@@ -41,7 +41,7 @@ def describe_retry(service: Service | None, spec: ServiceSpec) -> list[str]:
 
 
 def show_following(service: Service) -> dict[str, object]:
-    """The field `Following` of a service's versions, if it follows its tag."""
+    """Return the API's field `Following` for a service that follows its tag."""
     if (state := service.following) is None:
         return {}
     return {"Following": {"Tag": state.tag, "Latest": state.latest, "Rejected": state.rejected}}

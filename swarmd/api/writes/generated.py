@@ -46,9 +46,10 @@ def fill_secret(
 
 
 def check_limited_replacement(view: View, changes: Sequence[Change]) -> None:
-    """Raise NotPermittedError if a limited caller overwrites a generated value that is not in use.
+    """Raise NotPermittedError if a limited caller overwrites an unused generated secret.
 
-    Only its services show which grants the data behind it needs.
+    Data may depend on the value, and only the services that use the secret would show which grants
+    that data needs.
     """
     for new in (change.record for change in changes if isinstance(change, PutSecret)):
         old = find_newest(view, Kind.SECRET, new.spec.name)
@@ -62,7 +63,10 @@ def check_limited_replacement(view: View, changes: Sequence[Change]) -> None:
 
 
 def _read_signing_key(view: View, token: Secret, name: str, crypto: Crypto) -> bytes:
-    """Return the key as a variable has it.  Raises InvalidArgumentError."""
+    """Return the signing key as an environment variable would hold it.
+
+    Raises InvalidArgumentError if the named secret may not sign this token.
+    """
     secret = find_newest(view, Kind.SECRET, name)
     if (
         not isinstance(secret, Secret)

@@ -16,7 +16,7 @@ from swarmd.store.view import View
 
 
 def check_idle(view: View, stack: str) -> None:
-    """Raises ConflictError while the stack has an open handover."""
+    """Raise ConflictError while the stack has an open handover."""
     if (record := view.handovers().get(stack)) and not record.stage.has_ended:
         raise ConflictError(
             f"the {record.title} is under way: wait for its end, or see `swarmd status`"
@@ -52,5 +52,5 @@ def guard_handovers(
 
 
 def name_request(record: Handover) -> str:
-    """The id of a take-over's deployment.  Each leader sends the same, so it happens once."""
+    """Return the id of a take-over's deployment.  All leaders use it, so it happens only once."""
     return f"take-over {record.run}"

@@ -30,7 +30,7 @@ _SWITCHING = (Action.MOVE, Action.RESTORE, Action.IMPORT)
 
 
 def enter(view: View, record: Handover, stage: Stage, now: Timestamp) -> list[Change]:
-    """The changes that begin a stage."""
+    """Return the changes that begin a stage."""
     changes: list[Change] = [PutHandover(record=replace(record, stage=stage, since=now))]
     if record.plan_id in view.plans() and not stage.is_before_commit:
         changes.append(Delete(kind=Kind.PLAN, id=record.plan_id))
@@ -41,13 +41,17 @@ def revert(view: View, record: Handover, error: str, now: Timestamp) -> list[Cha
     """Give a handover up.  The tasks that a hand-back has stopped start again at once."""
     services = (view.service_named(name) for group in record.services for name in group)
     return [
-        *(PutService(record=s.resume()) for s in services if s and s.is_stopped),
+        *(
+            PutService(record=service.resume())
+            for service in services
+            if service and service.is_stopped
+        ),
         *enter(view, replace(record, error=error), Stage.REVERTING, now),
     ]
 
 
 def abandon(view: View, record: Handover, error: str, now: Timestamp) -> list[Change]:
-    """End a handover whose node is gone, or may be further than the record says."""
+    """End a handover whose node is gone, or may have got further than the record says."""
     if record.stage is Stage.STARTING:
         return enter(view, replace(record, error="" if record.order else error), Stage.DONE, now)
     changes = revert(view, record, record.error or error, now)
@@ -68,7 +72,10 @@ def claim_data(view: View, record: Handover, now: Timestamp) -> list[Change]:
 
 
 def _outdate_backups(view: View, record: Handover) -> Iterator[Change]:
-    """A backup from before a hand-back is of older data.  It must not make the next one fail."""
+    """Mark the backups from before a hand-back as saying nothing about today's volumes.
+
+    They hold older data, and a comparison with them must not make the next backup fail.
+    """
     assert record.order is not None
     names = {copy.volume for copy in record.order.copies}
     for operation in view.operations().values():
@@ -133,7 +140,9 @@ def _check_at_rest(view: View, record: Handover, tasks: Sequence[Task]) -> None:
     for spec in map(view.spec_of, tasks):
         if is_one_off(spec.labels):
             raise PreconditionError(f"the one-off command {spec.name} still runs: let it end")
-    if record.stage is Stage.SWITCHING and (tasks or not all(s.is_stopped for s in services)):
+    if record.stage is Stage.SWITCHING and (
+        tasks or not all(service.is_stopped for service in services)
+    ):
         raise PreconditionError("a deployment has started its tasks again")
 
 
@@ -145,9 +154,9 @@ def stop_services(view: View, record: Handover, now: Timestamp) -> list[Change]:
         services = list(filter(None, map(view.service_named, group)))
         if any(service.id in running or not service.is_stopped for service in services):
             return [
-                PutService(record=replace(s, order=Order.STOP))
-                for s in services
-                if not s.is_stopped
+                PutService(record=replace(service, order=Order.STOP))
+                for service in services
+                if not service.is_stopped
             ]
     return [] if running else enter(view, record, Stage.SWITCHING, now)
 

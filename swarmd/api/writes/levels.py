@@ -20,7 +20,10 @@ def check_nodes(view: View, needed: int, what: str) -> None:
 
 
 def check_level(view: View, needed: int, what: str) -> None:
-    """Raises PreconditionError, which names the managers that are too old for `what`."""
+    """Raise PreconditionError unless the cluster has the feature level that `what` needs.
+
+    The error names the managers that are too old.
+    """
     if level_of(view.cluster) >= needed:
         return
     old = sorted(
@@ -39,11 +42,11 @@ def check_level(view: View, needed: int, what: str) -> None:
 
 
 def check_stack_patterns(view: View, scopes: Iterable[str]) -> None:
-    """An older manager would take a pattern for a name.  Raises PreconditionError."""
+    """Raise PreconditionError for a pattern while an older manager would read it as a name."""
     if any(map(is_stack_pattern, scopes)):
         check_level(view, PREVIEWS_LEVEL, "patterns of stacks")
 
 
 def check_port_addresses(view: View) -> None:
-    """An older leader would publish a port on all addresses.  Raises PreconditionError."""
+    """Raise PreconditionError while an older leader would publish a port on all addresses."""
     check_level(view, PORT_ADDRESSES_LEVEL, "ports with an address")

@@ -62,20 +62,20 @@ from swarmd.store.view import View
 
 #: IPv4 needs 68 (RFC 791); an IP packet has at most 65535.
 _MTUS = range(68, 1 << 16)
-#: RFC 8200.
-_MTUS6 = range(1280, 1 << 16)
+#: IPv6 needs an MTU of at least 1280 (RFC 8200).
+_IPV6_MTUS = range(1280, 1 << 16)
 
-#: Drivers of which every engine has a network already, and makes no other.
+#: Every engine already has one network of each of these drivers, and creates no second one.
 _ONE_PER_ENGINE = ("host", "null")
 
-#: Each takes a bridge on every node, and a route in every container.
+#: Each segment takes a bridge on every node, and a route in every container.
 _MAX_SEGMENTS = 64
 
 _IPNetwork = ipaddress.IPv4Network | ipaddress.IPv6Network
 
 
 def network_id(request_id: RequestID) -> NetworkID:
-    """The id of the network that a request creates."""
+    """Return the id of the network that a request creates."""
     return NetworkID(id_from("network", request_id))
 
 
@@ -112,7 +112,7 @@ def check(spec: NetworkSpec) -> None:
     _check_families(spec)
     if problem := vni_problem(spec):
         raise InvalidArgumentError(problem)
-    _check_mtu(spec.options.get(MTU_OPTION, ""), _MTUS6 if spec.enable_ipv6 else _MTUS)
+    _check_mtu(spec.options.get(MTU_OPTION, ""), _IPV6_MTUS if spec.enable_ipv6 else _MTUS)
 
 
 def _check_name(name: str) -> None:
@@ -125,7 +125,7 @@ def _check_name(name: str) -> None:
 
 
 def _check_families(spec: NetworkSpec) -> None:
-    """What an IPv6 subnet has to be: an address in it follows from the IPv4 address of its holder."""
+    """Check the IPv6 settings, given that each IPv6 address is derived from an IPv4 address."""
     subnets = [ipaddress.ip_network(config.subnet) for config in spec.ipam_configs]
     families = [subnet.version for subnet in subnets]
     if any(":" in address for config in spec.ipam_configs for address in config.auxiliary.values()):
@@ -138,17 +138,17 @@ def _check_families(spec: NetworkSpec) -> None:
 
 
 def _check_mtu(text: str, possible: range) -> None:
-    """Said at once; Docker says it at each task that is to join the network."""
+    """Refuse an invalid MTU at once.  Docker instead fails each task that joins the network."""
     is_number = text.isascii() and text.isdecimal() and len(text) <= len(str(possible.stop))
     if text and not (is_number and int(text) in possible):
         raise InvalidArgumentError(
             f"invalid value {text!r} of {MTU_OPTION}: it must be a number from {possible.start} to "
-            f"{possible[-1]}{' in a network with IPv6' if possible is _MTUS6 else ''}"
+            f"{possible[-1]}{' in a network with IPv6' if possible is _IPV6_MTUS else ''}"
         )
 
 
 def create(request_id: RequestID, spec: NetworkSpec) -> Decide:
-    """The write that creates a network."""
+    """Return the write that creates a network."""
 
     def decide(view: View, now: Timestamp) -> Sequence[Change]:
         if view.id_by_name("network", spec.name) is not None:
@@ -157,13 +157,13 @@ def create(request_id: RequestID, spec: NetworkSpec) -> Decide:
         if spec.ingress and ingress is not None:
             raise OnlyOneError(f"ingress network ({ingress.id}) is already present")
         wanted = [ipaddress.ip_network(config.subnet) for config in spec.ipam_configs]
-        for subnet in _subnets(view):
+        for subnet in _list_used_subnets(view):
             if any(subnet.overlaps(other) for other in wanted):
                 raise NotPermittedError("Pool overlaps with other one on this address space")
         check_new(view, Kind.NETWORK, network_id(request_id))
         _check_vni(view, spec)
         _check_hosts(view, () if spec.is_node_local else wanted, now)
-        network = _record(view, request_id, spec)
+        network = _build_network(view, request_id, spec)
         if spec.enable_ipv6:
             check_level(view, IPV6_LEVEL, "IPv6 in networks of the swarm")
             assert view.cluster is not None
@@ -205,19 +205,21 @@ def _check_levels(view: View, spec: NetworkSpec) -> None:
         check_level(view, ENCRYPTION_LEVEL, "encrypted networks")
 
 
-def _record(view: View, request_id: RequestID, spec: NetworkSpec) -> Network:
+def _build_network(view: View, request_id: RequestID, spec: NetworkSpec) -> Network:
     can_join = not spec.is_node_local and level_of(view.cluster) >= SUPERNET_LEVEL
     supernet = supernet_of(spec) if can_join else ""
-    network = Network(id=network_id(request_id), spec=_encrypted(view, spec), supernet=supernet)
+    network = Network(
+        id=network_id(request_id), spec=_apply_default_encryption(view, spec), supernet=supernet
+    )
     return (
         segmented(network)
-        if unused_subnets(network) and not _why_one_bridge(view, spec)
+        if unused_subnets(network) and not _explain_single_bridge(view, spec)
         else network
     )
 
 
-def _why_one_bridge(view: View, spec: NetworkSpec) -> str:
-    """Why this overlay cannot have segments; empty if it can."""
+def _explain_single_bridge(view: View, spec: NetworkSpec) -> str:
+    """Return why this overlay cannot have segments, or an empty string if it can."""
     if spec.ingress:
         return "the ingress network uses one CIDR block"
     if len(spec.ipam_configs) > _MAX_SEGMENTS:
@@ -229,19 +231,22 @@ def _why_one_bridge(view: View, spec: NetworkSpec) -> str:
 
 
 def warning(view: View, request_id: RequestID, spec: NetworkSpec) -> str:
-    """The warning for the user who creates this network; empty if there is none."""
-    unused = ", ".join(unused_subnets(_record(view, request_id, spec)))
-    of_unused = unused and (
-        f"network {spec.name} assigns no addresses from {unused}: {_why_one_bridge(view, spec)}. "
-        "For more addresses, create it with one larger subnet"
-    )
-    return "; ".join(filter(None, (of_unused, *warnings(spec))))
+    """Return the warning for the user who creates this network, or an empty string."""
+    unused = ", ".join(unused_subnets(_build_network(view, request_id, spec)))
+    unused_warning = ""
+    if unused:
+        unused_warning = (
+            f"network {spec.name} assigns no addresses from {unused}: "
+            f"{_explain_single_bridge(view, spec)}. For more addresses, create it with one larger subnet"
+        )
+    return "; ".join(filter(None, (unused_warning, *warnings(spec))))
 
 
 def _check_hosts(view: View, subnets: Sequence[_IPNetwork], now: Timestamp) -> None:
-    """Raises NotPermittedError if a subnet would hide a live node's range, or any node's address.
+    """Raise NotPermittedError if a subnet would hide a live node's range, or any node's address.
 
-    Nodes refuse a network around another node's address, even if that one is down (`dataplane.overlay.subnet_conflicts`).
+    Nodes refuse a network that contains another node's address, even if that node is down (see
+    `dataplane.overlay.subnet_conflicts`).
     """
     if not subnets or view.cluster is None:
         return
@@ -271,8 +276,8 @@ def _check_hosts(view: View, subnets: Sequence[_IPNetwork], now: Timestamp) -> N
                     )
 
 
-def _encrypted(view: View, spec: NetworkSpec) -> NetworkSpec:
-    """With the option that the swarm gives to its networks, if it does."""
+def _apply_default_encryption(view: View, spec: NetworkSpec) -> NetworkSpec:
+    """Return the spec with the encryption option, if the swarm encrypts new networks."""
     is_wanted = view.cluster is not None and encrypts_data(view.cluster.spec.labels)
     if not is_wanted or spec.ingress or spec.is_node_local or spec.is_encrypted:
         return spec
@@ -280,7 +285,7 @@ def _encrypted(view: View, spec: NetworkSpec) -> NetworkSpec:
 
 
 def _check_vni(view: View, spec: NetworkSpec) -> None:
-    """Raises ConflictError if the VXLAN id that the user chose is another network's."""
+    """Raise ConflictError if the VXLAN id that the user chose is another network's."""
     chosen = wished_vnis(spec)
     for other in view.networks().values():
         if wished := next((vni for vni in chosen if vni in other.vnis), 0):
@@ -291,15 +296,17 @@ def _check_vni(view: View, spec: NetworkSpec) -> None:
 
 
 def _check_driver(view: View, driver: str) -> None:
-    """Raises NotFoundError unless some node's engine has it."""
-    described = [node.description for node in view.nodes().values() if node.description]
+    """Raise NotFoundError unless the engine of some node has the network driver."""
+    descriptions = [node.description for node in view.nodes().values() if node.description]
     if not any(
-        (p.type, p.name) == ("Network", driver) for d in described for p in d.engine.plugins
+        (plugin.type, plugin.name) == ("Network", driver)
+        for description in descriptions
+        for plugin in description.engine.plugins
     ):
         raise NotFoundError("plugin", f'"{driver}"')
 
 
-def _subnets(view: View) -> Iterator[_IPNetwork]:
+def _list_used_subnets(view: View) -> Iterator[_IPNetwork]:
     for network in view.networks().values():
         for config in network.subnets or network.spec.ipam_configs:
             if config.subnet:
@@ -307,7 +314,7 @@ def _subnets(view: View) -> Iterator[_IPNetwork]:
 
 
 def remove(reference: str) -> Decide:
-    """The write that removes a network, unless a service or task uses it."""
+    """Return the write that removes a network, unless a service or task uses it."""
 
     def decide(view: View, _now: Timestamp) -> Sequence[Change]:
         network = find_network(view, reference)
@@ -326,9 +333,11 @@ def _check_unused(view: View, network: Network) -> None:
             )
         if any(config.target == network.id for config in spec.task_template.networks):
             raise PreconditionError(f"network {network.id} is in use by service {service.id}")
-    for service_id in _users(view, network):
+    for service_id in _list_attached_services(view, network):
         for task in view.tasks_of(service_id).values():
-            is_attached = any(a.network_id == network.id for a in task.attachments)
+            is_attached = any(
+                attachment.network_id == network.id for attachment in task.attachments
+            )
             if task.is_active and is_attached:
                 raise PreconditionError(f"network {network.id} is in use by task {task.id}")
 
@@ -347,21 +356,28 @@ def _check_unused(view: View, network: Network) -> None:
 
 
 def _detach_stopped(view: View, network: Network) -> Iterator[Change]:
-    """Standalone containers that do not run keep no address there; as in Docker they start no more."""
+    """Detach stopped standalone containers from a removed network.
+
+    They lose their address there and, as in Docker, cannot start again.
+    """
     for container in view.containers().values():
         if container.in_network(network.id) is not None:
-            others = tuple(a for a in container.attachments if a.network_id != network.id)
+            others = tuple(
+                attachment
+                for attachment in container.attachments
+                if attachment.network_id != network.id
+            )
             if others:
                 yield PutContainer(record=msgspec.structs.replace(container, attachments=others))
             else:
                 yield Delete(kind=Kind.CONTAINER, id=container.id)
 
 
-def _users(view: View, network: Network) -> Iterator[ServiceID]:
-    """Services of which a spec, maybe an older one, names the network.
+def _list_attached_services(view: View, network: Network) -> Iterator[ServiceID]:
+    """Yield the services that name the network in their current spec or an older one.
 
-    The tasks of a service that was removed are about to be asked to stop: `docker stack rm` removes
-    the network in the same breath, and does not try again.
+    Removed services do not count, because their tasks are about to stop. `docker stack rm` removes
+    the network right after the services, and does not try again.
     """
     for service_id in view.services():
         for stored in view.specs_of(service_id).values():

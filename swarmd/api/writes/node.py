@@ -49,7 +49,7 @@ Managers = Mapping[NodeID, ManagerStatus]
 
 
 def update(reference: str, version: int, spec: NodeSpec, managers: Managers) -> Decide:
-    """The write that updates a node's spec.  The role changes later, with Raft's membership.
+    """Return the write that updates a node's spec.  The role changes later, with Raft's membership.
 
     A manual demotion removes the standby label, so that the node is not promoted automatically.
     """
@@ -68,7 +68,7 @@ def update(reference: str, version: int, spec: NodeSpec, managers: Managers) -> 
 
 
 def put_spec(view: View, node: Node, spec: NodeSpec, now: Timestamp) -> list[Change]:
-    """The changes that give a node a user's spec, with what its labels mean for homes."""
+    """Return the changes that store a user's spec of a node, and apply its labels to homes."""
     wanted = msgspec.structs.replace(relabelled(view, node, spec.labels, now), spec=spec)
     losses = list(record_relabelling(view, node, wanted.homes, now))
     tasks = list(evict_slots(view, node, list_switched_homes(view, node, wanted.homes), now))
@@ -77,12 +77,12 @@ def put_spec(view: View, node: Node, spec: NodeSpec, now: Timestamp) -> list[Cha
 
 
 def lacks_managers(view: View, reference: str, spec: NodeSpec, managers: Managers) -> bool:
-    """Whether this is a demotion that needs another manager to connect, or to get its vote."""
+    """Return whether this demotion must wait for another manager to connect or become a voter."""
     if spec.role is not Role.WORKER:
         return False
     try:
         node = find_unique_node(view, reference)
-    except SwarmError:  # the write says so, unless it is the repetition of one that succeeded
+    except SwarmError:  # the write reports the error, unless it repeats one that has succeeded
         return False
     return (
         _is_staying_voter(node)
@@ -119,20 +119,21 @@ def _describe_promotions(view: View) -> str:
 
 
 def _keeps_quorum(view: View, leaving: Node, managers: Managers) -> bool:
-    """Whether the managers that stay can commit without it, as far as they can be reached."""
+    """Return whether enough of the remaining voters are reachable to commit without `leaving`."""
     staying = [
         node.id
         for node in view.nodes().values()
         if _is_staying_voter(node) and node.id != leaving.id
     ]
-    reachable = sum(managers[i].is_reachable for i in staying if i in managers)
+    reachable = sum(managers[node_id].is_reachable for node_id in staying if node_id in managers)
     return reachable >= len(staying) // 2 + 1
 
 
 def readmit(reference: str) -> Decide:
-    """The write that lets a node renew an expired certificate, once and within a day.
+    """Return the write that lets a node renew an expired certificate, once and within a day.
 
-    The record's expiry does not matter: the node may never have got its newest certificate.
+    The expiry in the node's record does not matter, because the node may never have received its
+    newest certificate.
     """
 
     def decide(view: View, now: Timestamp) -> Sequence[Change]:
@@ -149,11 +150,12 @@ def readmit(reference: str) -> Decide:
 
 
 def remove(reference: str, *, force: bool) -> Decide:
-    """The write that removes a down worker, or any by force, and revokes its certificates."""
+    """Return the write that removes a down worker, or any by force, and revokes its certificates."""
 
     def decide(view: View, now: Timestamp) -> Sequence[Change]:
         node = find_unique_node(view, reference)
-        # Until its role has followed as well, nobody was told that its certificates are a worker's.
+        # Until the actual role has followed the spec, the other nodes take its certificates for a
+        # manager's.
         if Role.MANAGER in (node.spec.role, node.role) or node.member is not None:
             raise PreconditionError(
                 f"node {node.id} is a cluster manager and is a member of the raft cluster. "
@@ -176,7 +178,7 @@ def remove(reference: str, *, force: bool) -> Decide:
 
 
 def _check_mirrors(view: View, node: Node) -> None:
-    """Raises PreconditionError if the node has the copy of a slot whose home is down, gone or reverted."""
+    """Raise PreconditionError if the node mirrors a slot whose home is down, gone or reverted."""
     name = name_of(node)
     force = _advise_force(view, node, "give this copy up", "only it has the newest writes")
     if conflict := advise_on_conflict_at(view, node):
@@ -189,7 +191,7 @@ def _check_mirrors(view: View, node: Node) -> None:
 
 
 def _check_data(view: View, node: Node, now: Timestamp, *, force: bool) -> None:
-    """Raises PreconditionError if the node's removal would give up data unasked."""
+    """Raise PreconditionError if removing the node would give up data without consent."""
     name = name_of(node)
     slots = list_stranded_slots(view, node)
     saved = [slot for slot in slots if find_newest_copy(view, slot)]

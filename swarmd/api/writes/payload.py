@@ -33,7 +33,7 @@ from swarmd.wire.payload import Asked
 
 
 def payload_id(kind: Kind, request_id: RequestID) -> str:
-    """The id of the revision that a request creates."""
+    """Return the id of the revision that a request creates."""
     return id_from(kind, request_id)
 
 
@@ -68,7 +68,7 @@ def _check_content(kind: Kind, asked: Asked, *, needs_data: bool) -> None:
 
 
 def create(kind: Kind, payload: Payload) -> Decide:
-    """The write that creates the first revision of a secret or config."""
+    """Return the write that creates the first revision of a secret or config."""
 
     def decide(view: View, _now: Timestamp) -> Sequence[Change]:
         check_level(view, PAYLOADS_LEVEL, f"{kind}s")
@@ -83,14 +83,14 @@ def create(kind: Kind, payload: Payload) -> Decide:
 
 
 def update(kind: Kind, reference: str, version: int, wanted: Payload, crypto: Crypto) -> Decide:
-    """The write that relabels the newest revision, or adds one if data or templating differ.
+    """Return the write that relabels the newest revision, or adds one if data or templating differ.
 
     `wanted` without data keeps the data, and the templating and generator unless it names one.
     An update that changes nothing writes nothing, so the time of the last change stays.
     """
 
     def decide(view: View, now: Timestamp) -> Sequence[Change]:
-        newest = _newest_seen(view, find_payload(view, kind, reference), version, wanted)
+        newest = _check_up_to_date(view, find_payload(view, kind, reference), version, wanted)
         templating = wanted.spec.templating
         generator = wanted.spec.generator
         if not has_data(wanted):
@@ -117,16 +117,18 @@ def update(kind: Kind, reference: str, version: int, wanted: Payload, crypto: Cr
             revision=newest.revision + 1,
             ahead_since=ahead_since(view, newest, now),
         )
-        unused = (i for i in view.revisions(newest) if not view.users(i))
-        return [put(revision), *(Delete(kind=kind, id=i) for i in unused)]
+        unused = (
+            revision_id for revision_id in view.revisions(newest) if not view.users(revision_id)
+        )
+        return [put(revision), *(Delete(kind=kind, id=revision_id) for revision_id in unused)]
 
     return decide
 
 
 def _check_stack(kind: Kind, present: PayloadSpec, wanted: PayloadSpec) -> None:
-    """Raise if a stack brings new data for what it did not make.
+    """Raise InvalidArgumentError if a stack changes the data of an object that is not its own.
 
-    Stack `shop` with `eu_key` and stack `shop_eu` with `key` mean the same name.
+    Names can collide: `eu_key` of stack `shop` and `key` of stack `shop_eu` are the same.
     """
     stack = wanted.labels.get(NAMESPACE_LABEL)
     maker = present.labels.get(NAMESPACE_LABEL)
@@ -140,14 +142,17 @@ def _check_stack(kind: Kind, present: PayloadSpec, wanted: PayloadSpec) -> None:
 
 
 def put(payload: Payload) -> Change:
-    """The change that writes a secret or config."""
+    """Return the change that writes a secret or config."""
     if isinstance(payload, Secret):
         return PutSecret(record=payload)
     return PutConfig(record=payload)
 
 
-def _newest_seen(view: View, found: Payload, version: int, wanted: Payload) -> Payload:
-    """The newest revision, if it is what the client has seen.  Raises SequenceError."""
+def _check_up_to_date(view: View, found: Payload, version: int, wanted: Payload) -> Payload:
+    """Return `found` if it is the newest revision and the client has seen its version.
+
+    Raises SequenceError otherwise, and InvalidArgumentError if the client changes the name.
+    """
     if found.spec.name != wanted.spec.name:
         raise InvalidArgumentError("only updates to Labels are allowed")
     if view.newest(found).id != found.id:
@@ -157,14 +162,14 @@ def _newest_seen(view: View, found: Payload, version: int, wanted: Payload) -> P
 
 
 def remove(kind: Kind, reference: str, *, force: bool = False) -> Decide:
-    """The write that removes all revisions of a secret or config, unless a service uses it.
+    """Return the write that removes all revisions of a secret or config, unless a service uses it.
 
     A generated secret needs `force`, because `docker stack rm` would delete its only copy.
     """
 
     def decide(view: View, _now: Timestamp) -> Sequence[Change]:
         payload = find_payload(view, kind, reference)
-        users = sorted(set(_users(view, payload)))
+        users = sorted(set(_list_user_names(view, payload)))
         if users:
             services = "service" if len(users) == 1 else "services"
             raise InvalidArgumentError(
@@ -184,8 +189,8 @@ def remove(kind: Kind, reference: str, *, force: bool = False) -> Decide:
     return decide
 
 
-def _users(view: View, payload: Payload) -> Iterator[str]:
-    """Names of the services whose spec in force names any revision."""
+def _list_user_names(view: View, payload: Payload) -> Iterator[str]:
+    """Yield the names of the services whose current spec names any revision of the payload."""
     for identity in view.revisions(payload):
         for service_id, version in view.users(identity):
             service = view.service(service_id)

@@ -33,14 +33,15 @@ def check_form(spec: ServiceSpec) -> None:
                 "give the config a file target"
             )
     for kind in _KINDS:
-        _check_targets(kind, _references(spec, kind))
-    # What Docker takes, and then fails each task for: owners that are no numbers, and the like.
+        _check_targets(kind, _list_references(spec, kind))
+    # This raises for what Docker accepts but then fails each task for, such as an owner that is not
+    # a number.
     payload_files(container)
 
 
 def _check_targets(kind: Kind, references: Iterator[PayloadReference]) -> None:
-    """Two of a kind must not be the same file."""
-    taken: dict[str, str] = {}
+    """Refuse malformed references, and two references of one kind with the same target file."""
+    names_by_target: dict[str, str] = {}
     for reference in references:
         if not reference.id or not reference.name:
             raise InvalidArgumentError(f"malformed {kind} reference")
@@ -51,12 +52,12 @@ def _check_targets(kind: Kind, references: Iterator[PayloadReference]) -> None:
             raise InvalidArgumentError(
                 f"malformed file {kind} reference, invalid target file name provided"
             )
-        if target in taken:
+        if target in names_by_target:
             raise InvalidArgumentError(
-                f"{kind} references '{taken[target]}' and '{reference.name}' have a conflicting target: "
+                f"{kind} references '{names_by_target[target]}' and '{reference.name}' have a conflicting target: "
                 f"'{target}'"
             )
-        taken[target] = reference.name
+        names_by_target[target] = reference.name
 
 
 def check_there(view: View, spec: ServiceSpec) -> None:
@@ -65,7 +66,7 @@ def check_there(view: View, spec: ServiceSpec) -> None:
         return
     for kind in _KINDS:
         missing = []
-        for reference in _references(spec, kind):
+        for reference in _list_references(spec, kind):
             found = ROW_OF[kind].find(view, reference.id)
             if found is None or found.spec.name != reference.name:
                 missing.append(reference.name)
@@ -74,6 +75,6 @@ def check_there(view: View, spec: ServiceSpec) -> None:
             raise InvalidArgumentError(f"{nouns} not found: {', '.join(missing)}")
 
 
-def _references(spec: ServiceSpec, kind: Kind) -> Iterator[PayloadReference]:
+def _list_references(spec: ServiceSpec, kind: Kind) -> Iterator[PayloadReference]:
     named = payload_references(spec.task_template.container_spec)
     return (reference for reference in named if reference.kind == kind)

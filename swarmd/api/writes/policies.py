@@ -1,4 +1,4 @@
-"""What every write of a client passes before it is committed, whatever it changes."""
+"""The checks and effects that apply to every write of a client before it is committed."""
 
 from collections.abc import Sequence
 
@@ -19,7 +19,10 @@ _NO_REMARKS = Remarks()
 
 
 def check_refusals(view: View, changes: Sequence[Change], now: Timestamp) -> None:
-    """Raises SwarmError.  A plan asks too, so that no deployment stops half way."""
+    """Raise SwarmError if a quota or a data guard refuses the changes.
+
+    A plan calls this too, so that no deployment stops half way.
+    """
     check_quotas(view, changes, now)
     check_data_guards(view, changes)
 
@@ -32,7 +35,7 @@ def apply_policies(
     caller: Caller | None,
     remarks: Remarks = _NO_REMARKS,
 ) -> Sequence[Change]:
-    """The changes with their effects on stacks and backups.  Raises SwarmError for a refusal."""
+    """Return the changes with their effects on stacks and backups.  Raises SwarmError."""
     check_refusals(view, changes, now)
     changes = guard_handovers(view, changes, now, author, remarks.source)
     changes = add_suspensions(view, changes, author, caller, remarks.source)

@@ -42,16 +42,16 @@ from swarmd.stacks.content import forked
 from swarmd.store.entry import Change, PutCluster, PutService
 from swarmd.store.view import View
 
-#: Every change of the cluster's record writes all of them.
+#: The number is limited because every change of the cluster's record writes all quotas.
 MAX_QUOTAS = 1000
 #: The engine starts no container with less.
-_LEAST = Amount(nano_cpus=10_000_000, memory_bytes=6 << 20, tasks=1)
+_MINIMUM = Amount(nano_cpus=10_000_000, memory_bytes=6 << 20, tasks=1)
 _FLAGS = {CPUS: "cpus", MEMORY: "memory", TASKS: "tasks"}
 _LIMITS = {CPUS: ("CPU", "--limit-cpu"), MEMORY: ("memory", "--limit-memory")}
 
 
 def changed(view: View, stack: str, fields: Mapping[str, int]) -> Sequence[Change]:
-    """The write that changes these fields of a stack's quota.  A quota with none left is removed."""
+    """Return the changes that set these fields of a stack's quota.  An empty quota is removed."""
     check_level(view, QUOTAS_LEVEL, "quotas")
     assert view.cluster is not None
     quota = replace(quota_of(view, stack) or Quota(), **fields)
@@ -87,10 +87,10 @@ def _check_form(quota: Quota) -> None:
     defaults = Amount.default_of(quota)
     for resource, flag in _FLAGS.items():
         for amount in (bounds, defaults):
-            if amount[resource] and amount[resource] < _LEAST[resource]:
+            if amount[resource] and amount[resource] < _MINIMUM[resource]:
                 raise BadRequestError(
                     f"no task can run with {amount.text(resource)}: "
-                    f"give at least {_LEAST.text(resource)}"
+                    f"give at least {_MINIMUM.text(resource)}"
                 )
         if 0 < bounds[resource] < defaults[resource]:
             raise BadRequestError(
@@ -100,7 +100,7 @@ def _check_form(quota: Quota) -> None:
 
 
 def with_default_limits(view: View, spec: ServiceSpec) -> ServiceSpec:
-    """A client's spec with the limits that it lacks and its stack has defaults for.
+    """Return a client's spec with its missing limits filled in from the stack's defaults.
 
     A default never cuts below the reservation.
     """
@@ -125,20 +125,23 @@ def with_default_limits(view: View, spec: ServiceSpec) -> ServiceSpec:
 
 
 def _asks_no_more(old: ServiceSpec, new: ServiceSpec) -> bool:
-    """Whether a service that may be older than its quota keeps its tasks, and gets no others."""
+    """Return whether the new spec keeps the service's tasks as they are, and adds none.
+
+    Such a write passes even if the service is older than its quota and exceeds it.
+    """
     # A client names networks, where a stored spec has their ids.
-    first, other = (
-        replace(s, task_template=replace(s.task_template, networks=())) for s in (old, new)
+    old_work, new_work = (
+        replace(spec, task_template=replace(spec.task_template, networks=())) for spec in (old, new)
     )
     return (
         stack_of(old) == stack_of(new)
-        and is_same_work(first, other)
+        and is_same_work(old_work, new_work)
         and _count_peak_tasks(new) <= _count_peak_tasks(old)
     )
 
 
 def _count_peak_tasks(spec: ServiceSpec) -> float:
-    """How many tasks it can come to have at once; per node, if it is global."""
+    """Return the most tasks that the service can have at once, per node if it is global."""
     if policy := policy_of(spec):
         return policy.maximum
     if overlaps_runs(spec.labels):
@@ -174,7 +177,7 @@ def _check_limits(quota: Quota, before: View, spec: ServiceSpec) -> None:
     if old and _asks_no_more(before.spec(old), spec):
         return
     for resource in unlimited(quota, spec):
-        (name, flag) = _LIMITS[resource]
+        name, flag = _LIMITS[resource]
         key = _FLAGS[resource]
         raise ConflictError(
             f"service {spec.name} has no {name} limit, and stack {stack} has a quota of "
@@ -186,26 +189,26 @@ def _check_limits(quota: Quota, before: View, spec: ServiceSpec) -> None:
 
 def _check_room(quota: Quota, before: View, after: View, services: Sequence[Service]) -> None:
     stack = find_quota_scope(before, stack_of(after.spec(services[0])))
-    had = booked(before, stack)
-    needs = booked(after, stack)
-    for resource in exceeded(quota, total([needs, had.times(-1)]), needs):
+    old_usage = booked(before, stack)
+    new_usage = booked(after, stack)
+    for resource in exceeded(quota, total([new_usage, old_usage.times(-1)]), new_usage):
         shares = {service.name: booking(after, service) for service in services}
-        name = max(shares, key=lambda stack: shares[stack][resource])
+        name = max(shares, key=lambda service_name: shares[service_name][resource])
         is_changing = any(
-            booking(after, service)[resource] > _steady_usage(after, service)[resource]
+            booking(after, service)[resource] > _compute_steady_usage(after, service)[resource]
             for service in list_scope_services(after, stack)
         )
         hint = (
             " That includes old tasks, until their update or run has ended." if is_changing else ""
         )
         raise ConflictError(
-            f"stack {stack} would need {needs.text(resource)}, and its quota is "
+            f"stack {stack} would need {new_usage.text(resource)}, and its quota is "
             f"{Amount.allowed_by(quota).text(resource)}.{hint} Service {name} would take "
             f"{shares[name].text(resource)}. Shrink a service, or have an administrator raise the "
             f"quota: swarmd stack limit {shlex.quote(stack)} --{_FLAGS[resource]} …"
         )
 
 
-def _steady_usage(view: View, service: Service) -> Amount:
+def _compute_steady_usage(view: View, service: Service) -> Amount:
     spec = view.scaled_spec(service)
     return size_of(spec).times(planned_tasks(view, spec))

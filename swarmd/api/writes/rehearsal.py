@@ -1,4 +1,4 @@
-"""Decides the writes of a stack against a swarm that has nothing, as `stack check` asks."""
+"""Tries the writes of a stack against an empty swarm, for `stack check`."""
 
 import json
 from collections.abc import Mapping
@@ -37,16 +37,22 @@ _CLUSTER = Cluster(
 def rehearse(specs: StackSpecs) -> None:
     """Raise ComposeError for the first network or service that a manager would refuse.
 
-    What the stack calls external is taken to exist, and so are its secrets and configs.
+    The stack's external objects, its secrets and its configs are assumed to exist.
     """
     draft = Draft(Tables().view(), 0)
     draft.add([PutCluster(record=_CLUSTER)])
-    draft.add(_network({"Name": "ingress", "Driver": "overlay", "Ingress": True})(draft.after, 0))
+    draft.add(
+        _decide_network({"Name": "ingress", "Driver": "overlay", "Ingress": True})(draft.after, 0)
+    )
     external = specs.external_networks.keys() - {"ingress", *PREDEFINED_NETWORKS}
     for kind, decider, bodies in (
-        ("network", _network, {name: {"Name": name, "Driver": "overlay"} for name in external}),
-        ("network", _network, specs.networks),
-        ("service", _service, specs.services),
+        (
+            "network",
+            _decide_network,
+            {name: {"Name": name, "Driver": "overlay"} for name in external},
+        ),
+        ("network", _decide_network, specs.networks),
+        ("service", _decide_service, specs.services),
     ):
         for name, body in bodies.items():
             try:
@@ -57,13 +63,13 @@ def rehearse(specs: StackSpecs) -> None:
                 raise specs.declared[f"{kind} {name}"].refusal(str(error)) from error
 
 
-def _network(body: Mapping[str, object]) -> Decide:
+def _decide_network(body: Mapping[str, object]) -> Decide:
     spec = decode_create(json.dumps(body).encode())
     network.check(spec)
     return network.create(RequestID(spec.name), spec)
 
 
-def _service(body: Mapping[str, object]) -> Decide:
+def _decide_service(body: Mapping[str, object]) -> Decide:
     encoded = json.dumps(body).encode()
     if problem := body_problem(encoded):
         raise InvalidArgumentError(problem)

@@ -73,8 +73,9 @@ class RollbackDecision:
         warnings: the objects that stay although the revision lacks them, the specs that never
             worked, the ports that open on all addresses, and the data that may be migrated.
 
-    With `avoids_untried`, a service that has changed since, and whose spec had not worked then,
-    gets its last good one.  The services named in `kept` stay as they are, with all that they use.
+    With `avoids_untried`, a service gets its last good version if it has changed since the target
+    revision and its spec there never worked. The services named in `kept` stay as they are,
+    together with everything that they use.
     """
 
     def __init__(  # noqa: PLR0913 - a released signature
@@ -101,7 +102,9 @@ class RollbackDecision:
             if is_upload(target.stack, key) and live(view, key) is None:
                 del self._wanted[key]  # it was left over from an earlier revision
         self._extra = {
-            k: member for k, member in members(view, target.stack).items() if k not in self._wanted
+            key: member
+            for key, member in members(view, target.stack).items()
+            if key not in self._wanted
         }
         for key in _list_used_objects(view, kept):
             self._wanted.pop(key, None)
@@ -123,7 +126,7 @@ class RollbackDecision:
                 self.warnings.append(f"{member.name} gets its last good version instead")
 
     def decide(self) -> Sequence[Change]:
-        """The changes.  Raises ConflictError, which lists what is missing or in the way."""
+        """Return the changes.  Raises ConflictError, which lists what is missing or in the way."""
         try:
             self._check_names()
             self._check_data()
@@ -149,7 +152,10 @@ class RollbackDecision:
         return self._write.changes
 
     def _list_migrations(self) -> list[str]:
-        """How the later images may have changed data.  A mere client counts if nothing else does."""
+        """Describe how the later images may have migrated data.
+
+        A service that is only a database's client is mentioned if there is no other risk.
+        """
         risks = find_risks(self._before, self._view, self._target.stack)
         by_client = ""
         for service in self._before.services_in(self._target.stack):
@@ -167,7 +173,7 @@ class RollbackDecision:
         self.warnings.append(to_warning(risk, advice))
 
     def _check_data(self) -> None:
-        """The leader's own rollback has the check of `stacks.guard`."""
+        """Note the risks to data in a user's rollback.  `stacks.guard` checks automatic ones."""
         if self._is_automatic:
             return
         versions = self._view.stack_objects(self._target.stack).values()
@@ -182,7 +188,7 @@ class RollbackDecision:
             if is_removed and (risk := describe_migration(latest[name], former)):
                 self._warn_of_migration(risk)
 
-    def _new_id(self, member: StackObject) -> RequestID:
+    def _make_request_id(self, member: StackObject) -> RequestID:
         return RequestID(id_from(self._request_id, member.kind, member.name))
 
     def _check_names(self) -> None:
@@ -204,7 +210,7 @@ class RollbackDecision:
                 continue
             present = live(self._view, key)
             if present is None:
-                create = decide_network.create(self._new_id(member), member.network)
+                create = decide_network.create(self._make_request_id(member), member.network)
                 self._write.add(create(self._view, self._write.now))
             elif present.spec != member.network:
                 self._problems.append(
@@ -218,22 +224,29 @@ class RollbackDecision:
         payload = view.secret(former.id) if kind is Kind.SECRET else former
         newest = find_newest(view, kind, name)
         if newest and newest.spec.generator and not former.spec.generator:
-            # Its file may be gone by now, so `down` must still keep it.
+            # The secret's file may be gone by now, so it stays generated and `down` keeps it.
             former = replace(former, spec=replace(former.spec, generator=newest.spec.generator))
         if payload is None:
-            self._lost(kind, name)
+            self._note_destroyed_payload(kind, name)
         elif newest is None:
             self._write.add([decide_payload.put(payload)])
         elif newest.id != former.id:
-            unused = [i for i in view.revisions(newest) if i != former.id and not view.users(i)]
+            unused = [
+                revision_id
+                for revision_id in view.revisions(newest)
+                if revision_id != former.id and not view.users(revision_id)
+            ]
             restored = replace(payload, spec=former.spec, revision=newest.revision + 1)
             self._write.add(
-                [decide_payload.put(restored), *(Delete(kind=kind, id=i) for i in unused)]
+                [
+                    decide_payload.put(restored),
+                    *(Delete(kind=kind, id=revision_id) for revision_id in unused),
+                ]
             )
         elif newest.spec != former.spec:
             self._write.add([decide_payload.put(replace(newest, spec=former.spec))])
 
-    def _lost(self, kind: Kind, name: str) -> None:
+    def _note_destroyed_payload(self, kind: Kind, name: str) -> None:
         if kind is Kind.CONFIG:
             remedy = "deploy the stack's file instead"
         elif find_newest(self._view, kind, name) is None:
@@ -247,9 +260,9 @@ class RollbackDecision:
         self._problems.append(f"the former data of {kind} {name} was destroyed: {remedy}")
 
     def _list_specs(self) -> list[tuple[StackObject, ServiceSpec]]:
-        """The former specs, with the homes and the protection that their data has now."""
+        """Return the former specs, with the homes and the protection that their data has now."""
         former = [member for member in self._wanted.values() if member.service]
-        specs = {member.name: self._spec(member) for member in former}
+        specs = {member.name: self._restore_spec(member) for member in former}
         replaced = list_last_specs(self._before, self._target.stack)
         restored = keep_data_settings(specs, replaced, self._find_protection())
         for name, spec in restored.items():
@@ -258,10 +271,11 @@ class RollbackDecision:
         return [(member, restored[member.name]) for member in former]
 
     def _find_protection(self) -> Protection | None:
-        """A user's rollback neither ends a project's protection, nor brings it back.
+        """Return the protection for the restored specs, or None if they have the right one.
 
-        The leader's returns to the one before the failed deployment.  The revision has that, but a
-        last good version may be older.
+        A user's rollback neither ends a project's protection nor brings it back. An automatic
+        rollback returns to the protection from before the failed deployment. The target revision
+        has that protection, but a last good version may be older.
         """
         if not self._is_automatic:
             return find_protection(self._before, self._target.stack)
@@ -271,8 +285,8 @@ class RollbackDecision:
         specs = (member.service.spec for member in content if member.service)
         return {spec.name: spec.labels for spec in specs if spec.labels.get(PROTECTED)}
 
-    def _spec(self, member: StackObject) -> ServiceSpec:
-        """The former spec, with the ids that its networks, secrets and configs have now."""
+    def _restore_spec(self, member: StackObject) -> ServiceSpec:
+        """Return the former spec, with the ids that its networks, secrets and configs have now."""
         assert member.service is not None
         spec = member.service.spec
         template = member.service.spec.task_template
@@ -281,10 +295,13 @@ class RollbackDecision:
             forced = self._view.spec(service).task_template.force_update
             template = replace(template, force_update=forced)
         networks = tuple(
-            replace(config, target=self._network_id(name))
+            replace(config, target=self._find_network_id(name))
             for config, name in zip(template.networks, member.network_names, strict=True)
         )
-        ids = {ref.id: self._payload_id(ref) for ref in payload_references(template.container_spec)}
+        ids = {
+            ref.id: self._find_payload_id(ref)
+            for ref in payload_references(template.container_spec)
+        }
         spec = with_ids(replace(spec, task_template=replace(template, networks=networks)), ids)
         if service and is_compose(spec) and not self._is_automatic:
             spec = self._keep_manual_settings(service, spec)
@@ -292,20 +309,23 @@ class RollbackDecision:
         return spec if self._is_automatic else with_default_limits(self._view, spec)
 
     def _keep_manual_settings(self, service: Service, spec: ServiceSpec) -> ServiceSpec:
-        """Taking a release back must not open a route or end a backup, as deploying it would not."""
+        """Keep the settings that were made by hand, as a deployment does.
+
+        Otherwise a rollback could open a route or end a backup.
+        """
         if not (kept := find_kept_settings(self._view, service, spec)):
             return spec
         self.warnings.append(describe_kept_settings(service.name, kept))
         return replace(spec, labels={**spec.labels, **kept})
 
-    def _network_id(self, name: str) -> str:
+    def _find_network_id(self, name: str) -> str:
         identity = name if name in SERVICE_NETWORKS else self._view.id_by_name(Kind.NETWORK, name)
         if identity is None:
             self._problems.append(f"network {name} was removed: create it again")
         return identity or ""
 
-    def _payload_id(self, reference: PayloadReference) -> str:
-        """The former revision if the stack owns it, and the newest if it is external."""
+    def _find_payload_id(self, reference: PayloadReference) -> str:
+        """Return the id of the former revision, or of the newest one if the object is external."""
         view = self._view
         kind = Kind(reference.kind)
         name = reference.name
@@ -318,7 +338,7 @@ class RollbackDecision:
             versions = view.stack_objects(self._target.stack).values()
             older = next((v.config for v in versions if v.object_id == reference.id), None)
             if older is None or newest is None:
-                self._lost(kind, name)
+                self._note_destroyed_payload(kind, name)
             else:
                 revision = min(older.revision, newest.revision - 1)
                 self._write.add([decide_payload.put(replace(older, revision=revision))])
@@ -331,30 +351,35 @@ class RollbackDecision:
             service = view.service_named(member.name)
             if service is None or view.spec(service) != spec:
                 pending.append((member, spec, service))
-        # Hidden from the fork until their turn, so that services can exchange ports.
+        # The services are hidden from the forked view until their turn, so that they can exchange
+        # ports.
         for _, _, service in pending:
             if service is not None:
                 view.delete_service(service.id)
         for member, spec, service in pending:
             if service is not None:
                 view.put_service(service)
-            self._note(member, view.spec(service) if service else None, spec)
+            self._note_effects(member, view.spec(service) if service else None, spec)
             try:
                 self._restore_service(member, spec, service)
             except SwarmError as error:
                 self._problems.append(f"service {member.name}: {error}")
         for _, spec, _ in pending:
             slots = range(1, spec.replicas + 1) if is_sticky(spec.labels) else ()
-            self._problems += filter(None, (describe_wrong_home(view, spec, n) for n in slots))
+            self._problems += filter(
+                None, (describe_wrong_home(view, spec, slot) for slot in slots)
+            )
 
-    def _note(self, member: StackObject, now: ServiceSpec | None, spec: ServiceSpec) -> None:
-        if now is None or now.image != spec.image:
+    def _note_effects(
+        self, member: StackObject, current: ServiceSpec | None, spec: ServiceSpec
+    ) -> None:
+        if current is None or current.image != spec.image:
             self.images.append(spec.image)
-        if now is not None:
+        if current is not None:
             self.warnings += [
-                f"service {member.name}: {text}" for text in describe_openings(now, spec)
+                f"service {member.name}: {text}" for text in describe_openings(current, spec)
             ]
-            self.warnings += describe_lost_protection(now, spec)
+            self.warnings += describe_lost_protection(current, spec)
         self.warnings += describe_displaced_routes(self._view, spec)
         if _choose_working(self._view, member) is not member:
             self.warnings.append(f"service {member.name} never worked in this revision")
@@ -374,8 +399,8 @@ class RollbackDecision:
         else:
             if service is not None:
                 self._write.add(decide_service.remove(service.id)(view, now))
-            decide = decide_service.create(self._new_id(member), spec, auth)
-        self._write.add(self._pinned(decide(view, now), member, spec))
+            decide = decide_service.create(self._make_request_id(member), spec, auth)
+        self._write.add(self._pin_former_versions(decide(view, now), member, spec))
         restored = view.service_named(member.name)
         if restored and service is None and level_of(view.cluster) >= PROJECTS_LEVEL:
             # The revision's spec does not tell which of its settings were made by hand.
@@ -385,10 +410,10 @@ class RollbackDecision:
         if stays_stopped and (restored := view.service_named(member.name)):
             self._write.add([PutService(record=replace(restored, order=Order.STOP))])
 
-    def _pinned(
+    def _pin_former_versions(
         self, changes: Sequence[Change], member: StackObject, spec: ServiceSpec
     ) -> Iterator[Change]:
-        """With the former image, secrets and configs, where an update would take the newest."""
+        """Yield the changes with the former image, secrets and configs instead of the newest."""
         assert member.service is not None
         declined = tuple(dict.fromkeys(new.id for new in outdated(self._view, spec).values()))
         newest = [change for change in changes if isinstance(change, PutSpec)][-1]
@@ -403,7 +428,7 @@ class RollbackDecision:
                     stored.spec if spec.mode.kind.is_job else replace(spec, task_template=template)
                 )
                 exact = with_traefik(exact, self._view.cluster)
-                restored = _as_before(replace(stored, spec=exact), member.service)
+                restored = _restore_image_and_proof(replace(stored, spec=exact), member.service)
                 yield PutSpec(record=_without_canary(self._view, restored))
             elif isinstance(change, PutService):
                 yield PutService(record=replace(change.record, declined=declined))
@@ -442,7 +467,7 @@ class RollbackDecision:
 
 
 def _list_used_objects(view: View, names: Collection[str]) -> Iterator[Key]:
-    """The services with these names, and the networks, secrets and configs that they have now."""
+    """Yield the keys of the named services, and of the networks, secrets and configs they use."""
     yield from ((Kind.SERVICE, name) for name in names)
     for spec in map(view.spec, filter(None, map(view.service_named, names))):
         yield from ((Kind.NETWORK, name) for name in network_names(view, spec))
@@ -450,8 +475,8 @@ def _list_used_objects(view: View, names: Collection[str]) -> Iterator[Key]:
             yield reference.kind, reference.name
 
 
-def _as_before(stored: StoredSpec, former: StoredSpec) -> StoredSpec:
-    """A restored version with the image that it ran then, and the proof that it worked."""
+def _restore_image_and_proof(stored: StoredSpec, former: StoredSpec) -> StoredSpec:
+    """Give a restored version the image that it ran then, and the proof that it worked."""
     if former.digest or former.local_images:
         stored = with_image_of(former, stored)
     stored = replace(stored, has_answered=stored.has_answered or former.has_answered)
@@ -459,23 +484,24 @@ def _as_before(stored: StoredSpec, former: StoredSpec) -> StoredSpec:
 
 
 def _without_canary(view: View, stored: StoredSpec) -> StoredSpec:
-    """A rollback waits for no promotion.  A canary that runs already stays one."""
+    """Mark the restored version as promoted, because a rollback waits for no promotion.
+
+    A canary that is running already stays a canary.
+    """
     service = view.service(stored.service_id)
     if service is None or CANARY not in stored.spec.labels or level_of(view.cluster) < CANARY_LEVEL:
         return stored
-    return (
-        stored
-        if is_same_work(view.spec(service), stored.spec)
-        else replace(stored, is_promoted=True)
-    )
+    if is_same_work(view.spec(service), stored.spec):
+        return stored
+    return replace(stored, is_promoted=True)
 
 
 def _choose_working(view: View, member: StackObject) -> StackObject:
-    """A service's version in a revision; its last good one instead if that version never worked."""
+    """Return a service's version in a revision, or its last good one if that never worked."""
     service = view.service(member.object_id)
     if service is None or member.service is None or is_scheduled(member.service.spec.labels):
         return member
-    # The revision's copy may be older than the proof.
+    # The version may have proved to work after the revision copied it.
     stored = view.stored_spec(service.id, member.service.version) or member.service
     good = last_good(view, service)
     good = good and find_data_owner(view, service, good)

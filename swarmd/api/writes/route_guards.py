@@ -16,7 +16,10 @@ from swarmd.store.view import View
 
 
 def check_guards_take_effect(old: ServiceSpec | None, new: ServiceSpec) -> None:
-    """Raises InvalidArgumentError.  A slip that is stored already must not hold up other changes."""
+    """Raise InvalidArgumentError if the new spec has a guard that would have no effect.
+
+    A mistake that is stored already passes, so that it does not hold up other changes.
+    """
     problems = list(describe_ineffective_guards(new))
     known = set(describe_ineffective_guards(old)) if old and problems else set()
     for problem in problems:
@@ -27,9 +30,9 @@ def check_guards_take_effect(old: ServiceSpec | None, new: ServiceSpec) -> None:
 
 
 def check_traefik_guards(old: ServiceSpec | None, new: ServiceSpec) -> None:
-    """Raises InvalidArgumentError if a route would newly lack a guard of Traefik's labels.
+    """Raise InvalidArgumentError if a route would newly lack a guard that Traefik's labels set.
 
-    It is for what a client sends.  A rollback restores what was accepted once.
+    Only specs from clients are checked, because a rollback restores what was accepted once.
     """
     dropped = list_dropped_guards(new)
     known = set(list_dropped_guards(old)) if old and dropped else set()
@@ -39,7 +42,7 @@ def check_traefik_guards(old: ServiceSpec | None, new: ServiceSpec) -> None:
 
 
 def check_guards_are_kept(view: View, old: ServiceSpec, new: ServiceSpec) -> None:
-    """Raises InvalidArgumentError if a stack's files would remove a guard that they have not set."""
+    """Raise InvalidArgumentError if a stack's files would remove a guard that they have not set."""
     labels = list_lost_guards(old, new)
     middlewares = list_lost_middlewares(old, new)
     if not (labels or middlewares):

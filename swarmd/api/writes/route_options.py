@@ -9,12 +9,13 @@ from swarmd.model.features import ROUTE_OPTIONS_LEVEL
 from swarmd.model.routing import routes
 from swarmd.store.view import View
 
-#: Label → the label without which it does nothing.
+#: Maps a label to the label without which it has no effect.
 _NEEDS = {
     routes.FORWARD_AUTH_HEADERS: routes.FORWARD_AUTH,
     routes.PROXY_PROTOCOL: routes.TRUSTED_PROXIES,
 }
-#: An older node would close the route, or not understand its balancer.
+#: All nodes must know these labels. An older node would close the route, or not understand its
+#: balancer.
 _FOR_ALL_NODES = (
     routes.FORWARD_AUTH,
     routes.RATE,
@@ -26,7 +27,7 @@ _FOR_ALL_NODES = (
 
 
 def check_route_options(view: View, old: Mapping[str, str], new: Mapping[str, str]) -> None:
-    """Takes the labels of a service or of the swarm.  Raises SwarmError."""
+    """Raise SwarmError if the new labels of a service or the swarm set an unusable option."""
     for label, needed in _NEEDS.items():
         if settings.value(new, label) and not new.get(needed):
             raise InvalidArgumentError(f"label {label} needs {needed}: add it, or omit both")

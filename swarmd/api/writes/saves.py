@@ -34,7 +34,7 @@ from swarmd.volumes.slots import bound_slots, slot_volumes
 
 
 def advance_saves(view: View, now: Timestamp) -> list[Change]:
-    """The next step of each stack's save or undo."""
+    """Return the changes for the next step of each stack's save or undo."""
     write = Transaction(view, now)
     for stack in view.stacks():
         data = find_data(view, stack)
@@ -56,14 +56,19 @@ def advance_saves(view: View, now: Timestamp) -> list[Change]:
 
 
 def _is_kept(view: View, stack: str, save: Save, now: Timestamp) -> bool:
-    """Whoever removes a stack with its volumes wants no snapshot to stay."""
-    has_data = view.services_in(stack) or any(homes_of(view, h.service, h.slot) for h in save.homes)
+    """Return whether the save is recent, and its revision and its stack's data still exist.
+
+    A user who removes a stack with its volumes wants no snapshot to stay.
+    """
+    has_data = view.services_in(stack) or any(
+        homes_of(view, home.service, home.slot) for home in save.homes
+    )
     has_revision = any(kept.number == save.revision for kept in view.stacks()[stack].values())
     return bool(has_data) and has_revision and now - save.since < KEPT_DAYS * 24 * HOUR
 
 
 def _list_homes(view: View, stack: str) -> Iterator[tuple[Service, int, Node]]:
-    """The homes with volumes, but not those of slots that were scaled away."""
+    """Yield the stack's homes that have volumes, except for slots that were scaled away."""
     members = {service.id for service in list_members(view, stack)}
     for service, slot, node in bound_slots(view):
         is_used = service.id in members and slot <= max(view.spec(service).replicas, 1)
@@ -112,7 +117,10 @@ def _advance_save(
 
 
 def _add_save(data: StackData, new: Save) -> tuple[Save, ...]:
-    """The first save of the last day stays: attempts at a fix must not push out the good data."""
+    """Return the saves with the new one added, and the surplus dropped.
+
+    The first save of the last day stays, so that attempts at a fix do not push out the good data.
+    """
     saves = [*data.saves, new]
     while len(saves) > KEPT_SAVES:
         del saves[1 if new.since - saves[0].since < 24 * HOUR else 0]
@@ -122,7 +130,10 @@ def _add_save(data: StackData, new: Save) -> tuple[Save, ...]:
 def _choose_operation(
     view: View, save: Save, service: Service, slot: int, home: Node, now: Timestamp
 ) -> Operation | None:
-    """What saves a home, or must end first.  None if there is neither a pool nor a repository."""
+    """Return the operation that saves the home, or one that must end first.
+
+    Return None if there is neither a pool nor a repository.
+    """
 
     def find_or_queue(action: Action, mode: Mode | None) -> Operation:
         last = view.operations().get(operation_id(service.name, slot, action))

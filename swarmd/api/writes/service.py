@@ -1,7 +1,7 @@
-"""Writes of services, decided against the cluster's state: pure functions of a view and a time.
+"""Writes of services, decided against the cluster's state.  Pure.
 
-What can be told from the spec alone was checked before (`model.validation.validate`).  The allocation of
-addresses and ports, and the end of a removed service's tasks, are the leader's passes.
+`model.validation.validate` has already checked what can be told from the spec alone. The leader's
+passes later allocate addresses and ports, and end a removed service's tasks.
 
 Source: swarmkit manager/controlapi/service.go, moby daemon/cluster/services.go.
 """
@@ -88,19 +88,21 @@ FIRST_VERSION = Version(1)
 
 
 def service_id(request_id: RequestID) -> ServiceID:
-    """The id of the service that a request creates."""
+    """Return the id of the service that a request creates."""
     return ServiceID(id_from("service", request_id))
 
 
 def create(request_id: RequestID, spec: ServiceSpec, registry_auth: str) -> Decide:
-    """The write that creates a service.  An empty name is replaced by a generated one."""
+    """Return the write that creates a service.  An empty name is replaced by a generated one."""
 
     def decide(view: View, now: Timestamp) -> Sequence[Change]:
         if spec.mode.kind.is_job:
             check_level(view, JOBS_LEVEL, "jobs")
         _check_label_levels(view, spec)
-        named = msgspec.structs.replace(spec, name=spec.name or _free_name(view, request_id))
-        resolved = _resolved(view, named)
+        named = msgspec.structs.replace(
+            spec, name=spec.name or _generate_free_name(view, request_id)
+        )
+        resolved = _resolve_spec(view, named)
         check_guards_take_effect(None, resolved)
         identity = service_id(request_id)
         _check_ports(view, identity, (), resolved)
@@ -132,7 +134,7 @@ def update(
     auth_from: str,
     file_labels: Mapping[str, str] | None = None,
 ) -> Decide:
-    """The write that updates a service's spec; the current one becomes the previous spec.
+    """Return the write that updates a service's spec; the current one becomes the previous spec.
 
     Without new credentials, the service keeps its own or takes those of its previous spec.
     Credentials for one registry are never sent to another.  A deployment gives `file_labels`.
@@ -146,8 +148,8 @@ def update(
             raise UnsupportedError("renaming services is not supported")
         if old.mode.kind is not spec.mode.kind:
             raise UnsupportedError("service mode change is not allowed")
-        kept_auth, kept_registry = _kept_auth(view, service, auth_from)
-        resolved = _resolved(view, spec)
+        kept_auth, kept_registry = _find_kept_auth(view, service, auth_from)
+        resolved = _resolve_spec(view, spec)
         stays_autoscaled = policy_of(old) and policy_of(spec)
         if stays_autoscaled:  # clients send back the autoscaler's number
             resolved = msgspec.structs.replace(resolved, mode=old.mode)
@@ -169,19 +171,19 @@ def update(
         check_there(view, chosen.spec)
         stored = successor(view, service, chosen.spec)
         is_scaled = _is_only_scaled(old, chosen.spec)
-        # More replicas do not mend what has failed.  They get the last good version.
+        # Scaling up does not resume a failed update. The new replicas get the last good version.
         status = service.update_status
         stays_paused = (
             is_scaled and spec.replicas > old.replicas and status and status.state.is_paused
         )
-        kept = status.kept_pause(now) if status and is_scaled else None
-        if status and not kept and is_same_work(old, chosen.spec):
-            kept = status.begun_anew(now)
+        kept_status = status.kept_pause(now) if status and is_scaled else None
+        if status and not kept_status and is_same_work(old, chosen.spec):
+            kept_status = status.begun_anew(now)
         changed = msgspec.structs.replace(
             service,
             spec_version=stored.version,
             previous_spec_version=service.spec_version,
-            update_status=status if stays_paused else kept,
+            update_status=status if stays_paused else kept_status,
             registry_auth=registry_auth or kept_auth,
             registry="" if registry_auth else kept_registry,
             previous_registry=service.registry,
@@ -197,7 +199,7 @@ def update(
             file_settings = track_file_settings(view, service, spec, file_labels)
             changed = msgspec.structs.replace(changed, file_settings=file_settings)
         changed = with_other_logins(view, changed, changed.registry or registry_of(spec.image))
-        scaled = _good_scaled(view, service, chosen.spec) if is_scaled else ()
+        scaled = _scale_last_good(view, service, chosen.spec) if is_scaled else ()
         return [
             *scaled,
             PutSpec(record=stored),
@@ -209,7 +211,7 @@ def update(
 
 
 def _has_new_files(view: View, old: ServiceSpec, new: ServiceSpec) -> bool:
-    """Whether a client names newer revisions of secrets or configs than the service has."""
+    """Return whether a client names newer revisions of secrets or configs than the service has."""
     newer = {payload.id for payload in outdated(view, old).values()}
     return not newer.isdisjoint(payload_ids(new))
 
@@ -218,7 +220,7 @@ def _is_only_scaled(old: ServiceSpec, new: ServiceSpec) -> bool:
     return old.replicas != new.replicas and old.labels == new.labels and is_equivalent(old, new)
 
 
-def _good_scaled(view: View, service: Service, spec: ServiceSpec) -> list[Change]:
+def _scale_last_good(view: View, service: Service, spec: ServiceSpec) -> list[Change]:
     """Scale the last good version too: a rollback of the release must not take the scaling back."""
     good = last_good(view, service)
     if good is None or is_equivalent(good.spec, spec):
@@ -236,7 +238,7 @@ def _check_label_levels(view: View, spec: ServiceSpec) -> None:
         check_level(view, SCALING_LEVEL, "autoscaling")
         if policy.needs_vip_counts:
             check_level(view, VIP_COUNTS_LEVEL, "counting connections without a published port")
-            read_policy(_resolved(view, spec))  # a node-local network has no virtual address
+            read_policy(_resolve_spec(view, spec))  # a node-local network has no virtual address
     if spec.labels.get(PUBLISH_ON):
         check_port_addresses(view)
     service = view.service_named(spec.name)
@@ -249,14 +251,14 @@ def _check_label_levels(view: View, spec: ServiceSpec) -> None:
         check_nodes(view, CANARY_LEVEL, "canaries")  # each node shares out its own connections
     if spec.labels.get(PRUNE_IMAGES) == "off":
         check_level(view, DISK_LEVEL, f"the label {PRUNE_IMAGES}=off")
-    # These two may predate their meaning.
+    # A service may have had these two labels before they meant anything, so unchanged values pass.
     kept = {(label, stored.get(label)) for label in (PREFER, STRATEGY)}
     for setting in turned_on(dict(spec.labels.items() - kept)):
         check_level(view, setting.level, f"the label {setting.label}")
 
 
-def _kept_auth(view: View, service: Service, auth_from: str) -> tuple[str, str]:
-    """The credentials for a spec that comes without any, and the registry that they are for."""
+def _find_kept_auth(view: View, service: Service, auth_from: str) -> tuple[str, str]:
+    """Return the credentials for a spec that comes without any, and their registry."""
     if auth_from == "previous-spec":
         before = previous(view, service)
         if before is None:
@@ -268,7 +270,7 @@ def _kept_auth(view: View, service: Service, auth_from: str) -> tuple[str, str]:
 
 
 def roll_back(reference: str, version: int) -> Decide:
-    """The write that swaps a service's current and previous specs."""
+    """Return the write that swaps a service's current and previous specs."""
 
     def decide(view: View, now: Timestamp) -> Sequence[Change]:
         service = find_service(view, reference)
@@ -281,7 +283,7 @@ def roll_back(reference: str, version: int) -> Decide:
 
 
 def return_to_last_good(reference: str, version: int) -> Decide:
-    """The write that returns a service to its last good version."""
+    """Return the write that returns a service to its last good version."""
 
     def decide(view: View, now: Timestamp) -> Sequence[Change]:
         service = find_service(view, reference)
@@ -317,7 +319,7 @@ def remove(reference: str) -> Decide:
     return decide
 
 
-def _free_name(view: View, request_id: RequestID) -> str:
+def _generate_free_name(view: View, request_id: RequestID) -> str:
     attempt = 0
     while view.id_by_name("service", name := invented_name(request_id, attempt)) is not None:
         attempt += 1
@@ -337,8 +339,8 @@ def _check_mounts(view: View, spec: ServiceSpec) -> None:
             check_level(view, IMAGE_VOLUMES_LEVEL, "a volume for each replica at a shared home")
 
 
-def _resolved(view: View, spec: ServiceSpec) -> ServiceSpec:
-    """With ids of networks instead of their names.  Raises if the cluster cannot have it."""
+def _resolve_spec(view: View, spec: ServiceSpec) -> ServiceSpec:
+    """Return the spec with network ids in place of names.  Raises if the cluster cannot run it."""
     spec = with_traefik(spec, view.cluster)
     template = spec.task_template
     _check_placement_level(view, spec)
@@ -350,7 +352,7 @@ def _resolved(view: View, spec: ServiceSpec) -> ServiceSpec:
     _check_mounts(view, spec)
     if not (template.networks or is_in_mesh(spec)):
         return spec
-    networks = tuple(_network(view, config) for config in template.networks)
+    networks = tuple(_resolve_network(view, config) for config in template.networks)
     _check_encryption(view, networks)
     if any(config.target == "none" for config in networks):
         check_level(view, ISOLATION_LEVEL, "the network none")
@@ -406,13 +408,13 @@ def _check_relations(view: View, spec: ServiceSpec) -> None:
         raise InvalidArgumentError(problem)
 
 
-def _network(view: View, config: NetworkAttachmentConfig) -> NetworkAttachmentConfig:
+def _resolve_network(view: View, config: NetworkAttachmentConfig) -> NetworkAttachmentConfig:
     if config.target in SERVICE_NETWORKS:
         return config
     try:
         network = find_network(view, config.target)
     except NotFoundError as error:
-        # Docker's front end looks it up here, and gives what it hears no class.
+        # Docker's API looks the network up at this point, and returns the error unclassified.
         raise UnclassifiedError(str(error)) from error
     if network.is_ingress:
         name = network.spec.name
@@ -428,11 +430,17 @@ def _network(view: View, config: NetworkAttachmentConfig) -> NetworkAttachmentCo
 
 
 def _check_encryption(view: View, configs: Sequence[NetworkAttachmentConfig]) -> None:
-    networks = [find_network(view, c.target) for c in configs if c.is_encrypted or c.node_local]
+    networks = [
+        find_network(view, config.target)
+        for config in configs
+        if config.is_encrypted or config.node_local
+    ]
     encrypted = [
         network.spec.name for network in networks if network.spec.is_encrypted and network.more_vnis
     ]
-    if problem := clear_text_problem(encrypted, {n.spec.name: n.spec.driver for n in networks}):
+    if problem := clear_text_problem(
+        encrypted, {network.spec.name: network.spec.driver for network in networks}
+    ):
         raise InvalidArgumentError(problem)
 
 

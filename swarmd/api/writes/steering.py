@@ -36,7 +36,7 @@ def _pause(_view: View, service: Service, _now: Timestamp) -> list[Change]:
 
 def _resume(view: View, service: Service, now: Timestamp) -> list[Change]:
     status = service.update_status
-    if status and status.state.is_paused:  # it has failed, and is judged anew
+    if status and status.state.is_paused:  # the update has failed, and is judged anew
         is_back = status.state.is_rollback
         state = UpdateState.ROLLBACK_STARTED if is_back else UpdateState.UPDATING
         failure = status.failure if is_back else None
@@ -70,9 +70,9 @@ def _promote(view: View, service: Service, now: Timestamp) -> list[Change]:
 def promoted(
     view: View, service: Service, status: UpdateStatus | None, now: Timestamp, message: str
 ) -> list[Change]:
-    """The changes that promote a canary."""
+    """Return the changes that promote a canary."""
     spec = view.spec(service)
-    # Scaling and a new share have made further versions of the same tasks.
+    # Scaling or changing the canary's share makes further versions with the same tasks.
     same = [
         stored for stored in view.specs_of(service.id).values() if is_equivalent(stored.spec, spec)
     ]
@@ -96,17 +96,20 @@ def _abort(view: View, service: Service, now: Timestamp) -> list[Change]:
 def aborted(
     view: View, service: Service, status: UpdateStatus | None, now: Timestamp, message: str
 ) -> list[Change]:
-    """The changes that return to the last good version.  Raises PreconditionError."""
-    to = way_back(view, service)
-    if why := obstacle(view, service, to):
-        raise PreconditionError(f"service {service.name} cannot be rolled back: {why}")
-    assert to is not None
-    # As after a failure: a deployment that waits for this update fails with it.
-    versions, back = go_back(view, service, to, now, message=message, is_manual=False)
-    assert back.update_status is not None, "only a job has none"
+    """Return the changes that restore the last good version.  Raises PreconditionError."""
+    target = way_back(view, service)
+    if reason := obstacle(view, service, target):
+        raise PreconditionError(f"service {service.name} cannot be rolled back: {reason}")
+    assert target is not None
+    # An abort counts as a failure, so a deployment that waits for this update fails with it.
+    versions, rolled_back = go_back(view, service, target, now, message=message, is_manual=False)
+    assert rolled_back.update_status is not None, "only a job has none"
     failure = (status and status.failure) or ABORTED
     trial = status.trial if status else None
-    return [*versions, with_status(back, replace(back.update_status, failure=failure, trial=trial))]
+    return [
+        *versions,
+        with_status(rolled_back, replace(rolled_back.update_status, failure=failure, trial=trial)),
+    ]
 
 
 def _give_order(order: Order, view: View, service: Service, _now: Timestamp) -> list[Change]:
@@ -128,7 +131,7 @@ def _resume_status(status: UpdateStatus, message: str, now: Timestamp) -> Update
 
 
 def with_status(service: Service, status: UpdateStatus) -> Change:
-    """The change that gives a service this status."""
+    """Return the change that gives a service this status."""
     return PutService(record=replace(service, update_status=status))
 
 
@@ -144,7 +147,10 @@ VERBS: Mapping[str, Callable[[View, Service, Timestamp], list[Change]]] = {
 
 
 def steer(verb: str, reference: str, version: int | None = None) -> Decide:
-    """The write of one of the `VERBS`.  With a `version`, it is refused if the spec has changed since."""
+    """Return the write for one of the `VERBS`.
+
+    If `version` is given, the write is refused when the spec has changed since that version.
+    """
 
     def decide(view: View, now: Timestamp) -> Sequence[Change]:
         check_level(view, CANARY_LEVEL, f"`service {verb}`")

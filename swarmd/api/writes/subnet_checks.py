@@ -56,14 +56,15 @@ def check_ipv6_size(network: Network, default_length: int) -> None:
         if network.supernet
         else [subnet for subnet in subnets if ":" not in subnet]
     )
-    more = len(network.more_vnis)
-    lengths = (ipaddress.IPv4Network(subnet).prefixlen for subnet in ipv4[: 1 + more])
-    longest = 96 + min(lengths, default=default_length) - more.bit_length()
+    extra_segments = len(network.more_vnis)
+    lengths = (ipaddress.IPv4Network(subnet).prefixlen for subnet in ipv4[: 1 + extra_segments])
+    # An IPv6 address has 96 bits more than an IPv4 address. The segment's number needs some too.
+    max_prefix_length = 96 + min(lengths, default=default_length) - extra_segments.bit_length()
     for subnet in subnets:
-        if ":" in subnet and ipaddress.IPv6Network(subnet).prefixlen > longest:
+        if ":" in subnet and ipaddress.IPv6Network(subnet).prefixlen > max_prefix_length:
             raise InvalidArgumentError(
                 f"subnet {subnet} has fewer addresses than the network has for IPv4: give it a "
-                f"/{longest} or less"
+                f"/{max_prefix_length} or less"
             )
 
 
@@ -77,7 +78,7 @@ def check_range(network: Network) -> None:
 
 
 def warnings(spec: NetworkSpec) -> Iterator[str]:
-    """What may surprise the user who creates this network."""
+    """Yield warnings about what may surprise the user who creates this network."""
     ipv6 = [config for config in spec.ipam_configs if ":" in config.subnet]
     if ipv6[1:] or any(config.ip_range for config in ipv6):
         yield (

@@ -37,7 +37,7 @@ from swarmd.store.view import View
 from swarmd.volumes.repository import credentials_in
 from swarmd.wire.swarm import SpecChange
 
-_ROTATING = "another root certificate"
+_ROTATION_FEATURE = "another root certificate"
 
 
 def check_spec(spec: ClusterSpec) -> None:
@@ -57,7 +57,7 @@ def check_spec(spec: ClusterSpec) -> None:
         raft.election_tick,
         raft.heartbeat_tick,
     )
-    # Unsigned in Go, where its decoder refuses them.
+    # These fields are unsigned in Go, so Docker's decoder refuses negative values.
     if min(counts) < 0:
         raise BadRequestError("the settings of raft cannot be negative")
 
@@ -67,7 +67,7 @@ class Renewal(msgspec.Struct, frozen=True, kw_only=True):
 
     worker: str = ""
     manager: str = ""
-    #: used if the request turns autolock on or rotates the key
+    #: The key to use if the request turns autolock on or rotates the key.
     unlock_key: bytes
     rotates_unlock_key: bool = False
 
@@ -76,7 +76,7 @@ class Renewal(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def wish_of(change: SpecChange, cluster: Cluster) -> Wish:
-    """The change of the root certificate that a settings update requests."""
+    """Return the change of the root certificate that an update of the settings requests."""
     count = change.over(cluster.spec).ca_config.force_rotate
     return Wish(
         certificate=change.signing_certificate,
@@ -88,7 +88,7 @@ def wish_of(change: SpecChange, cluster: Cluster) -> Wish:
 def update(
     version: int, change: SpecChange, renewal: Renewal, wish: Wish, crypto: Crypto
 ) -> Decide:
-    """The write that updates the settings, and rotates secrets and the root if requested."""
+    """Return the write that updates the settings, and rotates secrets and the root if requested."""
 
     def decide(view: View, now: Timestamp) -> Sequence[Change]:
         cluster = view.cluster
@@ -130,14 +130,16 @@ def _check_api(view: View, changed: Cluster, crypto: Crypto) -> None:
     if api.secret:
         operators_certificate(crypto, api.secret)
     port = api.address[1]
-    if any(n.member and n.member.address.endswith(f":{port}") for n in view.nodes().values()):
+    if any(
+        node.member and node.member.address.endswith(f":{port}") for node in view.nodes().values()
+    ):
         raise InvalidArgumentError(f"nodes use port {port}: give the API another one, such as 2376")
 
 
 def _with_root(view: View, changed: Cluster, wish: Wish, crypto: Crypto, now: Timestamp) -> Cluster:
-    """The new record, with the beginning of a rotation if the change asks for another root."""
+    """Return the new record, with a rotation begun if the update asks for another root."""
     with_root = with_wish(changed, wish, crypto, now)
     if with_root is not changed or changed.spec.ca_config.external_cas:
-        check_level(view, ROTATION_LEVEL, _ROTATING)
-        check_nodes(view, ROTATION_LEVEL, _ROTATING)
+        check_level(view, ROTATION_LEVEL, _ROTATION_FEATURE)
+        check_nodes(view, ROTATION_LEVEL, _ROTATION_FEATURE)
     return with_root

@@ -5,7 +5,8 @@ from swarmd.model.settings import API_CERTIFICATE, API_LISTEN, BACKUP_SECRET, BA
 from swarmd.stacks.branches import list_followed
 from swarmd.store.view import View
 
-#: The setting that names a secret → the one that puts it to use, and what the secret does then.
+#: Maps each setting that names a secret to the setting that puts the secret to use, and to a phrase
+#: that says what the secret is for.
 _USES = {
     BACKUP_SECRET: (BACKUP_TO, "opens the swarm's backups"),
     API_CERTIFICATE: (API_LISTEN, "has the API's certificate"),
@@ -16,13 +17,13 @@ _USES = {
 
 
 def is_named(view: View, secret: str) -> bool:
-    """Whether a setting names it, in use or not."""
+    """Return whether a setting names the secret, even if that setting is not in use."""
     labels = view.cluster.spec.labels if view.cluster else {}
     return any(labels.get(label) == secret for label in _USES)
 
 
 def why_needed(view: View, secret: str) -> str:
-    """Why it cannot be removed; empty if no setting has it in use."""
+    """Return why the secret cannot be removed, or an empty string if no setting uses it."""
     labels = view.cluster.spec.labels if view.cluster else {}
     for label, (switch, use) in _USES.items():
         if labels.get(switch) and labels.get(label) == secret:

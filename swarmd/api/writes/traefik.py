@@ -14,7 +14,10 @@ from swarmd.store.view import View
 
 
 def with_services(view: View, put: PutCluster, now: Timestamp) -> Sequence[Change]:
-    """The change of the swarm, and the updates that it needs.  One that is refused refuses all."""
+    """Return the swarm's change together with the updates of services that it needs.
+
+    If one update is refused, the whole write is refused.
+    """
     changes: list[Change] = [put]
     if reads_traefik(put.record) == reads_traefik(view.cluster):
         return changes

@@ -29,7 +29,7 @@ class Transaction:
 
 
 def releasing_ports(view: View, changes: Sequence[Change]) -> Iterator[Change]:
-    """The changes of a write, in which a service gives up the ports that its new spec lacks.
+    """Yield the changes of a write, with each service giving up the ports that its spec lacks.
 
     Otherwise the leader releases them in its next round, too late for the following write.
     """
@@ -43,7 +43,9 @@ def releasing_ports(view: View, changes: Sequence[Change]) -> Iterator[Change]:
             service = change.record
             wanted = allocate_ports(view, service, specs[service.id])
             kept = {(port.protocol, port.published_port) for port in wanted}
-            ports = tuple(p for p in service.ports if (p.protocol, p.published_port) in kept)
+            ports = tuple(
+                port for port in service.ports if (port.protocol, port.published_port) in kept
+            )
             yield PutService(record=replace(service, ports=ports))
         else:
             yield change

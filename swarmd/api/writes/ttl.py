@@ -1,7 +1,8 @@
 """Decides which stack may get a TTL, and counts it down.  Pure.
 
-Cluster time can jump when all managers start with a wrong clock.  So the record has no deadline,
-but the time that remains, and a gap between two counts is not subtracted.
+Cluster time can jump when all managers start with a wrong clock. The record therefore stores the
+remaining time instead of a deadline, and an unusually long gap between two counts is not
+subtracted.
 """
 
 from collections.abc import Iterator, Sequence
@@ -37,7 +38,7 @@ from swarmd.store.entry import Change, PutExpiry, level_of
 from swarmd.store.view import View
 
 _MAX_TTL_DAYS = 3650
-#: Each write of a spec is compared with all of them.
+#: The number is limited because each write of a spec is compared with all expiries.
 _MAX_EXPIRIES = 1000
 _MIN_COUNT_INTERVAL = 30 * SECOND
 _MAX_COUNT_INTERVAL = 600 * SECOND
@@ -98,7 +99,7 @@ def _check_new(view: View, stack: str, inventory: Inventory) -> None:
 
 
 def _find_traces(view: View, stack: str, inventory: Inventory) -> Iterator[str]:
-    """Yield what shows that the stack exists, or has left data."""
+    """Yield descriptions of the objects that show that the stack exists, or has left data."""
     yield from (" ".join(key) for key, member in everything(view) if member.stack == stack)
     if any(branch.stack == stack for _, branch in list_followed(view.cluster)):
         yield "a stack that follows a branch"
@@ -125,7 +126,10 @@ def list_data_nodes(view: View, stack: str, inventory: Inventory) -> Iterator[No
 
 
 def count_down(stack: str, view: View, now: Timestamp) -> Sequence[Change]:
-    """Return the count that is due, if any.  The last one removes the stack's services."""
+    """Subtract the elapsed time from the TTL if a count is due.
+
+    The count that reaches zero also removes the stack's services.
+    """
     expiry = view.expiries().get(stack)
     if expiry is None:
         return []

@@ -1,9 +1,11 @@
-"""A rollback with data.  Pure.
+"""Rolls a stack back together with its data, which is called an undo.  Pure.
 
-One write stops the stack, gives it the former specs, and queues a restore of each home.  The leader
-starts it when all are done.  No home switches until all can, so after a failure the leader usually
-just returns to the later specs.  What the restores set aside is the save of the later revision, so
-an undo is undone by another.
+One write stops the stack, gives it the former specs, and queues a restore of each home. The leader
+starts the stack when all restores are done. No home switches to the restored data until all homes
+can, so after a failure the leader usually just returns to the later specs.
+
+The data that the restores set aside becomes the save of the later revision, so one undo can be
+reverted by another.
 """
 
 import contextlib
@@ -56,7 +58,7 @@ from swarmd.wire.times import rfc3339
 
 
 def find_save(view: View, stack: str, revision: int = 0) -> Save:
-    """The save of a revision; by default the last one.  Raises SwarmError."""
+    """Return the save of a revision, by default the last one.  Raises SwarmError."""
     data = find_data(view, stack)
     if data.undo and data.undo.state is UndoState.RESTORING:
         raise ConflictError(describe_hold(stack, data.undo))
@@ -82,18 +84,18 @@ def find_save(view: View, stack: str, revision: int = 0) -> Save:
 
 
 def _offer_revisions(stack: str, numbers: Sequence[int]) -> str:
-    """A sentence to append, which names the revisions whose data can come back instead."""
+    """Return a sentence to append, which names the revisions whose data can come back instead."""
     if not numbers:
         return ""
     if len(numbers) == 1:
-        return f". That of revision {numbers[0]} can come back: run {_command(stack, numbers[0])}"
+        return f". That of revision {numbers[0]} can come back: run {_format_undo_command(stack, numbers[0])}"
     return (
         f". That of revisions {', '.join(map(str, numbers))} can come back: name one, as in "
-        f"{_command(stack, numbers[-1])}"
+        f"{_format_undo_command(stack, numbers[-1])}"
     )
 
 
-def _command(stack: str, revision: int) -> str:
+def _format_undo_command(stack: str, revision: int) -> str:
     return f"`swarmd stack rollback --with-data {stack} {revision}`"
 
 
@@ -109,15 +111,15 @@ def _has_unsaved_release(view: View, stack: str, last: Save) -> bool:
 class UndoDecision(RollbackDecision):
     """The write that begins a rollback with data."""
 
-    #: the changes without the stop and the restores
+    #: The changes of the rollback itself, without the stop and the restores.
     lasting: Sequence[Change] = ()
-    #: each home as the API describes it
+    #: The restored homes, as the API describes them.
     restored: Sequence[dict[str, object]] = ()
-    #: other revisions that the user may mean; unlike the warnings, no revision keeps them
+    #: Hints at other revisions that the user may mean. Unlike warnings, they are not stored.
     hints: Sequence[str] = ()
 
     def decide(self) -> Sequence[Change]:
-        """The changes.  Raises SwarmError."""
+        """Return the changes that begin the undo.  Raises SwarmError."""
         view = self._view
         stack = self._target.stack
         save = find_save(view, stack, self._target.number)
@@ -126,7 +128,9 @@ class UndoDecision(RollbackDecision):
                 raise ConflictError(f"the one-off command {spec.name} still runs: let it end")
         self.lasting = tuple(super().decide())
         members = list_members(view, stack)
-        self._write.add([PutService(record=replace(s, order=Order.STOP)) for s in members])
+        self._write.add(
+            [PutService(record=replace(service, order=Order.STOP)) for service in members]
+        )
         for home in (home for home in save.homes if view.service_named(home.service)):
             self._restore(home)
         if not self.restored:
@@ -139,10 +143,10 @@ class UndoDecision(RollbackDecision):
         return self._write.changes
 
     def _warn_of_migration(self, risk: str) -> None:
-        """The data goes back too."""
+        """Do not warn, because the data is rolled back too."""
 
     def _restore(self, home: SavedHome) -> None:
-        """Queue the home's restore, and describe that."""
+        """Queue the home's restore, and add its description to `restored`."""
         view = self._view
         run = id_from(self._request_id, home.service, home.slot)
         restore = queued(view, Action.RESTORE, home.service, home.slot, run, self._write.now)
@@ -172,7 +176,7 @@ class UndoDecision(RollbackDecision):
             "Slot": home.subject,
             "Time": rfc3339(choice.at),
             "Source": choice.kind.value,
-            "Services": self._list_losers(home),
+            "Services": self._list_affected_services(home),
         }
         self.restored = [*self.restored, shown]
 
@@ -188,19 +192,19 @@ class UndoDecision(RollbackDecision):
             text += f". For backups, see `swarmd volume backups {home.subject}`"
         return text
 
-    def _list_losers(self, home: SavedHome) -> list[str]:
-        """The services that write to the restored volumes, also those that the rollback removes."""
+    def _list_affected_services(self, home: SavedHome) -> list[str]:
+        """List the services that write to the restored volumes, even if the rollback removes them."""
         before = self._before
         after = self._view
         owner, slot = find_slot(after, home.subject)
         members = sharers(after, owner, slot)
         if members == [owner] and (slot > 1 or after.spec(owner).replicas > 1):
             return [home.subject]
-        restored = {name for member in members for name in _list_written(after, member)}
-        names = {member.name for member in members if _list_written(after, member)}
+        restored = {name for member in members for name in _list_written_volumes(after, member)}
+        names = {member.name for member in members if _list_written_volumes(after, member)}
         if present := before.service_named(home.service):
             for member in sharers(before, present, slot):
-                if restored & _list_written(before, member):
+                if restored & _list_written_volumes(before, member):
                     names.add(member.name)
         return sorted(names) or [home.service]
 
@@ -213,9 +217,9 @@ class UndoDecision(RollbackDecision):
         if undo and is_repeated and undo.former in numbers:
             yield (
                 f"the stack has gone back to revision {save.revision} before. To undo that instead, "
-                f"run {_command(stack, undo.former)}"
+                f"run {_format_undo_command(stack, undo.former)}"
             )
-        earlier = [s.revision for s in data.saves if s.revision < save.revision]
+        earlier = [other.revision for other in data.saves if other.revision < save.revision]
         earlier = [number for number in earlier if number in numbers]
         if earlier and save in data.saves:
             yield (
@@ -243,8 +247,9 @@ class UndoDecision(RollbackDecision):
         view = self._view
         stack = self._target.stack
         members = list_members(view, stack)
-        saved = {(h.service, h.slot) for h in save.homes}
-        # An undo has set all homes aside while the stack was stopped.
+        saved = {(home.service, home.slot) for home in save.homes}
+        # A save without a release comes from an undo, which set all homes aside while the stack was
+        # stopped.
         if self.restored[1:] and save.release:
             yield "the homes were not saved at one instant, so their data may not agree"
         for service, slot, _ in bound_slots(view):
@@ -258,7 +263,10 @@ class UndoDecision(RollbackDecision):
 
 
 def _find_refusal(view: View, restore: Operation) -> str:
-    """Why a restore from a node's own copy could not begin; empty if it could, or has no copy."""
+    """Return why a restore from a node's own copy could not begin.
+
+    Return an empty string if it could begin, or if there is no such copy.
+    """
     try:
         if restore.stays_on_node:
             planned(view, restore)
@@ -267,16 +275,22 @@ def _find_refusal(view: View, restore: Operation) -> str:
     return ""
 
 
-def _list_written(view: View, service: Service) -> set[str]:
-    """The volumes that the service writes to, and that a restore replaces."""
+def _list_written_volumes(view: View, service: Service) -> set[str]:
+    """Return the volumes that the service writes to, and that a restore replaces."""
     spec = view.spec(service)
     volumes = () if is_one_off(spec.labels) else volumes_of(spec)
-    return {v.name for v in volumes if v.keeps_data and v.is_local and not v.device}
+    return {
+        volume.name
+        for volume in volumes
+        if volume.keeps_data and volume.is_local and not volume.device
+    }
 
 
 def _list_live_tasks(view: View, stack: str) -> Iterator[Task]:
-    """Those that may have a process, also of services that were removed."""
-    removed = (i for i in view.services_with_tasks() if view.service(i) is None)
+    """Yield the stack's tasks that may have a process, including those of removed services."""
+    removed = (
+        service_id for service_id in view.services_with_tasks() if view.service(service_id) is None
+    )
     for service_id in (*removed, *(service.id for service in view.services_in(stack))):
         for task in view.tasks_of(service_id).values():
             if may_run(view, task) and view.spec_of(task).labels.get(NAMESPACE_LABEL) == stack:
@@ -307,7 +321,10 @@ def advance_undo(view: View, stack: str, undo: Undo, now: Timestamp) -> Sequence
 
 
 def _sort_saves(view: View, data: StackData, undo: Undo, now: Timestamp) -> StackData:
-    """The record after an undo.  Its default is then the last release up to that revision."""
+    """Return the stack's record with its saves sorted into those before and after the undo.
+
+    The default for the next undo is then the last release up to the restored revision.
+    """
     saves = data.complete
     if undo.set_aside:
         saves.append(Save(revision=undo.former, since=now, homes=undo.set_aside))
@@ -320,7 +337,10 @@ def _sort_saves(view: View, data: StackData, undo: Undo, now: Timestamp) -> Stac
 
 
 def _forget_lost_copies(view: View, data: StackData, undo: Undo) -> StackData:
-    """Then the next attempt takes a backup, or is refused before it stops anything."""
+    """Forget the copies that a restore has found damaged.
+
+    The next attempt then takes a backup, or is refused before it stops anything.
+    """
     for restore in filter(None, map(view.operations().get, undo.restores)):
         if restore.has_found_damage:
             names = list(restore.old_copies.values()) or [restore.snapshot]
@@ -352,7 +372,7 @@ def _note_restores(view: View, undo: Undo) -> Undo:
 
 
 def _find_old_copies(restore: Operation) -> dict[str, str]:
-    """Each volume of a finished restore → the one on the former home that has its former files."""
+    """Map each restored volume to the volume on the former home that holds its former files."""
     if restore.source != restore.node_id:
         return {volume.name: volume.name for volume in restore.volumes}
     return {KEPT_SUFFIX.sub("", name): name for name in restore.kept}
@@ -361,7 +381,10 @@ def _find_old_copies(restore: Operation) -> dict[str, str]:
 def _note_set_aside(
     view: View, undo: Undo, restore: Operation, old_copies: Mapping[str, str]
 ) -> Undo:
-    """The first attempt counts: a repetition only sets aside what that has restored."""
+    """Record the data that a restore has set aside.
+
+    Only the first attempt counts, because a repetition sets aside what the first has restored.
+    """
     is_known = any(home.subject == restore.subject for home in undo.set_aside)
     if is_known or not restore.source or level_of(view.cluster) < REDO_LEVEL:
         return undo
@@ -383,7 +406,7 @@ def _describe_kept(view: View, restore: Operation) -> Iterator[str]:
 
 
 def _forget_later_versions(view: View, stack: str, now: Timestamp) -> Iterator[Change]:
-    """Leave no restart, failure action or interrupted run a way to the later images."""
+    """Keep restarts, failure actions and interrupted runs from returning to the later images."""
     for service in list_members(view, stack):
         yield PutSpec(record=replace(view.current(service), proven_at=now))
         job = service.job and replace(service.job, spec_version=None)
@@ -412,13 +435,13 @@ def _roll_forward(write: Transaction, stack: str, undo: Undo) -> bool:
 def _advise_redo(view: View, stack: str, undo: Undo) -> Iterator[str]:
     if undo.former in list_restorable(view, stack):
         yield (
-            f"To undo this, run {_command(stack, undo.former)}. That needs these old copies, and "
+            f"To undo this, run {_format_undo_command(stack, undo.former)}. That needs these old copies, and "
             f"works for up to {KEPT_DAYS} days."
         )
 
 
 def show_undo(view: View, stack: str) -> dict[str, object]:
-    """The stack's last undo as a part of the API's answer, if it had one."""
+    """Return the API's field for the stack's last undo, if it had one."""
     if (undo := find_data(view, stack).undo) is None:
         return {}
     restores = filter(None, map(view.operations().get, undo.restores))

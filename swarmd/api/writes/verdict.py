@@ -34,7 +34,7 @@ from swarmd.store.view import View
 
 
 def is_on_trial(view: View, service: Service) -> bool:
-    """Whether its canaries run, are to get a verdict, and nobody has paused them."""
+    """Return whether the service's canaries run, await a verdict, and are not paused."""
     status = service.update_status
     if status is None or status.awaits not in (Awaited.VERDICT, Awaited.PROMOTION):
         return False
@@ -50,7 +50,10 @@ def weigh(
     *,
     may_be_login: bool = False,
 ) -> Sequence[Change]:
-    """What follows from the figures that tasks have added, by their addresses."""
+    """Add new figures to the canary's trial, and return the changes that its verdict needs.
+
+    `grown` maps each task's address to the figures that were added since the last call.
+    """
     status = service.update_status
     if status is None or not is_on_trial(view, service):
         return ()
@@ -59,14 +62,16 @@ def weigh(
     tasks = [task for task in view.tasks_of(service.id).values() if task.is_wanted]
     canaries = [task for task in tasks if clean.is_clean(task)]
     before = status.trial or Trial(began_at=now)
-    new = _added(before.new, canaries, grown)
-    old = _added(before.old, [task for task in tasks if task.spec_version not in shares], grown)
+    new = _add_figures(before.new, canaries, grown)
+    old = _add_figures(
+        before.old, [task for task in tasks if task.spec_version not in shares], grown
+    )
     if level_of(view.cluster) < ANSWER_CHECK_LEVEL:
         new = replace(new, client_errors=0)
         old = replace(old, client_errors=0)
     is_idle = before.is_overdue and new.requests == before.new.requests
     if is_idle and before.old.requests >= max(FEW_REQUESTS, new.requests):
-        # A canary that nobody asks may wait for days, and must not cause writes meanwhile.
+        # A canary without requests may wait for days, and must not cause writes meanwhile.
         old = before.old
     period = value(view.spec(service).labels, CANARY_VERDICT)
     is_due = now >= before.began_at + period
@@ -88,7 +93,7 @@ def weigh(
     return [with_status(service, status)] if status != service.update_status else ()
 
 
-def _added(figures: Figures, tasks: Sequence[Task], grown: Mapping[str, Figures]) -> Figures:
+def _add_figures(figures: Figures, tasks: Sequence[Task], grown: Mapping[str, Figures]) -> Figures:
     addresses = (
         address for task in tasks for part in task.attachments for address in part.addresses
     )
@@ -119,7 +124,7 @@ def record_check(
 def _take_back(
     view: View, service: Service, status: UpdateStatus, failure: Failure, now: Timestamp
 ) -> Sequence[Change]:
-    """If the service cannot go back, its update is paused, which stops the canaries too."""
+    """Roll the update back.  If that is refused, pause it, which stops the canaries too."""
     ruling = judge_rollback(view, service, is_guarded=failure.has_bad_answers)
     if ruling.objection:
         return [_pause(service, status, ruling.annotate(failure))]
