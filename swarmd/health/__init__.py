@@ -1,5 +1,11 @@
 """The one list of what is wrong now, for `status`, the console, `/metrics` and notifications.
 
+The invariant is that all of these show the same problems, with the same causes and advice. The
+finders are pure functions of the store's records and of the facts that `survey` gathers, and `find`
+combines their results into one list. A problem keeps its key while it lasts, and names the problem
+that it follows from. A finder that cannot tell yet yields `Undecided`, so that missing facts are
+not taken for a recovery.
+
 problem      what a problem is
 find         the whole list, and which problem follows from which
 hosts        nodes, managers and disks

@@ -1,6 +1,6 @@
-"""Services that mount Docker's socket, and do not find the swarm there.  Pure.
+"""Finds services that mount Docker's socket, but do not see the swarm on it.  Pure.
 
-Such a tool runs and looks healthy, so nothing else would tell.
+Such a service runs and looks healthy, so nothing else would reveal the mistake.
 """
 
 from collections.abc import Iterator, Sequence
@@ -31,7 +31,7 @@ _OPT_OUT = f"If the engine is all that it needs, give it the container label {LA
 def find_socket_problems(
     view: View, service: Service, reported: Sequence[Reported]
 ) -> Iterator[Problem]:
-    """At most one warning for the service."""
+    """Yield at most one warning for the service."""
     spec = view.spec(service)
     if not mounts_docker_socket(spec):
         return
@@ -50,14 +50,17 @@ def find_socket_problems(
 
 
 def _list_nodes(view: View, service: Service) -> list[Node]:
-    """The nodes on which its tasks run, or on which a job has run."""
+    """Return the nodes on which the service's tasks run, or on which a job has run."""
     tasks = view.tasks_of(service.id).values()
     node_ids = {task.node_id for task in tasks if task.is_active or service.job}
     return list(filter(None, map(view.node, node_ids)))
 
 
 def _describe_engine_socket(view: View, service: Service) -> Problem:
-    """The advice must not hand the swarm to the image of a caller who was not granted it."""
+    """Describe a service that has the engine's socket instead of the swarm's.
+
+    The advice must not give control of the swarm to the image of a caller who lacks the grant.
+    """
     cause = "it has the engine's socket, which shows only the containers of its node"
     if list_limited_deployers(view, view.spec(service)):
         cause += (
@@ -92,7 +95,10 @@ def _find_lost_sockets(
 
 
 def _make_problem(service: Service, cause: str, command: str) -> Problem:
-    """No receiver is told: nothing has changed, and the service may need no more than it has."""
+    """Build a problem that notifies no receiver.
+
+    Nothing has changed, and the engine's socket may be all that the service needs.
+    """
     return Problem(
         key=f"socket/{service.id}",
         topic=Topic.SOCKET,

@@ -1,4 +1,4 @@
-"""Images that no registry has, and that the death of one node would take along.  Pure."""
+"""Finds images that are in no registry and would be lost with a single node.  Pure."""
 
 from collections.abc import Iterator
 
@@ -16,7 +16,7 @@ from swarmd.volumes.lookups import name_of
 
 
 def find_single_images(view: View, service: Service, now: Timestamp) -> Iterator[Problem]:
-    """Yield at most one problem.  A node that has just come has a minute to get its copy."""
+    """Yield at most one problem.  A node that has just come up has a minute to get its copy."""
     spec = view.spec(service)
     if spec.mode.kind.is_job and SCHEDULE not in spec.labels:
         return  # it runs again only for a user, who would see it fail

@@ -37,11 +37,12 @@ from swarmd.routes.ejection import Ejection
 from swarmd.routes.outages import Outage
 from swarmd.store.view import View
 
-#: Receivers hear of an outage that has lasted this long, so within a minute of its first error.
+#: Receivers are notified of an outage that has lasted this long. That is within a minute of its
+#: first error.
 _NOTIFY_AFTER = 44 * SECOND
-#: Errors are read this long after a task has ended them, at most.
+#: The longest delay between an error and the moment at which it is read.
 _READING_DELAY = 6 * SECOND
-#: From then on a problem says how long ago its last failure was.
+#: After this long without a failure, a problem says how long ago the last one was.
 _NOTABLE_PAUSE = 10 * SECOND
 _CAUSES = {
     Ending.ANSWERED: "the status is {status} from {tasks}",
@@ -72,7 +73,10 @@ _StackNetwork = tuple[str, str]
 def find_failed_answers(
     view: View, facts: Facts, others: Sequence[Finding], now: Timestamp
 ) -> Iterator[Finding]:
-    """`others` are the findings from the records, which may explain an outage."""
+    """Yield the findings about failing routes and ejected tasks.
+
+    `others` are the findings from the store's records, which may explain an outage.
+    """
     for service_id, ejections in facts.ejections.items():
         if service := view.service(service_id):
             yield _describe_ejections(view, service, ejections, now)
@@ -87,7 +91,7 @@ def find_failed_answers(
                 view, service, _describe_outage(view, service, address, outage, now)
             )
             backends = _find_backends(view, service, servers)
-            finding = _relate(view, problem, outage, backends, findings)
+            finding = _relate_to_backends(view, problem, outage, backends, findings)
             if isinstance(finding, Problem):
                 yield from _relate_to_release(view, service, finding, outage, findings)
             else:
@@ -111,7 +115,7 @@ def _index_servers(view: View) -> Mapping[_StackNetwork, Sequence[Service]]:
 def _find_backends(
     view: View, service: Service, servers: Mapping[_StackNetwork, Sequence[Service]]
 ) -> list[Service]:
-    """The service, and the servers of its stack that it can reach, also through one another."""
+    """Return the service, and the servers of its stack that it reaches, directly or not."""
     found = {service.id: service}
     visited = set[_StackNetwork]()
     pending = _list_networks(view, service)
@@ -166,20 +170,23 @@ def _describe_outage(
 
 
 def _are_canaries(view: View, service: Service, tasks: Sequence[Task]) -> bool:
-    """Whether an abort would remove them all."""
+    """Return whether all the tasks are canaries, which an abort would remove."""
     if not tasks or canary_share(view, service) is None:
         return False
     return {task.spec_version for task in tasks} <= canary_shares(view, service).keys()
 
 
-def _relate(
+def _relate_to_backends(
     view: View,
     problem: Problem,
     outage: Outage,
     backends: Sequence[Service],
     findings: Mapping[str, Finding],
 ) -> Finding:
-    """Any of `backends` may be what the route needs, such as its database."""
+    """Link an outage to the problem that causes it, and decide when receivers hear of it.
+
+    The route may depend on any of `backends`, such as its database.
+    """
     returned_at = 0
     is_planned = False
     follows = problem.follows
@@ -190,7 +197,8 @@ def _relate(
         if ready and not isinstance(finding, Problem):
             returned_at = max(returned_at, min(ready))
         elif finding and not ready:
-            # An older trouble explains nothing, and its receivers would get no new message.
+            # An older problem does not explain the outage, and its receivers would get no new
+            # message.
             changed = [task for task in tasks if abs(task.observed_at - outage.since) < MINUTE]
             is_planned = is_planned or (bool(changed) and _is_planned(finding, changed))
             is_new = isinstance(finding, Problem) and abs(finding.since - outage.since) < MINUTE
@@ -205,7 +213,10 @@ def _relate(
 def _relate_to_release(
     view: View, service: Service, problem: Problem, outage: Outage, findings: Mapping[str, Finding]
 ) -> Sequence[Finding]:
-    """A bad release is one incident, from the first doubt until its last task is replaced."""
+    """Link an outage to the update that may have caused it.
+
+    A bad release is one incident, from the first doubt until its last task is replaced.
+    """
     status = service.update_status
     key = update_key(service.id)
     if status is None or isinstance(findings.get(problem.follows), Problem):
@@ -243,7 +254,7 @@ def _has_failed_release(view: View, service: Service, outage: Outage) -> bool:
 
 
 def _is_planned(finding: Finding, tasks: Sequence[Task]) -> bool:
-    """Whether a service lacks its tasks for an update, a move, a drain or `node vacate`."""
+    """Return whether a service lacks its tasks for an update, a move, a drain or `node vacate`."""
     if isinstance(finding, Undecided) or (finding.grace or 0) >= SLOW:
         return True
     return any(task.status.err == VACATED for task in tasks)
@@ -252,10 +263,11 @@ def _is_planned(finding: Finding, tasks: Sequence[Task]) -> bool:
 def _describe_ejections(
     view: View, service: Service, ejections: Mapping[str, Ejection], now: Timestamp
 ) -> Finding:
-    """Receivers hear only of a task that has failed again after its return."""
+    """Describe ejected tasks.  Receivers are notified only if one fails again after its return."""
     key = f"ejected/{service.id}"
     task_ids = [task_id for task_id, ejection in ejections.items() if ejection.ends_at > now]
-    # A new trial is no all-clear, least of all for clients that reach the task past the proxies.
+    # A task that is tried again has not recovered yet, least of all for clients that bypass the
+    # proxies.
     on_trial = [task_id for task_id, ejection in ejections.items() if not ejection.has_recovered]
     if not (tasks := _list_tasks(view, service, task_ids or on_trial)):
         return Undecided(key)
@@ -277,5 +289,8 @@ def _describe_ejections(
 
 
 def _list_tasks(view: View, service: Service, task_ids: Sequence[str]) -> list[Task]:
-    """A node must not get another service's task named, nor its log sent to a receiver."""
+    """Return those of the reported tasks that belong to the service.
+
+    A node must not be able to have another service's task named, or its log sent to a receiver.
+    """
     return [task for task in map(view.task, task_ids) if task and task.service_id == service.id]

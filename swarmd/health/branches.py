@@ -44,7 +44,7 @@ def find_branch_problems(view: View, now: Timestamp) -> Iterator[Problem]:
 
 
 def _describe_warnings(view: View, template: Problem, now: Timestamp) -> Iterator[Problem]:
-    """Nobody has watched the last commit deploy, so its new warnings are a problem for a day."""
+    """Report the last commit's new warnings for a day, because nobody has watched it deploy."""
     stack = template.stack
     deployments = list_deployments(view, template.stack)
     if len(deployments) < 2:  # the command that starts following has printed them
@@ -69,7 +69,7 @@ def _describe_warnings(view: View, template: Problem, now: Timestamp) -> Iterato
 def _describe_failure(
     view: View, template: Problem, commit: Commit, now: Timestamp
 ) -> Iterator[Problem]:
-    """A commit that has made a revision is one incident with that revision's failure."""
+    """Report a failed commit.  If it has made a revision, both failures are one incident."""
     stack = template.stack
     name = describe_commit(commit.id)
     known = next(of_stack(view, stack, now), None) if commit.revision else None

@@ -9,7 +9,8 @@ from swarmd.store.clock import find_median_offset
 from swarmd.store.find import managers_of
 from swarmd.store.view import View
 
-#: Schedules count in minutes.  An incident ends at half of it.
+#: The largest tolerated offset, because schedules count in minutes. An incident ends when the
+#: offset is at most half of this.
 _MAX_OFFSET = MINUTE
 #: After a boot, a time server may need a moment.
 _GRACE = 2 * MINUTE
@@ -17,12 +18,12 @@ _SWARM_KEY = "swarm-time"
 
 
 def clock_key(node_id: str) -> str:
-    """The key of a node's wrong clock."""
+    """Return the key of the problem that a node's clock is wrong."""
     return f"clock/{node_id}"
 
 
 def find_wrong_clocks(view: View, facts: Facts) -> Iterator[Finding]:
-    """Only managers have a say in whether the swarm's time is right."""
+    """Yield findings about the swarm's time, which only managers judge, and each node's clock."""
     offsets = {node_id: report.clock_offset for node_id, report in facts.reports.items()}
     managers = [manager.node_id for manager in managers_of(view)]
     votes = [offsets[node_id] for node_id in managers if node_id in offsets]
@@ -31,7 +32,7 @@ def find_wrong_clocks(view: View, facts: Facts) -> Iterator[Finding]:
         yield Problem(
             key=_SWARM_KEY,
             topic=Topic.CLOCK,
-            title=f"the swarm's time is {_describe(-median)} the managers' clocks",
+            title=f"the swarm's time is {_describe_offset(-median)} the managers' clocks",
             cause="schedules, tokens and certificates follow the swarm's time. Reset it if the "
             "clocks are right, and otherwise correct them",
             command="swarmd swarm reset-time --dry-run",
@@ -42,14 +43,15 @@ def find_wrong_clocks(view: View, facts: Facts) -> Iterator[Finding]:
     for node in view.nodes().values():
         key = clock_key(node.id)
         offset = offsets.get(node.id, 0)
-        # While those two differ, a node that agrees with either may be right.
+        # While the swarm's time and the managers' clocks differ, a node that agrees with either may
+        # be right.
         error = min(abs(offset), abs(offset - median))
         if error > _MAX_OFFSET:
             name = node.hostname or node.id
             yield Problem(
                 key=key,
                 topic=Topic.CLOCK,
-                title=f"the clock of {name} is {_describe(offset)} the swarm's time",
+                title=f"the clock of {name} is {_describe_offset(offset)} the swarm's time",
                 cause="its tasks, its logs and its checks of certificates use that clock",
                 command=f"timedatectl set-ntp true    # on {quote_word(name)}",
                 grace=_GRACE,
@@ -59,6 +61,6 @@ def find_wrong_clocks(view: View, facts: Facts) -> Iterator[Finding]:
             yield Undecided(key)
 
 
-def _describe(offset: int) -> str:
+def _describe_offset(offset: int) -> str:
     rounded = round(abs(offset) / MINUTE) * MINUTE
     return f"{duration_text(rounded)} {'ahead of' if offset > 0 else 'behind'}"

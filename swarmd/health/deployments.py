@@ -1,6 +1,7 @@
 """Updates and atomic deployments that have failed.  Pure.
 
-One that was taken back leaves a working service, so it is a problem for a day, or until the next one.
+A rollback leaves a working service, so the failure is listed only for a day, or until the next
+update or deployment.
 """
 
 import shlex
@@ -20,23 +21,23 @@ from swarmd.stacks.content import AUTOMATIC_ROLLBACK, open_deployment, revisions
 from swarmd.stacks.progress import Judge
 from swarmd.store.view import View
 
-#: Of a failure's words, so that a cause has room for the sentence after them.
+#: How much of a failure's text is quoted, so that a cause has room for one more sentence.
 _QUOTED_CHARS = 440
 _MEND_FIRST = "Mend the cause before you try it again"
 
 
 def update_key(service_id: str) -> str:
-    """The key of a service's failed update."""
+    """Return the key of a service's failed update."""
     return f"update/{service_id}"
 
 
 def stack_key(stack: str) -> str:
-    """The key of a stack's failed atomic deployment."""
+    """Return the key of a stack's failed atomic deployment."""
     return f"stack/{stack}"
 
 
 def of_update(service: Service, judge: Judge) -> Iterator[Finding]:
-    """An update that is paused or stuck, or that the leader has rolled back."""
+    """Yield the finding about an update that is paused, stuck or automatically rolled back."""
     status = service.update_status
     key = update_key(service.id)
     current = judge.view.current(service)
@@ -51,14 +52,14 @@ def of_update(service: Service, judge: Judge) -> Iterator[Finding]:
     has_failed = service.was_rolled_back and not is_aborted
     if is_paused or (has_failed and judge.now - status.started_at < DAY):
         failure = status.failure
-        who = "its rollback is" if status.state.is_rollback else "is"
-        how = f"{who} paused" if is_paused else "is rolled back"
+        subject = "its rollback is" if status.state.is_rollback else "is"
+        outcome = f"{subject} paused" if is_paused else "is rolled back"
         cause = failure.cause if failure else status.message
         yield Problem(
             key=key,
             topic=Topic.DEPLOYMENT,
             severity=Severity.CRITICAL if is_paused else Severity.WARNING,
-            title=f"the update of {service.name} failed, and {how}",
+            title=f"the update of {service.name} failed, and {outcome}",
             cause=cause if is_paused else _add_expiry(cause, "update"),
             command=f"swarmd service explain {service.name}",
             since=status.started_at,
@@ -90,7 +91,7 @@ def of_update(service: Service, judge: Judge) -> Iterator[Finding]:
 
 
 def _advise_going_back(view: View, service: Service) -> tuple[NextStep, ...]:
-    """The step that takes the current version back, unless it would be refused."""
+    """Return the step that rolls the current version back, unless it would be refused."""
     status = service.update_status
     target = way_back(view, service)
     if status is None or target is None or obstacle(view, service, target):
@@ -134,29 +135,29 @@ def _describe_bad_release(
 
 
 def of_stack(view: View, stack: str, now: Timestamp) -> Iterator[Finding]:
-    """An atomic deployment that the leader has taken back, or could not."""
+    """Yield the finding about a failed atomic deployment, whether or not it was rolled back."""
     if open_deployment(view, stack):
         yield Undecided(stack_key(stack))
         return
-    asked = (
+    requested = (
         revision
         for revision in revisions(view, stack)
         if not revision.action.startswith(AUTOMATIC_ROLLBACK)
     )
-    last = max(asked, key=lambda revision: revision.number, default=None)
+    last = max(requested, key=lambda revision: revision.number, default=None)
     if last is None or last.atomic is None:
         return
     is_stuck = last.atomic.state is AtomicState.STUCK
     is_undone = last.atomic.state is AtomicState.UNDONE or last.atomic.undone
     if is_stuck or (is_undone and now - last.atomic.failed_at < DAY):
-        how = "could not be taken back" if is_stuck else "is taken back"
-        how += " in part" if last.atomic.undone else ""
+        outcome = "could not be taken back" if is_stuck else "is taken back"
+        outcome += " in part" if last.atomic.undone else ""
         cause = last.outcome.removeprefix("failed: ")
         yield Problem(
             key=stack_key(stack),
             topic=Topic.DEPLOYMENT,
             severity=Severity.CRITICAL if is_stuck else Severity.WARNING,
-            title=f"the deployment of {stack} failed, and {how}",
+            title=f"the deployment of {stack} failed, and {outcome}",
             cause=cause if is_stuck else _add_expiry(cause, "deployment"),
             command=f"swarmd stack history {shlex.quote(stack)}",
             since=last.atomic.failed_at,

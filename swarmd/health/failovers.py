@@ -37,12 +37,19 @@ from swarmd.wire.times import rfc3339
 
 
 def find_failover_problems(view: View, now: Timestamp) -> Iterator[Problem]:
-    """A fail-over is a part of its node's incident.  What it has lost is an incident of its own."""
+    """Return the problems of fail-overs.
+
+    A fail-over is a part of its node's incident. The writes that it has lost are an incident of
+    their own.
+    """
     return filter(None, examine_failovers(view, now))
 
 
 def examine_failovers(view: View, now: Timestamp, owner: str = "") -> Iterator[Problem | None]:
-    """Yield those problems, or the `owner` service's, and None for each slot that has none."""
+    """Yield the problems of fail-overs, and None for each slot that has none.
+
+    If `owner` is given, only the slots of that service are examined.
+    """
     if not view.failovers():
         return
     for service, slot, home in list_failover_slots(view):
@@ -64,7 +71,7 @@ def examine_failovers(view: View, now: Timestamp, owner: str = "") -> Iterator[P
 
 
 def describe_failovers(view: View, service: Service, now: Timestamp) -> Iterator[str]:
-    """For `service explain`: what would happen, or has happened, to the slots of its home."""
+    """Yield what would happen, or has happened, to the service's home, for `service explain`."""
     owner, _ = home_slot(view.spec(service).labels, service.name, 1)
     for problem in filter(None, examine_failovers(view, now, owner)):
         yield f"{problem.title}: {problem.advice}"
@@ -122,7 +129,7 @@ def _describe_risk(
 
 
 def _advise_on_copy(view: View, service: Service, slot: int, home: Node) -> Sequence[NextStep]:
-    """The steps of a mirror that has yet to copy all of the slot's volumes."""
+    """Return the steps for a mirror that has yet to copy all of the slot's volumes."""
     mirror = view.mirrors().get(home_label(service.name, slot))
     if mirror is None or (mirror.copy and set(mirror.volumes) <= set(mirror.copy.volumes)):
         return ()
@@ -136,12 +143,12 @@ def _find_down_mirror_key(view: View, service: Service, slot: int) -> str:
 
 
 def _choose_grace(view: View, service: Service, slot: int) -> int:
-    """First copies take their time.  Once the slot has a copy, a receiver hears of an obstacle soon."""
+    """Return a long grace time while the first copy is being made, and a short one afterwards."""
     return BRIEF if find_newest_copy(view, (service.name, slot)) else PLANNED
 
 
 def _describe_few_managers(view: View, service: Service, slot: int) -> Problem | None:
-    """A slot on a worker can fail over under one manager, but its lease needs that manager."""
+    """Warn of too few managers, because the lease of a slot that can fail over needs a quorum."""
     if has_enough_managers(view):
         return None
     cause = (

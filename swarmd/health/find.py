@@ -51,14 +51,14 @@ from swarmd.stacks.progress import Judge
 from swarmd.store.view import View
 
 #: A task's error or its health check's output may be long.
-_CAUSE_CHARS = 500
-_OF_TASKS = (Topic.REPLICAS, Topic.CRASH_LOOP)
+_MAX_CAUSE_CHARS = 500
+_TASK_TOPICS = (Topic.REPLICAS, Topic.CRASH_LOOP)
 
 
 class Found(msgspec.Struct, frozen=True):
     """What is wrong at one moment."""
 
-    #: by key; the worst first, each followed by those that it has caused
+    #: The problems by key. The worst come first, each followed by those that it has caused.
     problems: Mapping[str, Problem]
     #: the keys of all problems, and of those that may not be over
     unresolved: frozenset[str]
@@ -79,15 +79,15 @@ def relate_findings(
     findings += list(find_failed_answers(view, facts, findings, now))
     unresolved = frozenset(finding.key for finding in findings)
     known = {finding.key: finding for finding in findings if isinstance(finding, Problem)}
-    causes = {key: _cause_of(view, problem, known) for key, problem in known.items()}
+    causes = {key: _find_direct_cause(view, problem, known) for key, problem in known.items()}
     problems = {}
     undecided = unresolved - known.keys()
     for key, problem in known.items():
-        root = _root(key, causes)
+        root = _find_root_cause(key, causes)
         grace = problem.grace
         if grace and problem.service_id and deployments.stack_key(problem.stack) in undecided:
             grace = max(grace, SLOW)  # the deployment's verdict comes first
-        cause = problem.cause[:_CAUSE_CHARS]
+        cause = problem.cause[:_MAX_CAUSE_CHARS]
         problems[key] = replace(
             problem, cause=cause, grace=grace, follows="" if root == key else root
         )
@@ -116,7 +116,7 @@ def relate_findings(
 
 
 def examine(view: View, facts: Facts, crypto: Crypto, now: Timestamp) -> Iterator[Finding | None]:
-    """Yield the findings, and None wherever a caller may have to pause in a large swarm."""
+    """Yield the findings.  A None marks a point at which the caller may pause in a large swarm."""
     yield from hosts.findings(view, facts, now)
     yield from find_losses(view, now)
     yield from find_left_data(view)
@@ -126,7 +126,7 @@ def examine(view: View, facts: Facts, crypto: Crypto, now: Timestamp) -> Iterato
     yield from find_doubts(view)
     yield from find_homes_without_data(view)
     yield None
-    yield from find_mirror_conflicts(view)  # it has the key of a doubt, and wins
+    yield from find_mirror_conflicts(view)  # this replaces a doubt with the same key
     yield from find_unusable_volumes(view, now)
     yield from find_unchecked_nodes(view, facts)
     reported = list_reported(view, facts)
@@ -140,11 +140,13 @@ def examine(view: View, facts: Facts, crypto: Crypto, now: Timestamp) -> Iterato
     for service in view.services().values():
         if service.is_stopped or is_one_off(view.spec(service).labels):
             continue
-        is_work = view.spec(service).runs_to_completion
-        own = jobs.findings(view, service, examiner, now) if is_work else examiner.server(service)
+        is_job = view.spec(service).runs_to_completion
+        task_findings = (
+            jobs.findings(view, service, examiner, now) if is_job else examiner.server(service)
+        )
         for finding in (
-            *own,
-            *find_stalled_update(view, service, now),  # a failure has the same key, and wins
+            *task_findings,
+            *find_stalled_update(view, service, now),  # a failed update, next, replaces this
             *deployments.of_update(service, judge),
             *_find_image_problems(view, service),
             *find_single_images(view, service, now),
@@ -157,7 +159,7 @@ def examine(view: View, facts: Facts, crypto: Crypto, now: Timestamp) -> Iterato
     for stack in view.stacks():
         yield from deployments.of_stack(view, stack, now)
         yield None
-    yield from find_branch_problems(view, now)  # a failed commit has the same key, and wins
+    yield from find_branch_problems(view, now)  # a failed commit replaces its stack's problem
     yield from upkeep.backups(view, now)
     yield from upkeep.examine_last_backups(view, now)
     yield from upkeep.find_closed_repositories(view)
@@ -178,8 +180,8 @@ def _find_image_problems(view: View, service: Service) -> Iterator[Problem]:
         yield from images.find_image_problems(view, service, service.following)
 
 
-def _cause_of(view: View, problem: Problem, known: Mapping[str, Problem]) -> str:
-    """The key of the problem from which this one follows directly; empty if there is none."""
+def _find_direct_cause(view: View, problem: Problem, known: Mapping[str, Problem]) -> str:
+    """Return the key of the problem that directly causes this one, or an empty string."""
     service = view.service(problem.service_id)
     keys = [problem.follows]
     if service and problem.topic is Topic.DEPLOYMENT:
@@ -190,13 +192,16 @@ def _cause_of(view: View, problem: Problem, known: Mapping[str, Problem]) -> str
             keys.append(deployments.update_key(service.id))
         needed = filter(None, map(view.service_named, awaited_names(view.spec(service))))
         troubles = filter(None, (known.get(service_key(other.id)) for other in needed))
-        if problem.topic in _OF_TASKS:
+        if problem.topic in _TASK_TOPICS:
             keys += (trouble.key for trouble in troubles if trouble.severity is Severity.CRITICAL)
     return next((key for key in keys if key in known), "")
 
 
-def _root(key: str, causes: Mapping[str, str]) -> str:
-    """The first cause.  In a cycle, which an older version may have stored, each is its own."""
+def _find_root_cause(key: str, causes: Mapping[str, str]) -> str:
+    """Return the key of the problem at the start of the chain of causes.
+
+    In a cycle, which an older version may have stored, each problem is its own root.
+    """
     root = key
     seen = {key}
     while causes[root]:
@@ -208,7 +213,7 @@ def _root(key: str, causes: Mapping[str, str]) -> str:
 
 
 def _withdraw_all_clear(root: Problem, effect: Problem) -> Problem:
-    """An incident needs a person if any of its effects does."""
+    """Mark the root problem as needing a person if its effect does."""
     if root.needs_action is False and effect.needs_action:
         outlook = f"{root.outlook}, but {effect.title}; you need to act"
         return replace(root, outlook=outlook, needs_action=True)
@@ -216,7 +221,10 @@ def _withdraw_all_clear(root: Problem, effect: Problem) -> Problem:
 
 
 def _raise_severity(root: Problem, effect: Problem) -> Problem:
-    """An incident is as bad as its worst effect.  A drained node is missed once it has one."""
+    """Give the root problem its effect's severity and urgency.
+
+    A root that notifies nobody by itself, such as a drained node, does so once it has an effect.
+    """
     severity = Severity.CRITICAL if effect.severity is Severity.CRITICAL else root.severity
     if effect.grace == IMMEDIATE:
         return replace(root, severity=severity, grace=IMMEDIATE)

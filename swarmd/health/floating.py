@@ -1,7 +1,8 @@
 """A floating address without a holder, or with several.  Pure.
 
-A router that hears no holder takes the address, so there is none only if no router works.  A new holder
-reports itself later than the old one's next heartbeat, so a move does not look like two.
+A router that hears no holder takes the address, so the address lacks a holder only if no router
+works. A new holder reports itself only after the old one's next heartbeat, so a move does not look
+like two holders.
 """
 
 from collections.abc import Iterator, Sequence
@@ -15,22 +16,22 @@ from swarmd.model.networking.floating import NO_CANDIDATE
 from swarmd.model.receiver import Severity
 from swarmd.store.view import View
 
-_ONE_CLAIMANT = (
+_ONE_CLAIMANT_EFFECT = (
     "so they agree through swarmd which one runs its program, and a restart of swarmd can move the "
     "address"
 )
-_IN_ONE_NETWORK = (
+_LAN_REMEDY = (
     "Allow IP protocol 112 (VRRP) between them in all firewalls, and give a node at another site the "
     "label swarmd.proxy=no"
 )
-_AT_A_HOSTER = (
+_HOSTER_REMEDY = (
     "Allow IP protocol 112 (VRRP) between them in all firewalls. If the hoster's has no such rule, "
     "filter on the hosts instead, or use its load balancer"
 )
 
 
 def find_floating_problems(view: View, reported: Sequence[Reported]) -> Iterator[Problem]:
-    """Those of the address as a whole.  `node_faults` has those of single nodes."""
+    """Yield the problems of the address as a whole.  `node_faults` finds those of single nodes."""
     if (plan := floating_plan(view)) is None:
         return
     failing = {node.id for node, fault, _ in reported if fault.kind == FaultKind.FLOATING_ROUTER}
@@ -53,8 +54,8 @@ def find_floating_problems(view: View, reported: Sequence[Reported]) -> Iterator
         has_one_claimant = plan.is_routed and all(
             item.node.feature_level >= ONE_CLAIMANT_LEVEL for item in holders
         )
-        effect = _ONE_CLAIMANT if has_one_claimant else "so connections may break"
-        remedy = _AT_A_HOSTER if plan.is_routed else _IN_ONE_NETWORK
+        effect = _ONE_CLAIMANT_EFFECT if has_one_claimant else "so connections may break"
+        remedy = _HOSTER_REMEDY if plan.is_routed else _LAN_REMEDY
         yield Problem(
             key="floating-address/several",
             topic=Topic.FLOATING_ADDRESS,

@@ -9,7 +9,7 @@ from swarmd.store.view import View
 
 
 def find_guard_gaps(view: View, service: Service) -> Iterator[Problem]:
-    """One warning for the service, which names its first gap."""
+    """Yield at most one warning for the service, which names its first gap."""
     if gaps := list_guard_gaps(view.spec(service)):
         yield Problem(
             key=f"guard/{service.id}",

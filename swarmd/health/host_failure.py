@@ -56,17 +56,21 @@ class Fate(NamedTuple):
     """What happens to a slot whose only home is down."""
 
     outcome: Outcome
-    #: nanoseconds from the node's being marked down to the slot's start; None: it waits for a person
+    #: The nanoseconds from the node's being marked down until the slot starts, or None if the slot
+    #: waits for a person.
     delay: int | None
     loss: DataLoss
     #: the age of its last backup, in nanoseconds
     backup_age: int | None
-    #: that is the age of its mirror's copy
+    #: True if `backup_age` is the age of a mirror's copy.
     is_mirrored: bool = False
 
 
 def predict_stranded_slot(view: View, slot: Slot, now: Timestamp) -> Fate:
-    """The fate of a slot of `list_stranded_slots`, if its home fails now and the quorum holds."""
+    """Predict a stranded slot's fate if its home fails now and the quorum holds.
+
+    The slot must be one that `list_stranded_slots` returns.
+    """
     return _find_fate(view, slot, _forecast_slot(view, slot, now), now)
 
 
@@ -94,7 +98,7 @@ def _find_fate(view: View, slot: Slot, recovery: Recovery, now: Timestamp) -> Fa
 
 
 def _find_failover_lease(view: View, slot: Slot) -> Lease | None:
-    """A slot has one only while its fail-over is possible."""
+    """Return the slot's lease, which exists only while a fail-over is possible."""
     record = view.failovers().get(home_label(*slot))
     return record.lease if record else None
 
@@ -103,19 +107,21 @@ class Effect(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     """What happens to some tasks of one service."""
 
     service: str
-    #: the slot whose home they have, if that is the failed host
+    #: The slot, such as "db.1", if the failed host is its home.
     slot: str = ""
-    #: how many stop, and how many of the service run now
+    #: How many tasks stop.
     tasks: int = 1
+    #: How many tasks of the service run now.
     running: int = 0
     outcome: Outcome
-    #: from the node's being marked down until they start again; None if they do not
+    #: The time from the node's being marked down until the tasks start again, or None if they do
+    #: not.
     delay_seconds: int | None = None
     #: why they stay pending
     reason: str = ""
     loss: DataLoss = DataLoss.NONE
     backup_age_seconds: int | None = None
-    #: the mounts whose data is on the failed host, of a service that is not sticky
+    #: For a service that is not sticky, the mounts whose data is on the failed host.
     paths: tuple[str, ...] = ()
     #: present only if the copy is a mirror's, and no backup
     is_mirrored: bool | msgspec.UnsetType = msgspec.UNSET
@@ -136,13 +142,13 @@ class HostFailure(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
 
 
 def count_voters(view: View) -> tuple[int, int]:
-    """How many of the voting managers are up, and how many there are."""
+    """Return how many of the voting managers are up, and how many there are."""
     voters = [node for node in view.nodes().values() if node.is_voter]
     return sum(node.status.state is not NodeState.DOWN for node in voters), len(voters)
 
 
 def mark_down(node: Node, now: Timestamp) -> PutNode:
-    """The change with which the leader records a node's failure."""
+    """Return the change with which the leader records a node's failure."""
     return PutNode(
         record=replace(node, status=replace(node.status, state=NodeState.DOWN, since=now))
     )
@@ -151,7 +157,10 @@ def mark_down(node: Node, now: Timestamp) -> PutNode:
 def predict_failure(
     settled: Forecast, node: Node, now: Timestamp
 ) -> Generator[None, None, HostFailure]:
-    """Fail the node in a fork of a forecast that has run.  Yields between steps, as that does."""
+    """Predict the effects of the node's failure, in a fork of a forecast that has settled.
+
+    Like the forecast, this yields between steps so that the caller can pause.
+    """
     found = HostFailure(node_id=node.id, hostname=node.hostname or node.id)
     if node.status.state is NodeState.DOWN:
         return replace(found, is_down=True)
@@ -203,7 +212,7 @@ class _Failure:
         self._after = self._forecast.view()
 
     def list_services(self) -> list[Service]:
-        """Those that may be affected, by name.  In a large swarm they are few."""
+        """Return the services that may be affected, sorted by name.  In a large swarm they are few."""
         view = self._before
         ids: set[ServiceID] = {task.service_id for task in view.tasks_on(self._node.id).values()}
         ids.update(view.services() if self.loses_quorum else self._forecast.least)
@@ -212,12 +221,16 @@ class _Failure:
         return sorted(filter(None, map(view.service, ids)), key=lambda service: service.name)
 
     def list_effects(self, service: Service) -> Iterator[Effect]:
-        """One for each task that stops, and for each idle slot with data on the node."""
+        """Yield an effect for each task that stops, and each idle slot with data on the node."""
         tasks = self._before.tasks_of(service.id).values()
-        running = sorted((t for t in tasks if t.is_wanted and t.is_running), key=lambda t: t.slot)
+        running = sorted(
+            (task for task in tasks if task.is_wanted and task.is_running),
+            key=lambda task: task.slot,
+        )
         later = self._after.tasks_of(service.id).values()
         wanted = sorted(
-            (t for t in later if t.is_wanted), key=lambda task: (task.is_running, task.created_at)
+            (task for task in later if task.is_wanted),
+            key=lambda task: (task.is_running, task.created_at),
         )
         successors = {task.slot_key: task for task in wanted}
         has_lease = self.loses_quorum and lease_of(self._before, service) is not None
@@ -233,37 +246,41 @@ class _Failure:
             ):
                 effect = Effect(service=service.name, outcome=Outcome.NO_QUORUM)
             elif successor and not successor.is_running:  # it was preempted
-                effect = self._follow(service, task, successor)
+                effect = self._read_outcome(service, task, successor)
             else:
                 continue
             yield replace(effect, running=len(running))
         for slot, fate in idle.items():
             if fate.loss is not DataLoss.NONE:
-                effect = _describe(service, slot, fate._replace(outcome=Outcome.IDLE, delay=None))
+                effect = _make_effect(
+                    service, slot, fate._replace(outcome=Outcome.IDLE, delay=None)
+                )
                 yield replace(effect, tasks=0, running=len(running))
 
     def _predict_local(self, service: Service, task: Task, successor: Task | None) -> Effect:
         spec = self._before.spec(service)
         slot = slot_of(self._before, task)
-        effect = self._follow(service, task, successor)
+        effect = self._read_outcome(service, task, successor)
         if not is_sticky(spec.labels):
             paths = _list_local_paths(spec)
             return replace(effect, paths=paths, loss=DataLoss.ALL if paths else DataLoss.NONE)
         if slot not in self._fates:  # another node has its data too
             return effect
-        fated = _describe(service, slot, self._fates[slot])
+        home_effect = _make_effect(service, slot, self._fates[slot])
         if risk := self._recoveries[slot].risk:
-            fated = replace(fated, risk=risk)
-        # The policy may start no task, and a slot that has left its home may find no other.
+            home_effect = replace(home_effect, risk=risk)
+        # The restart policy may start no task, and a slot that has left its home may find no other.
         is_homeless = (
             effect.outcome is Outcome.PENDING and successor and not homes(self._after, successor)
         )
         if is_homeless or effect.outcome in (Outcome.NO_QUORUM, Outcome.ENDS):
-            return replace(fated, outcome=effect.outcome, delay_seconds=None, reason=effect.reason)
-        return fated
+            return replace(
+                home_effect, outcome=effect.outcome, delay_seconds=None, reason=effect.reason
+            )
+        return home_effect
 
-    def _follow(self, service: Service, task: Task, successor: Task | None) -> Effect:
-        """What has become of a task's slot in the forecast."""
+    def _read_outcome(self, service: Service, task: Task, successor: Task | None) -> Effect:
+        """Return what has become of a task's slot in the forecast."""
         name = service.name
         if self.loses_quorum:
             return Effect(service=name, outcome=Outcome.NO_QUORUM)
@@ -279,7 +296,7 @@ class _Failure:
         return Effect(service=name, outcome=Outcome.MOVES, delay_seconds=delay // SECOND)
 
     def list_warnings(self, effects: Sequence[Effect]) -> Iterator[str]:
-        """The mounts that the backups of these slots do not hold."""
+        """Yield a warning for each mount that the backups of these slots leave out."""
         for effect in effects:
             service = self._before.service_named(effect.service)
             if service and effect.loss is DataLoss.SINCE_BACKUP:
@@ -287,7 +304,7 @@ class _Failure:
                 yield from describe_unsaved_mounts(self._before.spec(service), is_owner=is_owner)
 
 
-def _describe(service: Service, slot: Slot, fate: Fate) -> Effect:
+def _make_effect(service: Service, slot: Slot, fate: Fate) -> Effect:
     return Effect(
         service=service.name,
         slot=f"{slot[0]}.{slot[1]}",
@@ -300,7 +317,7 @@ def _describe(service: Service, slot: Slot, fate: Fate) -> Effect:
 
 
 def _list_local_paths(spec: ServiceSpec) -> tuple[str, ...]:
-    """Where a task writes to its node's disk, and the next task there would find the data."""
+    """Return the paths at which a task writes lasting data to its node's disk."""
     if not (mounts := list_data_mounts(spec)):
         return ()
     kept = {volume.target for volume in volumes_of(spec) if volume.is_local and volume.keeps_data}

@@ -23,13 +23,16 @@ from swarmd.store.marks import with_name
 from swarmd.store.view import View
 from swarmd.wire.times import rfc3339
 
-#: Percent of a disk: below the first it is well again, from the others on a warning, and critical.
-_ROOMY = 85
-_FILLING = 90
-_FULL = 97
-#: A worker's text becomes a part of a command.
+#: A disk's problem is over when less than this share of it is used.
+_RECOVERED_PERCENT = 85
+#: A disk gets a warning from this share on.
+_WARNING_PERCENT = 90
+#: The problem is critical from this share on.
+_CRITICAL_PERCENT = 97
+#: A worker's text becomes a part of a command, so it must look like a list of image ids.
 _IMAGE_IDS = re.compile(r"\w[\w:]*( \w[\w:]*)*", re.ASCII)
-#: By what takes most of a disk.  Only a person knows which images and volumes may go.
+#: The command to advise, by what takes up most of the disk. Most only list things, because only a
+#: person knows which images and volumes may go.
 _DISK_COMMANDS = {
     "images": "docker image ls",
     "containers": "docker ps --all --size",
@@ -41,30 +44,30 @@ _DISK_COMMANDS = {
 
 
 def node_key(node_id: str) -> str:
-    """The key of a node's outage."""
+    """Return the key of a node's outage."""
     return f"node/{node_id}"
 
 
 def findings(view: View, facts: Facts, now: Timestamp | None = None) -> Iterator[Finding]:
-    """Nodes that are away, filling disks, and a manager too few."""
+    """Yield findings about nodes that are away, disks that fill, and too few managers."""
     nodes = [node for node in view.nodes().values() if not node.status.has_left]
     for node in nodes:
-        yield from _outage(view, node, facts, now)
-        yield from _disk(node, facts)
-    yield from _managers(view, [node for node in nodes if node.is_voter], facts)
+        yield from _find_outage(view, node, facts, now)
+        yield from _find_disk_problem(node, facts)
+    yield from _find_manager_shortage(view, [node for node in nodes if node.is_voter], facts)
 
 
 def has_expired(node: Node, now: Timestamp | None) -> bool:
-    """Whether all of a node's certificates have expired."""
+    """Return whether all of a node's certificates have expired."""
     return now is not None and 0 < node.certificate_expires_at <= now
 
 
-def _name(node: Node) -> str:
+def _name_node(node: Node) -> str:
     return node.hostname or node.id
 
 
 def _is_drained(node: Node) -> bool:
-    """Whether it is drained for planned work.  A witness is needed although it is drained."""
+    """Return whether it is drained for planned work.  A witness is needed although it is drained."""
     return node.spec.availability is Availability.DRAIN and not node.is_witness
 
 
@@ -72,10 +75,10 @@ def _is_away(node: Node, facts: Facts) -> bool:
     return node.status.state is NodeState.DOWN or node.id in facts.unreachable
 
 
-def _outage(view: View, node: Node, facts: Facts, now: Timestamp | None) -> Iterator[Finding]:
+def _find_outage(view: View, node: Node, facts: Facts, now: Timestamp | None) -> Iterator[Finding]:
     if not _is_away(node, facts):
         return
-    name = _name(node)
+    name = _name_node(node)
     is_down = node.status.state is NodeState.DOWN
     lacks_engine = is_down and node.status.message == ENGINE_AWAY
     problem = Problem(
@@ -88,7 +91,7 @@ def _outage(view: View, node: Node, facts: Facts, now: Timestamp | None) -> Iter
         since=node.status.since if is_down else 0,
         node_id=node.id,
     )
-    # It has had its engine's grace time, and nobody has stopped these tasks in order.
+    # The engine's grace time has passed already, and nobody has stopped these tasks in order.
     if lacks_engine and any(task.is_running for task in view.tasks_on(node.id).values()):
         problem = replace(problem, grace=CERTAIN)
     if lacks_engine:
@@ -127,7 +130,7 @@ def _add_steps(view: View, node: Node, outage: Problem, now: Timestamp | None) -
 
 
 def _add_first_step(view: View, node: Node, outage: Problem) -> Problem:
-    """A node without data is started again, unless its host is in the swarm as another node."""
+    """Advise starting a node without data again, or removing it if its host has joined anew."""
     namesakes = view.nodes_marked(with_name(node.hostname))
     if not any(other.status.state is NodeState.READY for other in namesakes):
         return replace(outage, steps=(advise_reaching(node),))
@@ -147,7 +150,7 @@ def _describe_expiry(view: View, node: Node, outage: Problem, now: Timestamp) ->
             outage,
             title=title,
             cause=f"it is readmitted, and returns if its swarmd runs by {deadline}",
-            command=f"swarmd doctor    # on {quote_word(_name(node))}",
+            command=f"swarmd doctor    # on {quote_word(_name_node(node))}",
         )
     readmission = NextStep(
         "readmit it, only if the host has stayed in trusted hands",
@@ -165,15 +168,19 @@ def _describe_expiry(view: View, node: Node, outage: Problem, now: Timestamp) ->
 
 
 def _was_vacated(view: View, node: Node) -> bool:
-    """Whether the node stopped its tasks for a shutdown, shortly before it was marked down."""
+    """Return whether the node stopped its tasks for a shutdown, shortly before it was marked down."""
     earliest = node.status.since - 2 * ENGINE_GRACE
     statuses = (task.status for task in view.tasks_on(node.id).values())
     return any(status.err == VACATED and status.timestamp >= earliest for status in statuses)
 
 
-def _managers(view: View, voters: list[Node], facts: Facts) -> Iterator[Finding]:
-    """One manager is a choice.  With more, the swarm should survive the loss of another."""
-    away = [node for node in voters if node.id in facts.unreachable]  # one without an engine votes
+def _find_manager_shortage(view: View, voters: list[Node], facts: Facts) -> Iterator[Finding]:
+    """Warn if the swarm would not survive the loss of another manager.
+
+    A single manager is the user's choice, and gets no warning.
+    """
+    # a manager without an engine still votes
+    away = [node for node in voters if node.id in facts.unreachable]
     left = len(voters) - len(away)
     if len(voters) == 1 or 2 * (left - 1) > len(voters):
         return
@@ -203,7 +210,11 @@ def _managers(view: View, voters: list[Node], facts: Facts) -> Iterator[Finding]
 
 
 def _advise_third_manager(view: View) -> NextStep:
-    """Name a worker only if there is no choice to make: one could get itself named by its hostname."""
+    """Advise how to get a third manager.
+
+    A worker is named only if it is the only one. Otherwise a worker could choose its hostname so
+    that it is the one to be promoted.
+    """
     workers = [node for node in view.nodes().values() if node.is_ready and not node.member]
     if not workers:
         return NextStep("add a third host as a manager; a small one can be a witness")
@@ -211,20 +222,20 @@ def _advise_third_manager(view: View) -> NextStep:
         return NextStep("choose a worker that you trust with all secrets, and promote it")
     (worker,) = workers
     return NextStep(
-        f"make {_name(worker)} the third",
+        f"make {_name_node(worker)} the third",
         ("swarmd", "node", "promote", refer_to_node(view, worker)),
         "that host gets all secrets, and full control of the swarm",
     )
 
 
-def _disk(node: Node, facts: Facts) -> Iterator[Finding]:
+def _find_disk_problem(node: Node, facts: Facts) -> Iterator[Finding]:
     key = f"disk/{node.id}"
     disk = facts.disks.get(node.id)
     if disk is None or not disk.total_bytes:
         yield Undecided(key)
         return
     percent = 100 * disk.used_bytes // disk.total_bytes
-    if percent >= _FILLING:
+    if percent >= _WARNING_PERCENT:
         faults = report.faults if (report := facts.reports.get(node.id)) else ()
         usage = next((fault for fault in faults if fault.kind == FaultKind.DISK), None)
         command = _DISK_COMMANDS.get(usage.subject if usage else "", "docker system df")
@@ -235,12 +246,12 @@ def _disk(node: Node, facts: Facts) -> Iterator[Finding]:
             if usage and usage.subject == "images":
                 command = f"docker image rm {old.detail}"
         if not command.startswith("swarmd"):
-            command += f"    # on {quote_word(_name(node))}"
+            command += f"    # on {quote_word(_name_node(node))}"
         yield Problem(
             key=key,
             topic=Topic.DISK,
-            severity=Severity.CRITICAL if percent >= _FULL else Severity.WARNING,
-            title=f"the disk of {_name(node)} is {percent}% full",
+            severity=Severity.CRITICAL if percent >= _CRITICAL_PERCENT else Severity.WARNING,
+            title=f"the disk of {_name_node(node)} is {percent}% full",
             cause=f"{size_text(max(0, disk.total_bytes - disk.used_bytes))} are free for images, "
             "volumes and logs" + cause,
             command=command,
@@ -249,5 +260,5 @@ def _disk(node: Node, facts: Facts) -> Iterator[Finding]:
             outlook="Make room there",
             needs_action=True,
         )
-    elif percent >= _ROOMY:
+    elif percent >= _RECOVERED_PERCENT:
         yield Undecided(key)

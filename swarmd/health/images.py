@@ -12,7 +12,7 @@ from swarmd.store.view import View
 
 
 def find_image_problems(view: View, service: Service, state: Following) -> Iterator[Problem]:
-    """A failed update is not among them: `deployments` reports that."""
+    """Yield the problems of a followed tag.  `deployments` reports failed updates."""
     name = service.name
     status = service.update_status
     args = ("swarmd", "service", "update", "--label-rm", FOLLOW_IMAGE, name)

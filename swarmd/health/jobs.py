@@ -26,20 +26,20 @@ from swarmd.store.view import View
 
 
 def findings(view: View, service: Service, examiner: Examiner, now: Timestamp) -> Iterator[Finding]:
-    """A failure lasts until a later attempt or run has completed."""
-    tasks = _of_last_run(view, service)
+    """Yield the finding about a job.  A failure lasts until a later attempt or run completes."""
+    tasks = _list_last_run_tasks(view, service)
     done = {key_of(task) for task in tasks if task.state is TaskState.COMPLETE}
-    left = [task for task in tasks if key_of(task) not in done]
-    going = {key_of(task) for task in left if task.is_wanted}
+    unfinished = [task for task in tasks if key_of(task) not in done]
+    active = {key_of(task) for task in unfinished if task.is_wanted}
     base = Problem(
         key=service_key(service.id),
         topic=Topic.JOB,
         title=f"the job {service.name} cannot start",
         command=f"swarmd service explain {service.name}",
     )
-    if failed := [task for task in left if task.has_failed or task.is_overdue]:
-        last = max(failed, key=lambda task: (key_of(task) not in going, task.created_at))
-        is_retried = key_of(last) in going
+    if failed := [task for task in unfinished if task.has_failed or task.is_overdue]:
+        last = max(failed, key=lambda task: (key_of(task) not in active, task.created_at))
+        is_retried = key_of(last) in active
         has_log = last.state is not TaskState.REJECTED
         yield replace(
             base,
@@ -52,26 +52,26 @@ def findings(view: View, service: Service, examiner: Examiner, now: Timestamp) -
             grace=2 * MINUTE if is_retried else CERTAIN,
             task_id=last.id,
         )
-    elif problem := examiner.waiting(service, base) or _missed(view, service, base, now):
+    elif problem := examiner.waiting(service, base) or _find_missed_run(view, service, base, now):
         yield problem
-    elif going or (service.job and not tasks):  # a run begins before it has tasks
+    elif active or (service.job and not tasks):  # a run begins before it has tasks
         yield Undecided(base.key)
 
 
-def _of_last_run(view: View, service: Service) -> list[Task]:
-    """A new spec of a scheduled job does not make up for the run that has failed."""
+def _list_last_run_tasks(view: View, service: Service) -> list[Task]:
+    """Return the tasks of the last run, even if the job's spec has changed since."""
     if service.job is None:
         return current_tasks(view, service)
     tasks = view.tasks_of(service.id).values()
     return [task for task in tasks if task.job_iteration == service.job.iteration]
 
 
-def _missed(view: View, service: Service, base: Problem, now: Timestamp) -> Problem | None:
-    plan = schedule_of(view.spec(service).labels)
+def _find_missed_run(view: View, service: Service, base: Problem, now: Timestamp) -> Problem | None:
+    schedule = schedule_of(view.spec(service).labels)
     job = service.job
-    if plan is None or job is None:
+    if schedule is None or job is None:
         return None
-    due = plan.next_after(max(job.started_at, job.rescheduled_at))
+    due = schedule.next_after(max(job.started_at, job.rescheduled_at))
     if due is None or now <= due + LATE:
         return None
     is_busy = any(task.is_wanted for task in view.tasks_of(service.id).values())
@@ -79,7 +79,7 @@ def _missed(view: View, service: Service, base: Problem, now: Timestamp) -> Prob
     return replace(
         base,
         title=f"the job {service.name} missed a run",
-        cause=f"it was due at {plan.told(due)}, and {why}",
+        cause=f"it was due at {schedule.told(due)}, and {why}",
         command=f"swarmd service {'ps' if is_busy else 'run'} {service.name}",
         since=due,
     )

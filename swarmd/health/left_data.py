@@ -39,7 +39,7 @@ def find_left_data(view: View) -> Iterator[Problem]:
 
 
 def _advise(view: View, record: SlotVolumes) -> Advice:
-    """Name the first copy, because it has what the slot wrote before it ever moved."""
+    """Advise returning to the first copy, which has what the slot wrote before it ever moved."""
     first = record.left[0]
     cause = f"It wrote that data to {', '.join(first.names)} on {first.hostname}"
     accept = advise_accepting(record.subject, "go on without it")

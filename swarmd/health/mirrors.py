@@ -38,7 +38,10 @@ _FULL_PERCENT = 95
 def find_mirror_problems(
     view: View, reported: Sequence[Reported], now: Timestamp
 ) -> Iterator[Problem]:
-    """A mirror whose home is away has no problem of its own, unless the slot still takes writes."""
+    """Yield the problems of pools and mirrors.
+
+    A mirror whose home is away has no problem of its own, unless the slot still takes writes.
+    """
     yield from (
         _describe_pool(view, item) for item in reported if item.fault.kind == FaultKind.POOL
     )
@@ -54,7 +57,7 @@ def find_mirror_problems(
 
 
 def describe_mirrors(view: View, service: Service, now: Timestamp) -> Iterator[str]:
-    """For `service explain`: where the slots of its home are copied to, and how recently."""
+    """Yield where the service's home is mirrored to and how recently, for `service explain`."""
     owner, _ = home_slot(view.spec(service).labels, service.name, 1)
     for own, mirror, home in _list_mirrors(view):
         if own.name != owner:
@@ -161,7 +164,7 @@ def _describe_missing_image(view: View, mirror: Mirror) -> Problem | None:
 
 
 def advise_on_mirror(view: View, mirror: Mirror, home: Node) -> Advice:
-    """What keeps a mirror from having a recent copy of all volumes, and what to do."""
+    """Explain why a mirror has no recent copy of all volumes, and what to do."""
     if absent := _explain_absence(home):
         return Advice(absent)
     if obstacle := _advise_on_obstacle(view, mirror, home, view.node(mirror.target)):
@@ -178,6 +181,12 @@ def _describe_late_mirror(view: View, mirror: Mirror, home: Node) -> Problem:
     is_moving = mirror.needs_move and move is not None and not move.has_ended
     is_stuck = target is None or (mirror.problem and not is_moving)
     advice = advise_on_mirror(view, mirror, home)
+    if copy:
+        grace = BRIEF
+    elif is_stuck:
+        grace = SLOW
+    else:
+        grace = PLANNED
     problem = Problem(
         key=f"mirror/{mirror.id}",
         topic=Topic.MIRROR,
@@ -186,7 +195,7 @@ def _describe_late_mirror(view: View, mirror: Mirror, home: Node) -> Problem:
         cause=advice.cause,
         steps=advice.steps,
         command=f"swarmd service explain {mirror.service}",
-        grace=BRIEF if copy else SLOW if is_stuck else PLANNED,
+        grace=grace,
     )
     for node in filter(None, (home, target)):
         if node.status.state is NodeState.DOWN:
@@ -196,11 +205,15 @@ def _describe_late_mirror(view: View, mirror: Mirror, home: Node) -> Problem:
         for node in (home, target)
         if node and node.pool in (PoolState.UNUSABLE, PoolState.FULL)
     )
-    return replace(problem, follows=next((fault_key(FaultKind.POOL, n.id) for n in unusable), ""))
+    return replace(
+        problem, follows=next((fault_key(FaultKind.POOL, node.id) for node in unusable), "")
+    )
 
 
 def _explain_absence(home: Node) -> str:
-    return (why := absence(home)) and (
+    if not (why := absence(home)):
+        return ""
+    return (
         f"{name_of(home)} {why}, but its task still takes writes, which a restore would lose: "
         "bring swarmd and the engine back there"
     )
@@ -209,7 +222,7 @@ def _explain_absence(home: Node) -> str:
 def _advise_on_obstacle(
     view: View, mirror: Mirror, home: Node, target: Node | None
 ) -> Advice | None:
-    """Why no node can copy the slot; None if its target can."""
+    """Explain why no node can copy the slot, or return None if its target can."""
     if not mirror.volumes:
         step = NextStep("mount one, or remove --mirror")
         return Advice("it has no named local volume that it writes to", (step,))

@@ -26,7 +26,7 @@ from swarmd.store.view import View
 
 #: The grace time of a reported fault, which has lasted for ten seconds already.
 REPORTED = 15 * SECOND
-#: The list would otherwise grow with the product of nodes and stacks.
+#: Without a limit, the list would grow with the product of nodes and stacks.
 _MAX_PROXIES_PER_STACK = 10
 
 
@@ -47,7 +47,7 @@ class _Wording(NamedTuple):
     command: str
 
 
-_OF_NODES = {
+_WORDINGS = {
     FaultKind.PROXY: _Wording(
         Topic.PROXY, Severity.CRITICAL, "the proxy of {} fails", "swarmd node logs --tail 50 {}"
     ),
@@ -85,12 +85,12 @@ _OF_NODES = {
 
 
 def is_working(node: Node) -> bool:
-    """Whether a node's swarmd and engine are up.  Otherwise its outage explains its faults."""
+    """Return whether a node's swarmd and engine are up.  If not, its outage explains its faults."""
     return node.status.state is NodeState.READY and node.status.engine_reachable
 
 
 def list_reported(view: View, facts: Facts) -> list[Reported]:
-    """The faults of all working nodes, by host name."""
+    """Return the faults of all working nodes, sorted by host name."""
     reported = [
         Reported(node, fault, report.received_at - fault.age_s * SECOND)
         for node_id, report in facts.reports.items()
@@ -101,14 +101,14 @@ def list_reported(view: View, facts: Facts) -> list[Reported]:
 
 
 def find_node_faults(view: View, reported: Sequence[Reported]) -> Iterator[Problem]:
-    """One problem for each node and kind of fault, and for each service that a fault concerns."""
+    """Yield a problem for each node and kind of fault, and for each service that is affected."""
     groups = defaultdict[tuple[FaultKind, str], list[Reported]](list)
     for item in reported:
-        if (kind := FaultKind(item.fault.kind)) in _OF_NODES:
+        if (kind := FaultKind(item.fault.kind)) in _WORDINGS:
             groups[kind, item.node.id].append(item)
     blocker = next(iter(find_route_blockers(view)), None) if groups else None
     for (kind, node_id), items in groups.items():
-        wording = _OF_NODES[kind]
+        wording = _WORDINGS[kind]
         yield Problem(
             key=fault_key(kind, node_id),
             topic=wording.topic,
@@ -128,7 +128,7 @@ def find_node_faults(view: View, reported: Sequence[Reported]) -> Iterator[Probl
 
 
 def _find_unserved_stacks(view: View, reported: Sequence[Reported]) -> Iterator[Problem]:
-    """The effect of a failing proxy, for those who see only their stack."""
+    """Report a failing proxy for each stack with routes, for users who see only their stack."""
     failing = [item for item in reported if item.fault.kind == FaultKind.PROXY]
     for stack in filter(None, view.stacks_with_services() if failing else ()):
         has_routes = any(routes_of(view.spec(service)) for service in view.services_in(stack))
@@ -148,7 +148,7 @@ def _find_unserved_stacks(view: View, reported: Sequence[Reported]) -> Iterator[
 
 
 def _find_refused_routes(view: View, reported: Sequence[Reported]) -> Iterator[Problem]:
-    """Without the proxy's reason, which may quote its configuration."""
+    """Report refused routes, but not the proxy's reason, which may quote its configuration."""
     refusals = (item for item in reversed(reported) if item.fault.kind == FaultKind.REFUSED_ROUTE)
     for service_id, item in {item.fault.subject: item for item in refusals}.items():
         if (service := view.service(service_id)) and routes_of(view.spec(service)):
@@ -166,7 +166,7 @@ def _find_refused_routes(view: View, reported: Sequence[Reported]) -> Iterator[P
 
 
 def _find_unfinished_take_overs(view: View, reported: Sequence[Reported]) -> Iterator[Problem]:
-    """Projects that neither Docker Compose nor the swarm runs in full, or that both run."""
+    """Report projects that neither Docker Compose nor the swarm runs in full, or that both run."""
     for node, fault, since in reported:
         project = fault.subject
         name = node.hostname or node.id

@@ -1,8 +1,8 @@
 """Blocked paths of the overlay networks, and the services that they cut off.  Pure.
 
-All blocked paths of a kind are one incident, since one firewall can block thousands.  It is told again
-when it spreads.  A node behind NAT has such paths by design, so these count only while they cut off a
-service.
+All blocked paths of a kind are one incident, because one firewall can block thousands. Receivers
+are notified again when the incident spreads. A node behind NAT has such paths by design, so its
+paths count only while they cut off a service.
 """
 
 from collections import Counter, defaultdict
@@ -21,13 +21,14 @@ from swarmd.store.view import View
 
 #: A node that has returned has this long to set up its networks, and the others to notice.
 _SETUP_TIME = 15 * SECOND
-#: A further path counts at this age, as a first one does after its grace time.
+#: Another blocked path counts as a spread at this age, as the first one counts after its grace
+#: time.
 _MIN_SPREAD_AGE_S = 25
 _TRAFFIC = {FaultKind.OVERLAY_PATH: "overlay", FaultKind.ENCRYPTED_PATH: "encrypted"}
 
 
 def find_blocked_paths(view: View, reported: Sequence[Reported]) -> Iterator[Problem]:
-    """A warning for the paths, and a critical effect for each service that a node cannot reach."""
+    """Yield a warning for the paths, and a critical effect for each service that is cut off."""
     for kind in _TRAFFIC:
         paths = [
             item
@@ -90,7 +91,7 @@ def _examine(view: View, kind: FaultKind, paths: Sequence[Reported]) -> Iterator
 
 
 def _find_newest(view: View, paths: Sequence[Reported]) -> tuple[Reported, Timestamp]:
-    """The first of the paths that were blocked last, and the logical time of that."""
+    """Return the first of the most recently blocked paths, and the logical time of the last."""
     lasting = [path for path in paths if path.fault.age_s >= _MIN_SPREAD_AGE_S] or paths
     since = max(path.since for path in lasting)
     newest = next(path for path in lasting if path.since >= since - BRIEF)
@@ -107,7 +108,7 @@ def _runs_only_on(view: View, service_id: ServiceID, node_ids: set[str]) -> bool
 
 
 def _list_used_networks(view: View, path: Reported) -> set[NetworkID]:
-    """The networks in which the reporting node may have clients that take this path."""
+    """Return the networks in which the reporting node may have clients that take this path."""
     tasks = (task for task in view.tasks_on(path.node.id).values() if task.is_running)
     attached = {attachment.network_id for task in tasks for attachment in task.attachments}
     is_entry = path.node.id not in path.fault.behind_nat

@@ -14,7 +14,7 @@ from swarmd.volumes.lookups import describe_full_pool, name_of
 
 
 def advise_on_filling_pool(view: View, node: Node, shortage: str) -> tuple[Advice, str]:
-    """The advice, and the problem's command.  An older node names no `Shortage`."""
+    """Return the advice and the problem's command.  An older node reports no `Shortage`."""
     reference = refer_to_node(view, node)
     grow = ("swarmd", "volume", "pool", "grow", reference)
     on_host = f"    # on {quote_word(name_of(node))}"
@@ -38,7 +38,7 @@ def advise_on_filling_pool(view: View, node: Node, shortage: str) -> tuple[Advic
 
 
 def describe_full_pools(view: View, service: Service) -> Iterator[str]:
-    """For `service explain`: the full pools that have the data of its home, or the mirror."""
+    """Yield the full pools that hold the service's home or its mirror, for `service explain`."""
     owner, _ = home_slot(view.spec(service).labels, service.name, 1)
     remedy = "`swarmd status` says how to give it room"
     for mirror in view.mirrors().values():

@@ -24,12 +24,16 @@ from swarmd.store.view import View
 
 MINUTE = 60 * SECOND
 DAY = 24 * HOUR
-#: Grace times: of what is certain, of what may heal at once, of what may only be slow, of planned work.
+# A grace time is how long a problem must last before receivers are notified.
+#: The grace time of a problem that is certain.
 CERTAIN = 5 * SECOND
+#: The grace time of a problem that may heal at once.
 BRIEF = 30 * SECOND
+#: The grace time of something that may only be slow.
 SLOW = 10 * MINUTE
+#: The grace time of planned work.
 PLANNED = 30 * MINUTE
-#: Of what clients have suffered long enough.  It also ends the grace time of its cause.
+#: For a problem that clients have suffered long enough.  It also ends its cause's grace time.
 IMMEDIATE = 0
 
 
@@ -68,23 +72,26 @@ class Topic(StrEnum):
 class Problem(msgspec.Struct, frozen=True, kw_only=True):
     """One thing that is wrong now."""
 
-    #: the same for as long as it is one incident, such as `node/ID`
+    #: The identity, such as `node/ID`. It stays the same throughout an incident.
     key: str
     topic: Topic
     severity: Severity = Severity.WARNING
-    #: "node2 is down": names and numbers, and no text from containers
+    #: A short statement, such as "node2 is down". It has names and numbers, but no text from
+    #: containers.
     title: str
-    #: without the steps; `advice` has both
+    #: The reason, without the steps. `advice` has both.
     cause: str = ""
-    #: the one command of a notification, or of a reader that knows no steps.  Most show more
+    #: The one command for a notification, or for a client that knows no steps. Most such commands
+    #: show details.
     command: str
-    #: 0 if the records do not tell
+    #: When the problem began, or 0 if the records do not tell.
     since: Timestamp = 0
-    #: how long it must last before a receiver is told; None for never
+    #: How long the problem must last before receivers are notified. With None they never are.
     grace: int | None = BRIEF
-    #: another value under the same key is a new incident
+    #: If this value changes while the key stays, a new incident begins.
     occasion: int = 0
-    #: instead of `occasion`, the logical time at which its newest part began; a later part is news
+    #: The logical time at which the problem last spread. If set, it replaces `occasion`: a later
+    #: spread is notified again.
     spread_at: Timestamp = 0
     #: the key of the problem that has caused it; the two are one incident
     follows: str = ""
@@ -93,13 +100,15 @@ class Problem(msgspec.Struct, frozen=True, kw_only=True):
     node_id: str = ""
     #: a task whose log may tell more
     task_id: str = ""
-    #: a disk or pool that lacks room, and is sound otherwise
+    #: True for a disk or pool that lacks room, and is sound otherwise.
     is_full: bool = False
     #: the ways to end it, the safe one first
     steps: Sequence[NextStep] = ()
-    #: what happens next, or has to: "db fails over in 25s".  It may name the services of any stack
+    #: What happens next or has to happen, such as "db fails over in 25s". It may name the services
+    #: of any stack.
     outlook: str = ""
-    #: False promises that the services come back without a person; None if swarmd cannot tell
+    #: Whether a person has to act, or None if swarmd cannot tell. False promises that the services
+    #: come back by themselves.
     needs_action: bool | None = None
 
     @property
@@ -116,7 +125,10 @@ class Problem(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Undecided(msgspec.Struct, frozen=True):
-    """No problem, but too early for an all-clear: a job runs again, or a disk was not measured."""
+    """Says that a key is no problem now, but that it is too early for an all-clear.
+
+    For example, a failed job runs again, or a disk was not measured.
+    """
 
     key: str
 
@@ -130,11 +142,11 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     disks: Mapping[NodeID, DiskSpace] = {}
     #: voters without a connection to the leader
     unreachable: AbstractSet[NodeID] = frozenset()
-    #: of the nodes with guarded tasks that have answered
+    #: The writers on each node that has guarded tasks and has answered.
     writers: Mapping[NodeID, Sequence[Writer]] = {}
     #: the nodes that were asked for their writers, and have not answered
     unchecked: AbstractSet[NodeID] = frozenset()
-    #: from the last heartbeats; older nodes have none
+    #: The report from each node's last heartbeat. Older nodes send none.
     reports: Mapping[NodeID, NodeReport] = {}
     outages: Mapping[RouteKey, Outage] = {}
     #: by service id, then by task id
@@ -142,22 +154,22 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def stack_of(view: View, service: Service) -> str:
-    """Empty for a service of no stack."""
+    """Return the name of the service's stack, or an empty string if it has none."""
     return view.spec(service).labels.get(NAMESPACE_LABEL, "")
 
 
 def of_service(view: View, service: Service, problem: Problem) -> Problem:
-    """The problem with the service's id and stack."""
+    """Return the problem with the service's id and stack filled in."""
     return msgspec.structs.replace(problem, service_id=service.id, stack=stack_of(view, service))
 
 
 def logs_command(task: Task) -> str:
-    """It works after the task is gone, too."""
+    """Return the command that shows the task's log, even after the task is gone."""
     return f"swarmd service logs --tail 50 {task.id[:12]}"
 
 
 def called(view: View, task: Task) -> str:
-    """Such as "web.2 on node3"; "agent on node3" for a global task."""
+    """Return a task's name, such as "web.2 on node3", or "agent on node3" for a global task."""
     name = view.spec_of(task).name
     node = view.node(task.node_id)
     name = task.short_name(name) if task.slot else name

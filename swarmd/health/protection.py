@@ -1,4 +1,4 @@
-"""How well each service's data is protected now, by the forecasts and not by its settings.  Pure."""
+"""Rates how well each service's data is protected, by forecasts instead of settings.  Pure."""
 
 from collections.abc import Iterator
 from enum import StrEnum
@@ -20,7 +20,7 @@ from swarmd.volumes.slots import bound_slots
 
 
 class Level(StrEnum):
-    """From the worst to the best."""
+    """The levels of protection, from the worst to the best."""
 
     #: some of the data is in no backup
     UNSAVED = "unsaved"
@@ -32,7 +32,7 @@ class Level(StrEnum):
 
 
 class Protection(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
-    """That of a service's worst slot, as the API returns it."""
+    """The protection of a service's worst slot, as the API returns it."""
 
     service: str
     stack: str
@@ -42,7 +42,7 @@ class Protection(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
 
 
 def list_protections(view: View, now: Timestamp) -> Iterator[Protection]:
-    """One for each service that writes to a volume or to a directory of its host."""
+    """Yield the protection of each service that writes to a volume or a directory of its host."""
     homes: dict[str, list[tuple[Service, int, Node]]] = {}
     for owner, slot, node in bound_slots(view):
         if slot <= max(1, view.spec(owner).replicas, view.scaled_spec(owner).replicas):

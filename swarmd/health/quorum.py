@@ -1,6 +1,7 @@
 """What a manager without a leader knows to be wrong, and what it tells the receivers.  Pure.
 
-It cannot tell whether the other managers are down, or only cut off from it.  The words allow for both.
+The manager cannot tell whether the others are down, or only cut off from it, so the messages allow
+for both.
 """
 
 from collections.abc import Collection, Iterator, Sequence
@@ -38,7 +39,10 @@ _MAX_NAMES = 4
 def find_lost_quorum(
     view: View, own_id: str, reached: Collection[str], since: Timestamp, now: Timestamp
 ) -> Found:
-    """`reached` are the Raft members to which this manager has a connection, and itself."""
+    """Return the lost quorum and its effects as a list of problems.
+
+    `reached` are the Raft members to which this manager has a connection, including itself.
+    """
     members = ((node, node.member) for node in view.nodes().values() if node.member)
     voters = [(node, member) for node, member in members if node.is_voter]
     away = sorted(
@@ -68,7 +72,7 @@ def find_lost_quorum(
 
 
 def _list_stopped_slots(view: View, since: Timestamp, now: Timestamp) -> Iterator[Problem]:
-    """Only a leader renews leases."""
+    """Yield a problem for each task whose lease runs out, because only a leader renews leases."""
     for node in view.nodes().values():
         leases = leases_on(view, node)
         if not leases:
@@ -93,7 +97,7 @@ def _list_stopped_slots(view: View, since: Timestamp, now: Timestamp) -> Iterato
 
 
 def list_alarms(view: View, found: Found, now: Timestamp) -> Sequence[Receiver]:
-    """The receivers that want to know, with only these incidents and their notices."""
+    """Return the receivers to notify, each with only these incidents and their notices."""
     watch = Watch(now)
     watch.look(found, now)
     blank = (replace(receiver, incidents={}, outbox=()) for receiver in view.receivers().values())

@@ -61,17 +61,18 @@ from swarmd.stacks.stopped import find_stopped_servers, is_declared_server
 from swarmd.store.data_location import locate_data
 from swarmd.store.view import View
 
-#: Each diagnosis of waiting tasks examines every node, so one list has only this many.
-_DIAGNOSES = 5
-#: How long a phase of a move, and then the start of its task, may keep a slot away unreported.
+#: Each diagnosis of waiting tasks examines every node, so one search makes only this many.
+_MAX_DIAGNOSES = 5
+#: How long a phase of a move may keep a slot stopped before that is reported.
 _MOVE_TIME = 60 * SECOND
+#: How long the task may then take to start.
 _START_TIME = 20 * SECOND
-#: A service that has served may be without any ready task for this long.  Its clients fail meanwhile.
+#: How long a service that has served may be without a ready task. Its clients fail meanwhile.
 _MAX_OUTAGE = 45 * SECOND
 
 
 def service_key(service_id: str) -> str:
-    """The key of the trouble with a service's tasks, or with a job's runs."""
+    """Return the key of the trouble with a service's tasks, or with a job's runs."""
     return f"service/{service_id}"
 
 
@@ -85,7 +86,7 @@ class Examiner:
         self._diagnoses = 0
 
     def server(self, service: Service) -> Iterator[Finding]:
-        """What is wrong with a service whose tasks should keep running."""
+        """Yield the findings about a service whose tasks should keep running."""
         view = self._view
         tasks = self._view.tasks_of(service.id).values()
         slots = group_by_slot(tasks)
@@ -105,7 +106,10 @@ class Examiner:
             command=f"swarmd service explain {service.name}",
         )
         loops = list(
-            filter(None, (self._loop(service, base, attempts) for attempts in slots.values()))
+            filter(
+                None,
+                (self._find_crash_loop(service, base, attempts) for attempts in slots.values()),
+            )
         )
         problem = next((loop for loop in loops if isinstance(loop, Problem)), None)
         if problem is None and len(ready) < wanted and not self._is_moving(service):
@@ -127,7 +131,7 @@ class Examiner:
             )
 
     def _find_unattended(self, service: Service, base: Problem) -> Problem | None:
-        """The problem of tasks that count as ready, although their node is down."""
+        """Return the problem of tasks that count as ready, although their node is down."""
         view = self._view
         tasks = self._view.tasks_of(service.id).values()
         unattended = [task for task in tasks if is_serving_unattended(view, task)]
@@ -162,8 +166,10 @@ class Examiner:
         node = self._view.node(node_id)
         return node is not None and node.status.state is NodeState.DOWN
 
-    def _loop(self, service: Service, base: Problem, slot: Sequence[Task]) -> Finding | None:
-        """`slot` has the newest task first."""
+    def _find_crash_loop(
+        self, service: Service, base: Problem, slot: Sequence[Task]
+    ) -> Finding | None:
+        """Return the finding about a slot that keeps crashing.  `slot` lists newest tasks first."""
         crashes = find_crashes(self._view, service, slot)
         if not (crashes and crashes.may_recur(self._now)):
             return None
@@ -187,27 +193,35 @@ class Examiner:
         )
 
     def waiting(self, service: Service, base: Problem) -> Problem | None:
-        """The problem of tasks that the scheduler has tried, and cannot place."""
+        """Return the problem of tasks that the scheduler has tried to place, and cannot."""
         view = self._view
         tasks = self._view.tasks_of(service.id).values()
-        waiting = [t for t in tasks if t.is_wanted and t.state in UNPLACED_STATES and t.status.err]
+        waiting = [
+            task
+            for task in tasks
+            if task.is_wanted and task.state in UNPLACED_STATES and task.status.err
+        ]
         if not waiting:
             return None
         first = min(waiting, key=lambda task: (task.slot, task.id))
         if self._awaits_first_start(service, first):
             return None
         self._diagnoses += 1
-        nodes = refusing_nodes(view, service, waiting) if self._diagnoses <= _DIAGNOSES else ()
+        nodes = refusing_nodes(view, service, waiting) if self._diagnoses <= _MAX_DIAGNOSES else ()
         verb = f"and {len(waiting) - 1} more wait" if waiting[1:] else "waits"
         cause = f"{called(view, first)} {verb}: {phrase(nodes) or first.status.err}"
-        left = self._node_left_by(first)
+        former_node = self._find_former_node(first)
         spec = view.spec(service)
         is_held = any(
             operation.service == service.name for operation in view.open_operations().values()
         )
         # It may wait for something that is on its way, such as a dependency.
         grace = BRIEF if self._judge.of(service).has_failed else SLOW
-        follows = node_key(left.id) if left and left.status.state is NodeState.DOWN else ""
+        follows = (
+            node_key(former_node.id)
+            if former_node and former_node.status.state is NodeState.DOWN
+            else ""
+        )
         loss = view.losses().get(label_of(view, service, first.slot))
         steps: Sequence[NextStep] = ()
         if loss and loss.awaits_restore and view.service_named(loss.service):
@@ -225,7 +239,7 @@ class Examiner:
             base,
             cause=cause.replace(f"{verb}: waiting for ", f"{verb} for ", 1),
             since=min(task.created_at for task in waiting),
-            grace=PLANNED if left or is_held else grace,
+            grace=PLANNED if former_node or is_held else grace,
             follows=follows,
             steps=steps,
             needs_action=self._awaits_person(service, waiting) or None,
@@ -235,18 +249,18 @@ class Examiner:
         """Whether one of these tasks has lost its node to an outage, and nothing brings it back."""
         view = self._view
         for task in waiting:
-            left = self._node_left_by(task)
-            if left is None or left.status.state is not NodeState.DOWN:
+            former_node = self._find_former_node(task)
+            if former_node is None or former_node.status.state is not NodeState.DOWN:
                 continue
             if waits(view, view.current(service), task.created_at):
                 continue  # the problem of its dependency decides
-            has_home = left in homes(view, task)
-            if not (has_home and is_coming_back(view, slot_of(view, task), left, self._now)):
+            has_home = former_node in homes(view, task)
+            if not (has_home and is_coming_back(view, slot_of(view, task), former_node, self._now)):
                 return True
         return False
 
     def _awaits_first_start(self, service: Service, task: Task) -> bool:
-        """Whether a new service only waits for dependencies that are still being deployed."""
+        """Return whether a new service only waits for dependencies that are still being deployed."""
         view = self._view
         if last_good(view, service) or self._now - task.created_at >= SLOW:
             return False
@@ -261,8 +275,8 @@ class Examiner:
         )
         return not is_retried and self._judge.of(service).state is State.WORKING
 
-    def _node_left_by(self, task: Task) -> Node | None:
-        """The node that is down or drained, and has the slot's data or had its last task."""
+    def _find_former_node(self, task: Task) -> Node | None:
+        """Return the down or drained node that has the slot's data or ran its last task, if any."""
         tasks = self._view.tasks_of(task.service_id).values()
         placed = (entry for entry in tasks if entry.node_id and key_of(entry) == key_of(task))
         last = max(placed, key=lambda task: task.created_at, default=None)
@@ -272,7 +286,7 @@ class Examiner:
     def _describe_shortfall(
         self, service: Service, base: Problem, lacking: Sequence[Sequence[Task]]
     ) -> Problem | None:
-        """Why slots that do not wait for a node have no ready task."""
+        """Explain why slots that do not wait for a node have no ready task."""
         view = self._view
         is_server = _may_be_server(view.spec(service))
         stopped = find_stopped_servers(view, service, self._now) if is_server else []
@@ -313,7 +327,7 @@ class Examiner:
 
 
 def _advise_on_former_owner(view: View, service: Service, task: Task) -> Advice | None:
-    """For a task whose data awaits its restore under the name of a service that is gone."""
+    """Advise on a task whose data awaits its restore under the name of a removed service."""
     loss = view.losses().get(label_of(view, service, task.slot))
     if loss and loss.awaits_restore:
         return explain_loss(view, loss, None)
@@ -322,7 +336,7 @@ def _advise_on_former_owner(view: View, service: Service, task: Task) -> Advice 
 
 
 def _advise_on_wait(view: View, service: Service, task: Task, now: Timestamp) -> Sequence[NextStep]:
-    """The steps for a task that waits for its home, or for another task."""
+    """Return the steps for a task that waits for its home, or for another task."""
     for home in homes(view, task):
         if not home.is_ready:
             return (advise_readying(view, home),)
@@ -330,8 +344,8 @@ def _advise_on_wait(view: View, service: Service, task: Task, now: Timestamp) ->
         return (NextStep("wait until that is over"),)
     if old_copies(view, task):
         loss = view.losses().get(label_of(view, service, task.slot))
-        ways = advise_recovering(view, loss, now).steps if loss else ()
-        return merge_steps((NextStep("add a host that can run it"), *ways))
+        recovery_steps = advise_recovering(view, loss, now).steps if loss else ()
+        return merge_steps((NextStep("add a host that can run it"), *recovery_steps))
     for home in homes(view, task):
         if server := find_other_server(view, task, home.id):
             args = ("swarmd", "service", "scale", f"{service.name}=0")
@@ -340,12 +354,15 @@ def _advise_on_wait(view: View, service: Service, task: Task, now: Timestamp) ->
 
 
 def _may_be_server(spec: ServiceSpec) -> bool:
-    """Outside a project, the restart condition `none` is how people run work that ends."""
+    """Return whether the service may be meant to keep running.
+
+    Outside a project, people use the restart condition `none` for work that ends.
+    """
     policy = spec.task_template.restart_policy
     is_never_restarted = policy is not None and policy.condition is RestartCondition.NONE
     return is_compose(spec) or not is_never_restarted or is_declared_server(spec)
 
 
 def _has_failed_check(task: Task) -> bool:
-    """Whether the engine calls it unhealthy, and only its start deadline keeps it."""
+    """Return whether the engine calls it unhealthy, and only its start deadline keeps it."""
     return task.state is TaskState.STARTING and task.status.err.startswith(NOT_HEALTHY)

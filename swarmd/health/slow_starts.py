@@ -13,7 +13,7 @@ from swarmd.store.view import View
 
 
 def find_stalled_update(view: View, service: Service, now: Timestamp) -> Iterator[Problem]:
-    """An update that has not failed only because nothing limits its wait for a task."""
+    """Report an update that has not failed only because nothing limits its wait for a task."""
     status = service.update_status
     if status and status.state.is_under_way and (task := _find_never_ready(view, service, now)):
         yield Problem(
@@ -29,14 +29,14 @@ def find_stalled_update(view: View, service: Service, now: Timestamp) -> Iterato
 
 
 def _find_never_ready(view: View, service: Service, now: Timestamp) -> Task | None:
-    """A task of the current version that is overdue, even if an old task serves in its place."""
+    """Return an overdue task of the current version, even if an old task serves in its place."""
     spec = view.spec(service)
     patience = max(SLOW, progress_deadline(spec.labels) or 0)
     if not spec.runs_to_completion:
         for task in current_tasks(view, service):
             is_starting = task.node_id and not (task.running_at or task.is_terminal)
             is_due = is_starting and task.desired_state is TaskState.RUNNING
-            # The first comparison spares most tasks the walk of the second.
+            # The first comparison is cheap, and spares most tasks the search that the second needs.
             if (
                 is_due
                 and now - (task.tried_since or task.created_at) >= patience
@@ -47,7 +47,7 @@ def _find_never_ready(view: View, service: Service, now: Timestamp) -> Task | No
 
 
 def _find_start(view: View, task: Task) -> Timestamp:
-    """When its slot first tried this version.  The wait for the old task's stop does not count."""
+    """Return when the slot first tried this version, not counting the wait for the old task."""
     stops = (
         old.observed_at
         for old in view.tasks_of(task.service_id).values()
@@ -57,6 +57,6 @@ def _find_start(view: View, task: Task) -> Timestamp:
 
 
 def describe_start(view: View, task: Task) -> str:
-    """Such as "web.1 on node2 is still starting: not ready: status 503"."""
+    """Describe a slow start, as in "web.1 on node2 is still starting: not ready: status 503"."""
     why = f": {task.status.err}" if task.status.err else ""
     return f"{called(view, task)} is still {task.state.value}{why}"

@@ -17,7 +17,7 @@ from swarmd.volumes.failover import find_restore
 from swarmd.volumes.lookups import name_of
 from swarmd.volumes.recovery import Method, forecast_recovery
 
-#: Longer than the time between two renewals of a short lease.
+#: This is longer than the time between two renewals of a short lease.
 _RELAY_INTERVAL = 15 * SECOND
 _MAX_NAMES = 3
 
@@ -48,11 +48,11 @@ class _Prospect(NamedTuple):
 class Outlook(NamedTuple):
     """What becomes of some slots of one host."""
 
-    #: "db fails over in 25s".  It always names them
+    #: A sentence such as "db fails over in 25s". It names the slots even if the advice hides them.
     text: str
     needs_action: bool
     advice: Advice
-    #: some of them start elsewhere without a command, which the node's removal could prevent
+    #: True if some slots start elsewhere without a command, which removing the node could prevent.
     is_any_coming_back: bool
 
     def __str__(self) -> str:
@@ -63,19 +63,22 @@ class Outlook(NamedTuple):
 
 
 def is_relayed(home: Node, now: Timestamp) -> bool:
-    """Whether another manager has just renewed the leases of a node that is marked down."""
+    """Return whether another manager has just renewed the leases of a node that is marked down."""
     return 0 <= now - home.status.renewed_at < _RELAY_INTERVAL
 
 
 def is_coming_back(view: View, slot: Slot, home: Node, now: Timestamp) -> bool:
-    """Whether a slot whose home is down starts elsewhere without a command."""
+    """Return whether a slot whose home is down starts elsewhere without a command."""
     return _predict(view, slot, home, now).is_coming_back
 
 
 def assess_slots(
     view: View, slots: Sequence[Slot], home: Node, now: Timestamp, *, hides_names: bool = False
 ) -> Outlook:
-    """Advise a restore only for the slots that wait.  `hides_names` is that of `advise_restoring`."""
+    """Predict what becomes of the slots, and advise a restore for those that would wait.
+
+    `hides_names` has the same meaning as in `advise_restoring`.
+    """
     prospects = [_predict(view, slot, home, now) for slot in slots]
     waiting = [prospect.slot for prospect in prospects if prospect.course is _Course.WAITS]
     condition = f", if {name_of(home)} is lost for good"
@@ -143,7 +146,7 @@ def _describe_course(view: View, course: _Course, prospects: Sequence[_Prospect]
 
 
 def _name_slot(view: View, slot: Slot) -> str:
-    """The only replica has the name of its service."""
+    """Return the slot's name, or just the service's if it has only one replica."""
     name, number = slot
     service = view.service_named(name)
     is_only = service is not None and number == view.scaled_spec(service).replicas == 1

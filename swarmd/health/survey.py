@@ -1,4 +1,7 @@
-"""The leader's facts beside the records: the nodes' disks, writers and faults, and which managers answer."""
+"""Gathers what the leader knows beside the records, and searches for problems with it.
+
+These facts are the nodes' disks, writers and faults, and which managers answer.
+"""
 
 import asyncio
 from collections.abc import Mapping, Sequence
@@ -51,7 +54,7 @@ class Survey:
         self._writers_fresh_until: Seconds = float("-inf")
         self._unchecked: frozenset[NodeID] = frozenset()
         self._measuring = asyncio.Lock()
-        #: for how long the last search has held the event loop, in all its turns
+        #: How long the last search has held the event loop, over all its turns.
         self.search_cost_s: Seconds = 0.0
 
     async def measure(self, *, force: bool = False) -> None:
@@ -75,7 +78,7 @@ class Survey:
             task.node_id for service in services for task in list_guarded_tasks(view, service)
         }
         answers = await collect(view, node_ids) if node_ids else {}
-        known = {**self._writers, **answers}  # a late answer is no all-clear
+        known = {**self._writers, **answers}  # a missing answer keeps the previous one
         self._writers = {node_id: known[node_id] for node_id in node_ids & known.keys()}
         # A worker behind NAT never answers.  Its heartbeats tell of its writers instead.
         reachable = node_ids & {*known, *self._disks}
@@ -91,11 +94,11 @@ class Survey:
         }
 
     def found(self) -> Found:
-        """The problems as of now, with the disks as last measured."""
+        """Return the problems as of now, with the disks as last measured."""
         return find(self._store.view(), self._gather_facts(), self._crypto, self._store.now())
 
     async def search(self) -> Found:
-        """As `found`, but the leader does its other work meanwhile.  The result is of the start."""
+        """Do as `found`, but let the leader work meanwhile.  The result is as of the start."""
         clock = asyncio.get_running_loop().time
         view = self._store.view()
         facts = self._gather_facts()

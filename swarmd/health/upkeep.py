@@ -35,15 +35,16 @@ from swarmd.volumes.slots import bound_slots, follows_schedule
 from swarmd.wire.times import rfc3339
 
 #: A certificate that expires within this time needs the operator.
-_SOON = 14 * DAY
-#: A swarm saves its state daily, and looks for those of others only then.
+_EXPIRY_NOTICE = 14 * DAY
+#: Another swarm counts as gone after this silence. A swarm saves its state daily, and looks for the
+#: states of others only then.
 _TWIN_SILENCE = 2 * DAY
-#: Of restic's words, so that a cause has room for the advice.
+#: How much of restic's error is quoted, so that a cause has room for the advice.
 _QUOTED_CHARS = 300
 
 
 def backups(view: View, now: Timestamp) -> Iterator[Problem]:
-    """Scheduled backups, trials and prunes that have failed, and overdue backups."""
+    """Yield the failures of scheduled backups, trials and prunes, and the overdue backups."""
     for operation, text in status.problems(view, now):
         is_late = not operation.has_ended and status.overdue(operation, now)
         homes = homes_of(view, operation.service, operation.slot)  # one that waits has no node yet
@@ -69,7 +70,10 @@ def backups(view: View, now: Timestamp) -> Iterator[Problem]:
 
 
 def _advise_retrying(view: View, failed: Operation, now: Timestamp) -> Sequence[NextStep]:
-    """The steps after a slot's backup or trial has failed.  A trial ends with a backup that passes."""
+    """Return the steps after a slot's backup or trial restore has failed.
+
+    The problem of a trial ends only with a backup that passes one.
+    """
     if not failed.service or failed.action not in (Action.BACKUP, Action.TRIAL):
         return ()
     if failed.action is Action.BACKUP:
@@ -84,7 +88,7 @@ def _advise_retrying(view: View, failed: Operation, now: Timestamp) -> Sequence[
 
 
 def _advise_backup(view: View, subject: str, purpose: str, now: Timestamp) -> Sequence[NextStep]:
-    """The step that backs a slot up, or those of the refusal that it would meet."""
+    """Return the step that backs a slot up, or the steps of the refusal that it would meet."""
     try:
         requested(view, Request(action=Action.BACKUP, slot=subject), "", now)
     except SwarmError as refusal:
@@ -93,12 +97,15 @@ def _advise_backup(view: View, subject: str, purpose: str, now: Timestamp) -> Se
 
 
 def last_backup_key(subject: str) -> str:
-    """The key of the problem that a slot such as db.1 needs a new backup."""
+    """Return the key of the problem that a slot such as db.1 needs a new backup."""
     return f"last-backup/{subject}"
 
 
 def examine_last_backups(view: View, now: Timestamp) -> Iterator[Problem | None]:
-    """For each slot with a schedule: that its last backup is not of its volumes, or None."""
+    """Yield a problem for each scheduled slot whose last backup is not of its current volumes.
+
+    Yield None for each other slot with a schedule.
+    """
     for service, slot, home in bound_slots(view):
         if not (view.spec(service).labels.get(BACKUP) and follows_schedule(view, service, slot)):
             continue
@@ -117,7 +124,8 @@ def examine_last_backups(view: View, now: Timestamp) -> Iterator[Problem | None]
             title=f"{subject} needs a new backup",
             cause=rebuild.outdated_backup,
             command=next(
-                (s.command for s in steps if s.args and not s.loses_data), "swarmd status"
+                (step.command for step in steps if step.args and not step.loses_data),
+                "swarmd status",
             ),
             steps=steps,
             grace=SLOW,
@@ -127,7 +135,10 @@ def examine_last_backups(view: View, now: Timestamp) -> Iterator[Problem | None]
 
 
 def find_closed_repositories(view: View) -> Iterator[Problem]:
-    """Repositories that the leader's probes cannot open.  The state's stands for all."""
+    """Report the repositories that the leader's probes cannot open.
+
+    If the repository of the swarm's state fails, its problem stands for all of them.
+    """
     failures = find_repository_failures(view)
     if "" in failures:
         yield _describe_closed_location(view, failures[""])
@@ -170,7 +181,7 @@ def _describe_closed_location(view: View, cause: str) -> Problem:
 
 
 def find_twin(view: View, now: Timestamp) -> Iterator[Problem]:
-    """Another swarm that still writes to this swarm's location for backups."""
+    """Report another swarm that still writes to this swarm's location for backups."""
     twin_at = find_twin_time(view)
     if twin_at and now - twin_at < _TWIN_SILENCE:
         yield Problem(
@@ -214,7 +225,10 @@ def _find_blocked_ports(view: View) -> Iterator[Problem]:
 
 
 def _find_refused_providers(view: View) -> Iterator[Problem]:
-    """Version 0.4.0 accepted them.  The next order may be months away, so this is said at once."""
+    """Report DNS providers that version 0.4.0 accepted and that are now refused.
+
+    They are reported at once, because the next order may be months away.
+    """
     try:
         refusals = find_refusals(view.cluster.spec.labels if view.cluster else {})
     except InvalidArgumentError:  # the certificate of each host has that problem
@@ -231,7 +245,7 @@ def _find_refused_providers(view: View) -> Iterator[Problem]:
 
 
 def routes(view: View, crypto: Crypto, now: Timestamp) -> Iterator[Problem]:
-    """Routes that are closed, and certificates that are missing or about to expire."""
+    """Report routes that are closed, and certificates that are missing or about to expire."""
     found = all_routes(view, crypto)
     hosts = certified(view, crypto, found, now)
     yield from _find_refused_providers(view)
@@ -261,7 +275,7 @@ def routes(view: View, crypto: Crypto, now: Timestamp) -> Iterator[Problem]:
             )
         if not entry.is_served or (certificate := hosts.pop(host, None)) is None:
             continue
-        is_soon = certificate.expires_at and certificate.expires_at - now < _SOON
+        is_soon = certificate.expires_at and certificate.expires_at - now < _EXPIRY_NOTICE
         # An ACME certificate may live for less than that, and has a problem if it is not renewed.
         if certificate.problem or (is_soon and host in found.certificates):
             expires = f"it expires on {rfc3339(certificate.expires_at)[:10]}: put a new one into {certificate.issuer}"
@@ -279,7 +293,7 @@ def routes(view: View, crypto: Crypto, now: Timestamp) -> Iterator[Problem]:
 
 
 def find_leftover_txt_records(view: View) -> Iterator[Problem]:
-    """Records of DNS-01 that the leader cannot remove."""
+    """Report the TXT records of DNS-01 challenges that the leader cannot remove."""
     challenges = (txt for record in view.certificates().values() for txt in record.challenges)
     for txt in challenges:
         if txt.problem:
@@ -295,7 +309,7 @@ def find_leftover_txt_records(view: View) -> Iterator[Problem]:
 
 
 def logins(view: View) -> Iterator[Problem]:
-    """Logins whose program fails."""
+    """Report the registry logins whose renewal program fails."""
     for login in view.logins().values():
         if login.problem:
             yield Problem(
@@ -309,7 +323,7 @@ def logins(view: View) -> Iterator[Problem]:
 
 
 def receivers(view: View) -> Iterator[Problem]:
-    """Receivers that cannot be reached.  The others are told."""
+    """Report the receivers that cannot be reached, so that the other receivers hear of it."""
     for receiver in view.receivers().values():
         if receiver.problem:
             yield Problem(

@@ -14,9 +14,10 @@ CollectWriters = Callable[[View, Collection[NodeID]], Awaitable[Mapping[NodeID, 
 def list_writer_faults(
     guarded: Mapping[TaskID, Mapping[str, str]], writers: Sequence[Writer]
 ) -> Iterator[Fault]:
-    """What a node reports of its own `writers`.  `guarded` has the labels of its tasks' services.
+    """Yield the faults that a node reports about its own `writers`.
 
-    The count is that of the running tasks which share data with the container.
+    `guarded` has the service's labels for each of its guarded tasks. A fault's count is the number
+    of running tasks that share data with the foreign container.
     """
     running = [writer for writer in writers if writer.task_id and writer.is_running]
     for own in (writer for writer in writers if writer.task_id in guarded):
@@ -25,5 +26,7 @@ def list_writer_faults(
                 kind=FaultKind.FOREIGN_WRITER,
                 subject=f"{own.task_id}/{foreign.id[:12]}",
                 detail=f"{foreign.name} {source}",
-                count=sum(bool(find_shared_source(t.sources, foreign.sources)) for t in running),
+                count=sum(
+                    bool(find_shared_source(other.sources, foreign.sources)) for other in running
+                ),
             )

@@ -25,13 +25,13 @@ from swarmd.store.view import View
 
 
 def list_guarded_tasks(view: View, service: Service) -> list[Task]:
-    """The service's tasks whose nodes have to be asked for foreign writers."""
+    """Return the service's tasks whose nodes have to be asked for foreign writers."""
     tasks = view.tasks_of(service.id).values() if needs_guard(view.spec(service)) else ()
     return [task for task in tasks if task.node_id and task.is_wanted and not task.is_terminal]
 
 
 def list_checkable_nodes(view: View, node_ids: Iterable[NodeID]) -> list[Node]:
-    """Those of the nodes that should answer a question for their writers."""
+    """Return those of the nodes that should be able to list their writers."""
     return [
         node
         for node in filter(None, map(view.node, sorted(node_ids)))
@@ -40,7 +40,7 @@ def list_checkable_nodes(view: View, node_ids: Iterable[NodeID]) -> list[Node]:
 
 
 def find_unchecked_nodes(view: View, facts: Facts) -> Iterator[Problem]:
-    """A warning for each node that did not list its writers, unless it is known to be away."""
+    """Yield a warning for each node that did not list its writers, unless it is away."""
     for node in list_checkable_nodes(view, facts.unchecked - facts.unreachable):
         yield Problem(
             key=f"writer/{node.id}",
@@ -55,7 +55,7 @@ def find_unchecked_nodes(view: View, facts: Facts) -> Iterator[Problem]:
 
 
 def _read_faults(task: Task, faults: Iterable[Fault]) -> tuple[list[Conflict], list[Writer]]:
-    """The task's reported conflicts, and stand-ins for the tasks that run beside them."""
+    """Return the task's reported conflicts, and stand-ins for the tasks that run beside them."""
     conflicts = []
     running = []
     for fault in faults:
@@ -70,9 +70,9 @@ def _read_faults(task: Task, faults: Iterable[Fault]) -> tuple[list[Conflict], l
 
 
 def find_foreign_writers(view: View, service: Service, facts: Facts) -> Iterator[Finding]:
-    """The service's problem on each node where a container has a conflict with one of its tasks.
+    """Yield a problem for each node on which a container conflicts with a task of the service.
 
-    A node's heartbeats count only if it gives no list, because they are older.
+    A node's heartbeats are older than its list of writers, so they count only without a list.
     """
     for task in list_guarded_tasks(view, service):
         key = f"writer/{service.id}/{task.node_id}"

@@ -1,5 +1,9 @@
 """Diagnoses a host and the network between hosts, and suggests fixes.
 
+The invariant is that the doctor changes nothing on the hosts that it examines. `collect` and the
+probes only observe, and test kernel features in a namespace of their own. Pure functions then turn
+the facts into findings.
+
 listed          puts the list of problems into the report
 facts           types for observations and findings
 checks          has each node check itself and probe the others

@@ -29,10 +29,13 @@ from swarmd.wire.packed import pack, unpack
 
 #: Timeout for a node's checks and probes; a slower node is reported as not answering.
 EXAMINE_S: Seconds = 20.0
-_WAY_S: Seconds = 3.0
-#: So many others are tried from each node: in a larger swarm those that follow it.
-_MAX_WAYS = 50
-_SMALL_BYTES = 100
+#: imeout for connecting to the swarm's port of another node.
+_CONNECT_TIMEOUT_S: Seconds = 3.0
+#: Each node probes at most this many others. In a larger swarm it takes those that follow it in the
+#: list of nodes.
+_MAX_PROBE_TARGETS = 50
+#: he size of a ping that fits through any path.
+_SMALL_PING_BYTES = 100
 
 
 class Checker:
@@ -55,25 +58,25 @@ class Checker:
         self._state_dir = state_dir
 
     async def answer(self, _peer: Peer, payload: bytes) -> bytes:
-        """Run the checks that a manager requests: `Asked` → `Examined`."""
-        asked = unpack(payload, Asked)
-        return pack(await self.examine(asked.ways, asked.down))
+        """Answer a manager's request for checks.  The payload is `Asked`, the reply `Examined`."""
+        request = unpack(payload, Asked)
+        return pack(await self.examine(request.ways, request.down))
 
     async def examine(self, ways: Sequence[Way], down: Collection[str] = ()) -> Examined:
         """Check this host, and probe the network paths to the nodes in `ways`."""
         ports = self._ports
         async with asyncio.TaskGroup() as group:
-            trying = [group.create_task(self._try(way)) for way in ways]
-            looking = group.create_task(self._gather_facts(down))
-        reaches = tuple(task.result() for task in trying)
-        return Examined(host=looking.result(), reaches=reaches, wall=ports.clock.wall())
+            probes = [group.create_task(self._probe(target)) for target in ways]
+            host_facts = group.create_task(self._gather_facts(down))
+        reaches = tuple(task.result() for task in probes)
+        return Examined(host=host_facts.result(), reaches=reaches, wall=ports.clock.wall())
 
     async def _gather_facts(self, down: Collection[str]) -> HostFacts:
         ports = self._ports
         planes = self._planes
         overlay_port = await planes.overlay_port()
         port = split_address(Address(self._identity().listen_address))[1]
-        seen = await collect_facts(
+        facts = await collect_facts(
             ports.engine, ports.kernel, self._state_dir, planes.name_servers, overlay_port, port
         )
         kept = planes.kept
@@ -82,11 +85,13 @@ class Checker:
         kinds: dict[str, str] = {
             **dict.fromkeys(crashing, FaultKind.CRASHING_LOOP),
             **dict.fromkeys(planes.list_network_faults(), FaultKind.NETWORK),
-            # Its faults begin with its problems, in their order.
-            **dict(zip(proxy.problems, (f.kind for f in proxy.list_faults()), strict=False)),
+            # The proxy's list of faults begins with its problems, in the same order.
+            **dict(
+                zip(proxy.problems, (fault.kind for fault in proxy.list_faults()), strict=False)
+            ),
         }
         return msgspec.structs.replace(
-            seen,
+            facts,
             kept=msgspec.structs.replace(kept, failures=(*crashing, *kept.failures)),
             warnings=planes.list_warnings(down),
             fault_kinds={text.removeprefix("WARNING: "): kind for text, kind in kinds.items()},
@@ -95,53 +100,58 @@ class Checker:
     async def examine_worker(self) -> Examined:
         """Check this host and the paths to the managers, of which a worker needs at least one."""
         managers = self._identity().managers
-        ways = (Way(node_id=m.node_id, hostname=m.address, address=m.address) for m in managers)
-        return await self.examine(tuple(ways))
+        targets = (
+            Way(node_id=manager.node_id, hostname=manager.address, address=manager.address)
+            for manager in managers
+        )
+        return await self.examine(tuple(targets))
 
-    async def _try(self, way: Way) -> Reach:
+    async def _probe(self, target: Way) -> Reach:
         error = ""
         try:
-            async with asyncio.timeout(_WAY_S):
+            async with asyncio.timeout(_CONNECT_TIMEOUT_S):
                 connection = await self._ports.network.connect(
-                    Address(way.address), self._identity().credentials
+                    Address(target.address), self._identity().credentials
                 )
             connection.close()
-        except OSError as refused:
-            error = str(refused) or "no answer"
+        except OSError as failure:
+            error = str(failure) or "no answer"
         echo = self._ports.echo or SocketEcho()
-        small = None
-        full = None
-        size = 0
+        has_small_reply = None
+        has_full_reply = None
+        full_bytes = 0
         has_tcp = None
-        if way.overlay and not error:
-            has_tcp = await echo.connects(way.overlay, RESOLVER_PORT)
-            small, _ = await echo.ping(way.overlay, _SMALL_BYTES)
+        if target.overlay and not error:
+            has_tcp = await echo.connects(target.overlay, RESOLVER_PORT)
+            has_small_reply, _ = await echo.ping(target.overlay, _SMALL_PING_BYTES)
             # On a node that has just joined, the network may have come up since the first try.
-            has_tcp = has_tcp or await echo.connects(way.overlay, RESOLVER_PORT)
-            if small:
-                full, size = await echo.ping(way.overlay)
+            has_tcp = has_tcp or await echo.connects(target.overlay, RESOLVER_PORT)
+            if has_small_reply:
+                has_full_reply, full_bytes = await echo.ping(target.overlay)
             elif has_tcp:
-                small = None  # a firewall there drops pings alone
-        largest = (
-            await echo.find_largest_size(way.overlay, _SMALL_BYTES, size) if full is False else 0
+                has_small_reply = None  # a firewall there drops only pings
+        largest_bytes = (
+            await echo.find_largest_size(target.overlay, _SMALL_PING_BYTES, full_bytes)
+            if has_full_reply is False
+            else 0
         )
         return Reach(
-            node_id=way.node_id,
-            hostname=way.hostname,
-            port=split_address(Address(way.address))[1],
+            node_id=target.node_id,
+            hostname=target.hostname,
+            port=split_address(Address(target.address))[1],
             port_error=error,
-            is_heard=way.node_id in self._alive(),
-            small=small,
-            full=full,
-            full_bytes=size,
+            is_heard=target.node_id in self._alive(),
+            small=has_small_reply,
+            full=has_full_reply,
+            full_bytes=full_bytes,
             has_tcp=has_tcp,
-            largest_bytes=largest,
+            largest_bytes=largest_bytes,
         )
 
     # ---- all nodes, by a manager
 
     async def examine_leaderless(self, view: View, hostname: str) -> list[Answered]:
-        """`examine_all` for a manager without a leader, whose view may have no nodes yet."""
+        """Do as `examine_all` on a manager without a leader, whose view may have no nodes yet."""
         found = {result.node_id: result for result in await self.examine_all(view)}
         node_id = self._identity().node_id
         own = found.pop(node_id, None) or Answered(
@@ -151,45 +161,56 @@ class Checker:
 
     async def examine_all(self, view: View) -> list[Answered]:
         """Have each node that is not down check itself and its paths to the next few nodes."""
-        own = self._identity().advertise_address
-        nodes = [n for n in view.nodes().values() if n.status.state is not NodeState.DOWN]
-        ways = [_build_path(view, node, port_of(node, own)) for node in nodes if node.status.addr]
+        own_address = self._identity().advertise_address
+        nodes = [node for node in view.nodes().values() if node.status.state is not NodeState.DOWN]
+        targets = [
+            _build_target(view, node, port_of(node, own_address))
+            for node in nodes
+            if node.status.addr
+        ]
         down = tuple(sorted(set(self._alive()).difference(node.id for node in nodes)))
         async with asyncio.TaskGroup() as group:
-            asking = [
+            requests = [
                 group.create_task(
-                    self._ask(way, (ways * 2)[at + 1 : at + len(ways)][:_MAX_WAYS], down)
+                    self._ask(
+                        target,
+                        (targets * 2)[index + 1 : index + len(targets)][:_MAX_PROBE_TARGETS],
+                        down,
+                    )
                 )
-                for at, way in enumerate(ways)
+                for index, target in enumerate(targets)
             ]
-        return [task.result() for task in asking]
+        return [task.result() for task in requests]
 
-    async def _ask(self, way: Way, others: Sequence[Way], down: tuple[str, ...] = ()) -> Answered:
+    async def _ask(
+        self, target: Way, others: Sequence[Way], down: tuple[str, ...] = ()
+    ) -> Answered:
         clock = self._ports.clock
-        began = clock.wall()
-        silent = Answered(node_id=way.node_id, hostname=way.hostname, examined=None)
+        began_at = clock.wall()
+        no_answer = Answered(node_id=target.node_id, hostname=target.hostname, examined=None)
         try:
-            if way.node_id == self._identity().node_id:
+            if target.node_id == self._identity().node_id:
                 examined = await self.examine(others, down)
             else:
-                asked = pack(Asked(ways=tuple(others), down=down))
-                link = await self._peers.to(way.address)
-                if link.peer.node_id != way.node_id:  # nodes behind one router share its address
-                    return silent
-                answer = await link.call(methods.EXAMINE, asked, timeout_s=EXAMINE_S)
+                request = pack(Asked(ways=tuple(others), down=down))
+                link = await self._peers.to(target.address)
+                if link.peer.node_id != target.node_id:  # nodes behind one router share its address
+                    return no_answer
+                answer = await link.call(methods.EXAMINE, request, timeout_s=EXAMINE_S)
                 examined = unpack(answer, Examined)
         except SwarmError:
-            return silent
-        # It answered at some moment of the call: only what is outside of that is its clock's fault.
-        early = examined.wall - began
-        late = examined.wall - clock.wall()
-        ahead = late if late > 0 else min(early, 0)
+            return no_answer
+        # The node read its clock at some moment during the call, so only an offset beyond the
+        # call's start or end is an error of that clock.
+        offset_from_start = examined.wall - began_at
+        offset_from_end = examined.wall - clock.wall()
+        ahead = offset_from_end if offset_from_end > 0 else min(offset_from_start, 0)
         return Answered(
-            node_id=way.node_id, hostname=way.hostname, examined=examined, ahead_s=ahead / 1e9
+            node_id=target.node_id, hostname=target.hostname, examined=examined, ahead_s=ahead / 1e9
         )
 
 
-def _build_path(view: View, node: Node, port: int) -> Way:
+def _build_target(view: View, node: Node, port: int) -> Way:
     ingress = next((network for network in view.networks().values() if network.is_ingress), None)
     member = node.member
     return Way(

@@ -29,7 +29,8 @@ from swarmd.model.networking.devices import BRIDGE_PREFIX, CONTAINER_BRIDGE, TUN
 from swarmd.ports import Engine, EngineInfo, Kernel, Seconds
 from swarmd.ports.disk import FOLDERS
 
-#: Tried with `unshare -n` before them: the namespace ends with the command.
+#: Commands that test a kernel feature. They run under `unshare -n`, so what they create ends with
+#: their network namespace.
 _FEATURES = {
     "VXLAN": "ip link add swdoctor type vxlan id 1 dstport 4789",
     "nftables": "nft add table ip swdoctor",
@@ -48,13 +49,13 @@ _LINKS = Path("/sys/class/net")
 _FORWARDING = Path("/proc/sys/net/ipv4/ip_forward")
 _LINK_SETTINGS = Path("/proc/sys/net/ipv4/conf")
 _ENGINE_PID = Path("/run/docker.pid")
-#: In the engine's flags or in its daemon.json.
+#: Matches the option that turns iptables off, in the engine's flags or its daemon.json.
 _NO_IPTABLES = re.compile(r'--iptables=(false|0)|"iptables"\s*:\s*false')
 #: Reserved for documentation, so it is in no network of the host.
-_FAR_AWAY = "203.0.113.1"
-#: A datagram may be lost.
-_ASKED = 2
-_ANSWER_S = Seconds(1.5)
+_EXTERNAL_ADDRESS = "203.0.113.1"
+#: A name server is asked more than once, because a datagram may be lost.
+_DNS_ATTEMPTS = 2
+_DNS_TIMEOUT_S = Seconds(1.5)
 
 
 async def collect_facts(
@@ -70,24 +71,24 @@ async def collect_facts(
     Pass `overlay_port` only if a node runs here.  That node holds the swarm's other ports itself.
     """
     async with asyncio.TaskGroup() as group:
-        asking = group.create_task(silent(name_servers))
-        looking = group.create_task(
+        dns_check = group.create_task(silent(name_servers))
+        host_facts = group.create_task(
             _gather_facts(engine, kernel, state_dir, overlay_port, node_port)
         )
-    return msgspec.structs.replace(looking.result(), silent_servers=asking.result())
+    return msgspec.structs.replace(host_facts.result(), silent_servers=dns_check.result())
 
 
 async def silent(servers: Sequence[str], ask: Forward = forward) -> tuple[str, ...]:
-    """The name servers that do not answer."""
+    """Return the name servers that do not answer."""
     async with asyncio.TaskGroup() as group:
-        asking = {server: group.create_task(_answers(server, ask)) for server in servers}
-    return tuple(server for server, task in asking.items() if not task.result())
+        queries = {server: group.create_task(_is_answering(server, ask)) for server in servers}
+    return tuple(server for server, task in queries.items() if not task.result())
 
 
-async def _answers(server: str, ask: Forward) -> bool:
-    for _ in range(_ASKED):
+async def _is_answering(server: str, ask: Forward) -> bool:
+    for _ in range(_DNS_ATTEMPTS):
         with suppress(TimeoutError):
-            async with asyncio.timeout(_ANSWER_S):
+            async with asyncio.timeout(_DNS_TIMEOUT_S):
                 if await ask(ARE_YOU_THERE, (server,), False) is not None:
                     return True
     return False
@@ -97,31 +98,33 @@ async def _gather_facts(
     engine: Engine, kernel: Kernel, state_dir: str, overlay_port: int | None, node_port: int
 ) -> HostFacts:
     info: EngineInfo | None = None
-    reason = ""
+    engine_error = ""
     try:
         info = await engine.info()
     except EngineError as error:
-        reason = str(error)
+        engine_error = str(error)
     missing = tuple(name for name in PACKAGES if shutil.which(name) is None)
     rules = "" if "iptables" in missing else await _read_output(kernel, "iptables", "-S")
-    kept = await _read_output(kernel, "timedatectl", "show", "-p", "NTPSynchronized", "--value")
+    clock_synchronized = await _read_output(
+        kernel, "timedatectl", "show", "-p", "NTPSynchronized", "--value"
+    )
     tunnel_port, silent_tunnels = tunnels(await _read_output(kernel, "wg", "show", TUNNEL, "dump"))
     needed = (*ports(overlay_port or VXLAN_PORT, node_port), *filter(None, [tunnel_port]))
     has_proxy = proxy_root_for(state_dir).exists()
     needed += ROUTE_PORTS if has_proxy else ()
     has_vrrp = vrrp_root_for(state_dir).exists()
     needed += (VRRP,) if has_vrrp else ()
-    tunnelled = (overlay_port or VXLAN_PORT) if tunnel_port else 0
+    tunnelled_port = (overlay_port or VXLAN_PORT) if tunnel_port else 0
     ruleset = await _read_output(kernel, "nft", "-j", "list", "ruleset")
     return HostFacts(
         engine=info,
-        engine_error=reason,
+        engine_error=engine_error,
         missing_commands=missing,
         missing_features=() if missing else await missing_features(kernel),
         nft_version=await _read_output(kernel, "nft", "--version"),
         rules=rules,
-        drops=read_drops(ruleset, needed, has_iptables=bool(rules), tunnelled_port=tunnelled),
-        firewalld=await _firewalld(kernel),
+        drops=read_drops(ruleset, needed, has_iptables=bool(rules), tunnelled_port=tunnelled_port),
+        firewalld=await _read_firewalld_zones(kernel),
         has_ufw="ufw-user-input" in rules,
         has_proxy=has_proxy,
         has_vrrp=has_vrrp,
@@ -133,29 +136,38 @@ async def _gather_facts(
         node_port=node_port,
         tunnel_port=tunnel_port,
         silent_tunnels=silent_tunnels,
-        rooms=tuple(_measure_folders([state_dir, *_linked(state_dir), *_engine_dirs(info)])),
-        is_clock_kept={"yes": True, "no": False}.get(kept.strip()),
-        name_servers=_name_servers(),
+        rooms=tuple(
+            _measure_folders(
+                [state_dir, *_list_linked_folders(state_dir), *_list_engine_dirs(info)]
+            )
+        ),
+        is_clock_kept={"yes": True, "no": False}.get(clock_synchronized.strip()),
+        name_servers=_count_name_servers(),
         lacks_engine_rules=bool(rules) and await _lacks_engine_rules(info, kernel),
         limits=limits(),
-        pool_holder="" if overlay_port or missing else pool_holder(await _subnets(kernel)),
+        pool_holder=""
+        if overlay_port or missing
+        else pool_holder(await _list_host_subnets(kernel)),
     )
 
 
 async def _has_route_out(kernel: Kernel) -> bool | None:
-    """Policy rules and the routes of VPNs count too.  None if the kernel does not say."""
+    """Return whether the host has a route to outside addresses, or None if that is unknown.
+
+    Policy rules and the routes of VPNs count too.
+    """
     try:
-        return await kernel.has_route_to(_FAR_AWAY)
+        return await kernel.has_route_to(_EXTERNAL_ADDRESS)
     except OSError:
         return None
 
 
 async def _lacks_engine_rules(info: EngineInfo | None, kernel: Kernel) -> bool:
-    """Whether the engine must have written rules for its default bridge, and they are gone."""
+    """Return whether the engine must have written rules for its default bridge, and they are gone."""
     if info is None or not (_LINKS / "docker0").exists():
         return False
-    flags = _text(Path(f"/proc/{_text(_ENGINE_PID).strip() or 0}/cmdline"))
-    if _NO_IPTABLES.search(flags + _text(Path(ENGINE_CONFIG))):
+    flags = _read_text(Path(f"/proc/{_read_text(_ENGINE_PID).strip() or 0}/cmdline"))
+    if _NO_IPTABLES.search(flags + _read_text(Path(ENGINE_CONFIG))):
         return False
     if info.has_nftables:
         return not await _read_output(kernel, "nft", "list", "table", "ip", "docker-bridges")
@@ -163,9 +175,10 @@ async def _lacks_engine_rules(info: EngineInfo | None, kernel: Kernel) -> bool:
 
 
 async def _is_flushed(kernel: Kernel) -> bool:
-    """Whether the engine's rules are missing from one of its tables."""
-    # An engine may bring its own iptables, of the older kind.  Listing a table there would create it.
-    has_legacy = "nat" in _text(Path("/proc/net/ip_tables_names")).split()
+    """Return whether the engine's rules are missing from one of its tables."""
+    # An engine may bring its own legacy iptables. Listing a legacy table would create it, so check
+    # first that it exists.
+    has_legacy = "nat" in _read_text(Path("/proc/net/ip_tables_names")).split()
     programs = ("iptables", "iptables-legacy") if has_legacy else ("iptables",)
     for program in programs:
         listed = [
@@ -176,7 +189,7 @@ async def _is_flushed(kernel: Kernel) -> bool:
     return True
 
 
-async def _subnets(kernel: Kernel) -> Sequence[str]:
+async def _list_host_subnets(kernel: Kernel) -> Sequence[str]:
     try:
         return host_subnets(await look_at_host(kernel, ()))
     except OSError:
@@ -184,7 +197,7 @@ async def _subnets(kernel: Kernel) -> Sequence[str]:
 
 
 def pool_holder(subnets: Iterable[str]) -> str:
-    """The subnet of a host that leaves no room in the default address pool; empty if none does."""
+    """Return the host's subnet that covers the whole default address pool, or an empty string."""
     pools = [ipaddress.IPv4Network(pool) for pool in DEFAULT_ADDR_POOL]
     used = (ipaddress.IPv4Network(subnet) for subnet in subnets if ":" not in subnet)
     joined = ipaddress.collapse_addresses(used)
@@ -201,20 +214,24 @@ def tunnels(dump: str) -> tuple[str, tuple[str, ...]]:
     interface, *peers = [line.split("\t") for line in dump.splitlines()] or [[]]
     if len(interface) < 4:
         return "", ()
+    # The columns of a peer are: 2 its endpoint, 4 its last handshake, 6 the bytes sent to it.
     silent = (peer[2] for peer in peers if len(peer) > 6 and peer[4] == "0" and peer[6] != "0")
     return f"{interface[2]}/udp", tuple(silent)
 
 
 async def _read_output(kernel: Kernel, *argv: str) -> str:
-    """What a command prints; nothing if it fails or is not there."""
+    """Return what a command prints, or an empty string if it fails or is not installed."""
     try:
         return await kernel.output(*argv)
     except OSError:
         return ""
 
 
-async def _firewalld(kernel: Kernel) -> str:
-    """The zones in which other nodes may be: the default one, and those of links and senders."""
+async def _read_firewalld_zones(kernel: Kernel) -> str:
+    """Return firewalld's listing of the zones in which other nodes may be.
+
+    Those are the default zone, and the zones that are bound to links or senders.
+    """
     if not shutil.which("firewall-cmd") or not await _read_output(
         kernel, "firewall-cmd", "--state"
     ):
@@ -229,7 +246,7 @@ async def _firewalld(kernel: Kernel) -> str:
 
 
 async def missing_features(kernel: Kernel) -> tuple[str, ...]:
-    """The kernel features that swarmd needs and this host lacks."""
+    """Return the kernel features that swarmd needs and this host lacks."""
 
     async def fails(*argv: str) -> bool:
         return bool(await kernel.run("unshare", "-n", *argv))
@@ -239,7 +256,7 @@ async def missing_features(kernel: Kernel) -> tuple[str, ...]:
         # One command suffices where the kernel has them all.
         if "nftables" not in found and await fails("nft", "; ".join(_NFT_FEATURES.values())):
             found += [name for name, text in _NFT_FEATURES.items() if await fails("nft", text)]
-    except OSError:  # no `unshare`: nobody knows
+    except OSError:  # without `unshare`, the features cannot be tested
         return ()
     return tuple(found)
 
@@ -250,42 +267,47 @@ async def _list_used_ports(kernel: Kernel, overlay_port: int | None) -> tuple[Ta
     for port in wanted_ports:
         number, _, protocol = port.partition("/")
         users = await kernel.port_users(protocol, int(number))
-        # The kernel's own VXLAN port is nobody's program.
-        found += [Taken(port, str(u)) for u in users if u.program and ":" not in u.address][:1]
+        # The kernel's own VXLAN socket belongs to no program, so it does not count.
+        found += [
+            Taken(port, str(user)) for user in users if user.program and ":" not in user.address
+        ][:1]
     return tuple(found)
 
 
-def _linked(state_dir: str) -> Iterable[str]:
-    """The folders of the state directory that link to another place."""
+def _list_linked_folders(state_dir: str) -> Iterable[str]:
+    """Return the folders of the state directory that link to another place."""
     return filter(os.path.islink, (str(Path(state_dir, name)) for name in FOLDERS))
 
 
-def _engine_dirs(info: EngineInfo | None) -> tuple[str, ...]:
+def _list_engine_dirs(info: EngineInfo | None) -> tuple[str, ...]:
     return (info.root_dir, info.image_dir) if info else ()
 
 
 def _measure_folders(folders: Iterable[str]) -> Iterable[Room]:
     for folder in dict.fromkeys(filter(None, folders)):
-        there = next(
+        existing = next(
             (path for path in (Path(folder), *Path(folder).parents) if path.exists()), None
         )
-        if there is not None:
-            yield Room(folder, shutil.disk_usage(there).free)
+        if existing is not None:
+            yield Room(folder, shutil.disk_usage(existing).free)
 
 
 def _is_forwarding() -> bool:
-    """The engine sees to it once, when it makes its first bridge."""
+    """Return whether IP forwarding is on, or the engine has yet to turn it on.
+
+    The engine does that once, when it creates its first bridge.
+    """
     if not any(link.name.startswith(("docker0", BRIDGE_PREFIX)) for link in _LINKS.glob("*")):
         return True
     return _FORWARDING.read_text().strip() != "0"
 
 
 def _has_strict_mark_filter() -> bool:
-    """Whether a link on which clients may arrive has `rp_filter=1` and `src_valid_mark=1`."""
+    """Return whether a link on which clients may arrive has `rp_filter=1` and `src_valid_mark=1`."""
 
     def read(link: str, setting: str) -> int:
-        """The kernel takes the higher value."""
-        return max(int(_text(_LINK_SETTINGS / name / setting) or 0) for name in ("all", link))
+        """Return the link's setting or the global one, whichever is higher, as the kernel does."""
+        return max(int(_read_text(_LINK_SETTINGS / name / setting) or 0) for name in ("all", link))
 
     return any(
         read(link, "rp_filter") == 1 and read(link, "src_valid_mark")
@@ -296,13 +318,13 @@ def _has_strict_mark_filter() -> bool:
     )
 
 
-def _name_servers() -> int:
-    lines = _text(Path("/etc/resolv.conf")).splitlines()
+def _count_name_servers() -> int:
+    lines = _read_text(Path("/etc/resolv.conf")).splitlines()
     return sum(line.split()[:1] == ["nameserver"] for line in lines)
 
 
-def _text(file: Path) -> str:
-    """Empty if it cannot be read."""
+def _read_text(file: Path) -> str:
+    """Return the file's text, or an empty string if it cannot be read."""
     try:
         return file.read_text(errors="replace")
     except OSError:

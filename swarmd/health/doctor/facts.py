@@ -16,7 +16,7 @@ _Command: TypeAlias = Annotated[str, msgspec.Meta(pattern=r"\A[a-z][a-z0-9-]*\Z"
 
 
 class Severity(enum.StrEnum):
-    """How serious a finding is, in the words of the report.  A critical `Problem` is a problem."""
+    """How serious a finding is, in the report's words.  A critical `Problem` becomes PROBLEM."""
 
     #: a swarm does not work, or not with this node
     PROBLEM = "problem"
@@ -30,9 +30,10 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     severity: Severity
     text: str
     remedy: str = ""
-    #: the text may quote a label, a command or its output, so a bug report gets only its gist
+    #: True if the text may quote a label, a command or its output. A bug report then gets only its
+    #: gist.
     may_quote: bool = False
-    #: the `Problem.key` of the same fault; empty if only a probe finds it
+    #: The `Problem.key` of the same fault. It is empty if only a probe finds the fault.
     key: str = ""
 
 
@@ -60,9 +61,9 @@ class Limit(msgspec.Struct, frozen=True):
 
 
 class Limits(msgspec.Struct, frozen=True, kw_only=True):
-    """The host's limits that a busy node reaches first; None = not known, or no concern."""
+    """The limits that a busy node reaches first.  None means unknown, or of no concern."""
 
-    #: of the process that looks
+    #: the open files of the process that runs the checks
     open_files: Limit | None = None
     #: the connection tracking table
     connections: Limit | None = None
@@ -89,7 +90,7 @@ class HostFacts(msgspec.Struct, frozen=True, kw_only=True):
     """Everything that the doctor observed on one host."""
 
     engine: EngineInfo | None = None
-    #: why there is none
+    #: why the engine did not answer
     engine_error: str = ""
     #: programs that swarmd calls and that are not there
     missing_commands: tuple[_Command, ...] = ()
@@ -107,32 +108,37 @@ class HostFacts(msgspec.Struct, frozen=True, kw_only=True):
     #: `firewall-cmd --list-all` of each zone in use; empty where firewalld does not run
     firewalld: str = ""
     has_ufw: bool = False
-    #: its proxy answers routes
+    #: True if the node's proxy serves routes.
     has_proxy: bool = False
-    #: it may hold the floating address
+    #: True if the node may hold the floating address.
     has_vrrp: bool = False
     #: the kernel passes packets on, between containers and other hosts
     is_forwarding: bool = True
     #: a strict reverse path filter uses the packets' marks
     has_strict_mark_filter: bool = False
-    #: it has a route to IPv4 addresses outside its own networks; None = unknown
+    #: Whether the host has a route to IPv4 addresses outside its own networks, or None if that is
+    #: unknown.
     has_route_out: bool | None = None
+    #: he ports that swarmd needs and other programs use.
     taken: tuple[Taken, ...] = ()
+    #: he free space on the disks of swarmd and the engine.
     rooms: tuple[Room, ...] = ()
-    #: whether the clock is synchronised; None = unknown
+    #: Whether the clock is synchronised, or None if that is unknown.
     is_clock_kept: bool | None = None
+    #: ow many name servers /etc/resolv.conf lists.
     name_servers: int = 1
     #: the WireGuard port, "51820/udp"; empty while the node is in no encrypted network
     tunnel_port: _PortOrEmpty = ""
-    #: "192.0.2.1:51820", of nodes that were sent something encrypted and have never answered
+    #: The endpoints, such as "192.0.2.1:51820", of nodes that have never answered encrypted
+    #: traffic.
     silent_tunnels: tuple[str, ...] = ()
     #: the node's name servers that do not answer
     silent_servers: tuple[str, ...] = ()
     #: recent repairs and faults of the node's networks; None outside a swarm
     kept: Kept | None = None
-    #: about this node's networks and ports, as `docker info` prints them
+    #: The warnings about this node's networks and ports, as `docker info` prints them.
     warnings: tuple[str, ...] = ()
-    #: of the warnings and failures that heartbeats carry too, each with its `FaultKind`
+    #: The `FaultKind` of each warning and failure that heartbeats report too, by its text.
     fault_kinds: dict[str, str] = {}
     #: the engine writes firewall rules, and somebody has removed them
     lacks_engine_rules: bool = False
@@ -142,13 +148,13 @@ class HostFacts(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Way(msgspec.Struct, frozen=True, kw_only=True):
-    """Another node to probe, with its addresses."""
+    """The target of a probe: another node, with its addresses."""
 
     node_id: str
     hostname: str
     #: "10.0.0.2:2377"
     address: str
-    #: its own in the ingress network; empty if it has none
+    #: The node's address in the ingress network, or an empty string if it has none.
     overlay: str = ""
 
 
@@ -162,14 +168,15 @@ class Reach(msgspec.Struct, frozen=True, kw_only=True):
     port_error: str = ""
     #: whether gossip counts it as running
     is_heard: bool = True
-    #: whether a small and a full packet of the overlay networks came back; None = not tried
+    #: Whether a small ping through the overlay networks was answered, or None if not tried.
     small: bool | None = None
+    #: The same for a ping as large as the MTU.
     full: bool | None = None
-    #: bytes of the full one
+    #: The size of the full ping.
     full_bytes: int = 0
-    #: whether TCP got an answer through them; None = not tried
+    #: Whether TCP through the overlay networks was answered, or None if not tried.
     has_tcp: bool | None = None
-    #: bytes of the largest packet that came back, if the full one did not; 0 = not measured
+    #: The size of the largest answered ping if the full one was lost, or 0 if not measured.
     largest_bytes: int = 0
 
 
@@ -178,7 +185,7 @@ class Examined(msgspec.Struct, frozen=True, kw_only=True):
 
     host: HostFacts
     reaches: tuple[Reach, ...] = ()
-    #: its wall clock when it answered
+    #: The node's wall clock at the time of its answer.
     wall: Timestamp = 0
 
 
@@ -195,11 +202,11 @@ class Answered(msgspec.Struct, frozen=True, kw_only=True):
 
     node_id: str
     hostname: str
-    #: None = it did not answer
+    #: None if the node did not answer.
     examined: Examined | None
     #: how far its clock is ahead of ours, within the accuracy of one round trip
     ahead_s: Seconds = 0.0
-    #: it is a manager, and hears no leader
+    #: True for a manager that hears no leader.
     is_leaderless: bool = False
-    #: it is a manager, and waits for the unlock key
+    #: True for a manager that waits for the unlock key.
     is_locked: bool = False

@@ -14,12 +14,13 @@ import msgspec
 
 from swarmd.model.networking.devices import BRIDGE_PREFIX, VRRP_PROTOCOL
 
-#: Stands for that protocol in lists of ports, although it has none.
+#: Stands for VRRP in lists of ports, although that protocol has no ports.
 VRRP = "0/vrrp"
-_ENDS = {"ACCEPT": True, "DROP": False, "REJECT": False}
-_DEEPEST = 20
-#: `shlex` needs minutes for a word of some megabytes.
-_LONGEST_LINE = 8192
+#: he targets that end a packet's path, and whether they let it pass.
+_VERDICTS = {"ACCEPT": True, "DROP": False, "REJECT": False}
+_MAX_JUMP_DEPTH = 20
+#: Longer lines are refused, because `shlex` needs minutes for a word of some megabytes.
+_MAX_LINE_CHARS = 8192
 #: Interfaces that carry no traffic from other nodes: loopback and those of containers.
 INWARD = re.compile(r"lo|docker.*|br-.*|swb.*|veth.*|virbr.*|lxc.*|lxd.*")
 #: What firewalld's services open.
@@ -30,21 +31,22 @@ _SERVICES = {
     "wireguard": ("51820/udp",),
 }
 _RICH_PORT = re.compile(r'port port="([\d-]+)" protocol="(\w+)"')
-#: Of firewalld, for the engine's bridges.
+#: The zones of firewalld that hold local bridges, and no other nodes.
 _INWARD_ZONES = ("docker", "docker-forwarding", "libvirt", "libvirt-routed")
-#: Words with a value that change nothing for a new packet from another node.
-_HARMLESS = {"-m", "-s", "--comment", "--reject-with", "--ctstate", "--state", "--dst-type"}
+#: The options that change nothing for a new packet from another node.
+_HARMLESS_OPTIONS = {"-m", "-s", "--comment", "--reject-with", "--ctstate", "--state", "--dst-type"}
 
 
 class _Rule(msgspec.Struct, frozen=True):
-    """Words of one rule: flag → value."""
+    """One parsed rule."""
 
+    #: he value of each flag.
     given: Mapping[str, str]
-    #: flags with a "!" before them
+    #: The flags that a "!" negates.
     denied: frozenset[str]
 
     def matches(self, protocol: str, port: int) -> bool:
-        """Whether the packet may be meant."""
+        """Return whether the rule may match a new packet from another node."""
         given = self.given
         state = given.get("--ctstate", given.get("--state", "NEW"))
         ports = given.get("--dport", given.get("--dports", str(port)))
@@ -59,29 +61,29 @@ class _Rule(msgspec.Struct, frozen=True):
 
     @property
     def is_plain(self) -> bool:
-        """Whether nothing is asked that cannot be judged."""
-        known = {"-A", "-p", "-i", "-j", "-g", "--dport", "--dports", *_HARMLESS}
+        """Whether the rule has only options that this module can evaluate."""
+        known = {"-A", "-p", "-i", "-j", "-g", "--dport", "--dports", *_HARMLESS_OPTIONS}
         return self.given.keys() <= known
 
     @property
     def is_for_some(self) -> bool:
-        """Whether it is about certain senders or links."""
+        """Whether the rule applies only to certain senders or interfaces."""
         return not self.given.keys().isdisjoint(("-s", "-i"))
 
 
 def name_protocol(listed: object) -> object:
-    """Firewalls list VRRP by its name or by its number."""
+    """Return a listed protocol, with VRRP's number replaced by its name.  Firewalls use both."""
     return "vrrp" if str(listed) == str(VRRP_PROTOCOL) else listed
 
 
 def closed(listing: str, wanted: Sequence[str]) -> list[str]:
-    """The `wanted` ports ("2377/tcp") that the rules close to new connections from outside."""
-    policies, chains = _parsed(listing)
+    """Return the `wanted` ports, such as "2377/tcp", that new connections cannot reach."""
+    policies, chains = _parse_listing(listing)
 
     @functools.cache  # many rules may lead to one chain
     def passes(chain: str, protocol: str, port: int, depth: int = 0) -> bool | None:
-        """None: the chain says nothing of it."""
-        if depth >= _DEEPEST:
+        """Return whether the chain accepts the packet, or None if it does not decide."""
+        if depth >= _MAX_JUMP_DEPTH:
             return policies.get(chain)
         for rule in chains.get(chain, ()):
             if not rule.matches(protocol, port):
@@ -89,7 +91,7 @@ def closed(listing: str, wanted: Sequence[str]) -> list[str]:
             target = rule.given.get("-j", rule.given.get("-g", ""))
             if target == "RETURN" and rule.is_plain and not rule.is_for_some:
                 return None
-            verdict = _ENDS.get(target)
+            verdict = _VERDICTS.get(target)
             if verdict is None:
                 verdict = passes(target, protocol, port, depth + 1)
             elif not rule.is_plain or (not verdict and rule.is_for_some):
@@ -106,7 +108,7 @@ def closed(listing: str, wanted: Sequence[str]) -> list[str]:
 
 
 def has_engine_rules(listing: str) -> bool:
-    """Whether a table jumps to the engine's chain, as `filter` and `nat` normally do."""
+    """Return whether a table jumps to the engine's chain, as `filter` and `nat` normally do."""
     return any(line.endswith((" -j DOCKER", " -j DOCKER-FORWARD")) for line in listing.splitlines())
 
 
@@ -117,13 +119,16 @@ def drops_outgoing(listing: str) -> bool:
 
 
 def active_zones(listing: str) -> list[str]:
-    """The zones in `firewall-cmd --get-active-zones` that other nodes may be in."""
+    """Return the zones in `firewall-cmd --get-active-zones` that other nodes may be in."""
     lines = [line for line in listing.splitlines() if line.strip() and not line[0].isspace()]
     return [zone for line in lines if (zone := line.split()[0]) not in _INWARD_ZONES]
 
 
 def closed_by_firewalld(listing: str, wanted: Sequence[str]) -> list[str]:
-    """The `wanted` ports that no zone opens.  `listing` is `firewall-cmd --list-all` of each."""
+    """Return the `wanted` ports that no zone opens.
+
+    `listing` is the output of `firewall-cmd --list-all` for each zone.
+    """
     opened = list[str]()
     for line in map(str.strip, listing.splitlines()):
         kind, _, value = line.partition(" ")
@@ -136,7 +141,7 @@ def closed_by_firewalld(listing: str, wanted: Sequence[str]) -> list[str]:
         elif kind == "services:":
             opened += [port for name in value.split() for port in _SERVICES.get(name, ())]
         elif kind == "rule" and value.endswith("accept"):
-            # It may be for certain senders: the other nodes, then.
+            # If the rule is for certain senders, assume that they are the other nodes.
             if named := _RICH_PORT.search(value):
                 opened.append(f"{named[1]}/{named[2]}")
             elif "service name=" not in value:
@@ -150,12 +155,12 @@ def closed_by_firewalld(listing: str, wanted: Sequence[str]) -> list[str]:
     ]
 
 
-def _parsed(listing: str) -> tuple[dict[str, bool], dict[str, list[_Rule]]]:
-    """Policies of the built-in chains, and the rules of all."""
+def _parse_listing(listing: str) -> tuple[dict[str, bool], dict[str, list[_Rule]]]:
+    """Return the policies of the built-in chains, and the rules of all chains."""
     policies = {}
     chains = dict[str, list[_Rule]]()
     for line in listing.splitlines():
-        if len(line) > _LONGEST_LINE:
+        if len(line) > _MAX_LINE_CHARS:
             raise ValueError("no rule is that long")
         words: list[str] = []
         with contextlib.suppress(ValueError):  # a comment with an odd quote
@@ -163,27 +168,27 @@ def _parsed(listing: str) -> tuple[dict[str, bool], dict[str, list[_Rule]]]:
         if words[:1] == ["-P"]:
             policies[words[1]] = words[2] == "ACCEPT"
         elif words[:1] == ["-A"]:
-            chains.setdefault(words[1], []).append(_rule(words))
+            chains.setdefault(words[1], []).append(_parse_rule(words))
     return policies, chains
 
 
-def _rule(words: Sequence[str]) -> _Rule:
-    given = {}
-    denied = set()
-    is_denied = False
-    for flag, value in _flags(words):
+def _parse_rule(words: Sequence[str]) -> _Rule:
+    values = {}
+    negated = set()
+    is_negated = False
+    for flag, value in _split_flags(words):
         if flag == "!":
-            is_denied = True
+            is_negated = True
             continue
-        given[flag] = value
-        if is_denied:
-            denied.add(flag)
-        is_denied = False
-    return _Rule(given, frozenset(denied))
+        values[flag] = value
+        if is_negated:
+            negated.add(flag)
+        is_negated = False
+    return _Rule(values, frozenset(negated))
 
 
-def _flags(words: Sequence[str]) -> Iterator[tuple[str, str]]:
-    """Each flag with the words up to the next one."""
+def _split_flags(words: Sequence[str]) -> Iterator[tuple[str, str]]:
+    """Yield each flag with its value, which is the words up to the next flag."""
     position = 0
     while position < len(words):
         flag = words[position]
@@ -195,7 +200,7 @@ def _flags(words: Sequence[str]) -> Iterator[tuple[str, str]]:
 
 
 def _has_port(text: str, port: int) -> bool:
-    """`2377`, `80,2377`, `2000:3000`."""
+    """Return whether a list such as `2377`, `80,2377` or `2000:3000` includes the port."""
     for part in text.split(","):
         first, colon, last = part.partition(":")
         if first.isdecimal() and int(first) <= port <= int(last if colon else first):

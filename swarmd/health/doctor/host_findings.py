@@ -26,8 +26,8 @@ ROUTE_PORTS = (f"{HTTP_PORT}/tcp", f"{HTTPS_PORT}/tcp")
 _OTHER_OVERLAY_PORT = (
     ", or create the swarm with another port for its networks: `swarm init --data-path-port`"
 )
-#: What else helps if a port is taken, for those that are not the overlay's.
-_ELSEWHERE = {
+#: Further advice for a port that is in use, other than the overlay's.
+_PORT_ALTERNATIVES = {
     f"{NODE_PORT}/tcp": ", or give swarmd another port: `--listen-addr` at `swarm init` or `swarm join`",
     f"{GOSSIP_PORT}/udp": "",
 }
@@ -40,43 +40,46 @@ PACKAGES = {
     "conntrack": "conntrack",
 }
 OLDEST_ENGINE = (20, 10)
-_LASTING = "Write the rules into /etc/nftables.conf as well, for the next boot."
-_ROOM_BYTES = 1 << 30
-#: Less is soon gone: an engine and a log write more than that in a minute.
-_FULL_BYTES = 1 << 26
+_PERSIST_RULES = "Write the rules into /etc/nftables.conf as well, for the next boot."
+#:  disk with less free space than this gets a warning.
+_LOW_DISK_BYTES = 1 << 30
+#: A disk with less free space counts as full, because an engine and a log can write that much in a
+#: minute.
+_FULL_DISK_BYTES = 1 << 26
 _GIB = 1 << 30
 _MINUTE_S = 60
-#: The doctor warns when this part of a limit is in use, and advises so many times the limit.
-_NEARLY = 0.8
-_RAISED = 4
-_SYSCTL_D = "Put the new limit into /etc/sysctl.d as well, for the next boot."
-#: 0.9.8 writes the keys of slots (`ingress.balance`) in the wrong byte order.
+#: The doctor warns when this share of a limit is in use.
+_WARNING_SHARE = 0.8
+#: It advises raising the limit by this factor.
+_RAISE_FACTOR = 4
+_PERSIST_SYSCTL = "Put the new limit into /etc/sysctl.d as well, for the next boot."
+#: nftables 0.9.8 writes the keys of slots (see `ingress.balance`) in the wrong byte order.
 _OLDEST_NFT = (1, 0, 2)
 
 
 def ports(overlay_port: int = VXLAN_PORT, node_port: int = NODE_PORT) -> tuple[str, ...]:
-    """The ports that must be open to other nodes."""
+    """Return the ports that must be open to other nodes."""
     return f"{node_port}/tcp", f"{GOSSIP_PORT}/udp", f"{overlay_port}/udp"
 
 
 def findings(facts: HostFacts, node_id: str = "") -> list[Finding]:
-    """The findings for one host, problems before warnings."""
-    kept = partial(_kept, node_id=node_id)
-    looks = (
-        _engine,
+    """Return the findings for one host, problems before warnings."""
+    check_networks = partial(_check_networks, node_id=node_id)
+    checks = (
+        _check_engine,
         _check_snap,
         _check_memory_controller,
-        _tools,
-        _ports,
-        _kernel,
+        _check_tools,
+        _check_ports,
+        _check_kernel,
         _check_egress,
-        _tunnel,
-        kept,
-        _limits,
-        _subnets,
+        _check_tunnel,
+        check_networks,
+        _check_limits,
+        _check_address_pool,
         _check_resources,
     )
-    found = [finding for look in looks for finding in look(facts)]
+    found = [finding for check in checks for finding in check(facts)]
     return sorted(found, key=lambda finding: finding.severity is not Severity.PROBLEM)
 
 
@@ -88,7 +91,7 @@ def _warning(text: str, remedy: str = "") -> Finding:
     return Finding(severity=Severity.WARNING, text=text, remedy=remedy)
 
 
-def _engine(facts: HostFacts) -> Iterator[Finding]:
+def _check_engine(facts: HostFacts) -> Iterator[Finding]:
     engine = facts.engine
     if engine is None:
         yield _problem(
@@ -142,7 +145,7 @@ def _is_swarm_mode(facts: HostFacts) -> bool:
     return facts.engine is not None and facts.engine.swarm_state not in ("inactive", "")
 
 
-def _tools(facts: HostFacts) -> Iterator[Finding]:
+def _check_tools(facts: HostFacts) -> Iterator[Finding]:
     if facts.missing_commands:
         packages = sorted({PACKAGES.get(name, name) for name in facts.missing_commands})
         yield _problem(
@@ -162,37 +165,39 @@ def _tools(facts: HostFacts) -> Iterator[Finding]:
         )
 
 
-def _ports(facts: HostFacts) -> Iterator[Finding]:
+def _check_ports(facts: HostFacts) -> Iterator[Finding]:
     for taken in facts.taken:
         if _is_swarm_mode(facts) and taken.program.startswith("dockerd"):
-            continue  # goes with the engine's swarm, and nobody is to end the engine
+            continue  # leaving swarm mode frees the port, and the user must not stop the engine
         yield _problem(
             f"{taken.program} has port {taken.port}, which swarmd needs: stop that program"
-            f"{_ELSEWHERE.get(taken.port, _OTHER_OVERLAY_PORT)}.",
+            f"{_PORT_ALTERNATIVES.get(taken.port, _OTHER_OVERLAY_PORT)}.",
         )
     needed = (*ports(facts.overlay_port, facts.node_port), *filter(None, [facts.tunnel_port]))
     needed += ROUTE_PORTS if facts.has_proxy else ()
     needed += (VRRP,) if facts.has_vrrp else ()
     try:
         if facts.firewalld:
-            shut = closed_by_firewalld(facts.firewalld, needed)
+            closed_ports = closed_by_firewalld(facts.firewalld, needed)
         else:
-            shut = closed(facts.rules, needed)
+            closed_ports = closed(facts.rules, needed)
     except (ValueError, IndexError):  # the listing is another node's text
         yield _warning(
             f"The firewall's rules cannot be read: check that they open {_name_ports(needed)}."
         )
         return
-    if shut:
-        text = f"The firewall blocks {_blocked(shut)}."
-        if set(shut) - set(ROUTE_PORTS):
+    if closed_ports:
+        text = f"The firewall blocks {_describe_blocked(closed_ports)}."
+        if set(closed_ports) - set(ROUTE_PORTS):
             text += " On a public network, limit the rules for the nodes to their addresses."
-        yield _problem(text, _make_open_command(facts, shut))
+        yield _problem(text, _make_open_command(facts, closed_ports))
 
 
-def _blocked(shut: list[str]) -> str:
-    who = dict.fromkeys("clients of routes" if p in ROUTE_PORTS else "other nodes" for p in shut)
-    return f"{' and '.join(who)} on {_name_ports(shut)}"
+def _describe_blocked(closed_ports: list[str]) -> str:
+    senders = dict.fromkeys(
+        "clients of routes" if port in ROUTE_PORTS else "other nodes" for port in closed_ports
+    )
+    return f"{' and '.join(senders)} on {_name_ports(closed_ports)}"
 
 
 def _name_ports(listed: Iterable[str]) -> str:
@@ -206,8 +211,11 @@ def _format_ports(listed: Iterable[str], port_template: str, vrrp_template: str)
         yield template.format(number=number, protocol=protocol, vrrp=VRRP_PROTOCOL)
 
 
-def _kernel(facts: HostFacts) -> Iterator[Finding]:
-    """What it drops.  Of chains of the host's own an accept elsewhere undoes nothing."""
+def _check_kernel(facts: HostFacts) -> Iterator[Finding]:
+    """Report what the kernel's settings and the host's own nftables chains drop.
+
+    An accept in another table does not undo a drop in one of these chains.
+    """
     if not facts.is_forwarding:
         yield _problem(
             "IP forwarding is off, so containers reach no other host, and none reaches them. "
@@ -228,27 +236,32 @@ def _kernel(facts: HostFacts) -> Iterator[Finding]:
             "nft list ruleset",
         )
     for chain in dict.fromkeys(drops.ports.values()):
-        shut = [port for port, by in drops.ports.items() if by == chain]
+        closed_ports = [port for port, blocker in drops.ports.items() if blocker == chain]
         yield _problem(
-            f"The chain `{chain}` of nftables blocks {_blocked(shut)}. {_LASTING}",
-            _insert(chain, *_format_ports(shut, "{protocol} dport {number}", "ip protocol {vrrp}")),
+            f"The chain `{chain}` of nftables blocks {_describe_blocked(closed_ports)}. {_PERSIST_RULES}",
+            _make_insert_command(
+                chain,
+                *_format_ports(closed_ports, "{protocol} dport {number}", "ip protocol {vrrp}"),
+            ),
         )
     if drops.names:
         yield _problem(
             f"The chain `{drops.names}` of nftables drops containers' DNS queries, so names do not "
-            f"resolve. {_LASTING}",
-            _insert(drops.names, f"iifname {BRIDGE_PREFIX}* th dport {RESOLVER_PORT}"),
+            f"resolve. {_PERSIST_RULES}",
+            _make_insert_command(drops.names, f"iifname {BRIDGE_PREFIX}* th dport {RESOLVER_PORT}"),
         )
     if drops.outwards:
         yield _problem(
             f"The chain `{drops.outwards}` of nftables drops what containers send to other hosts, and "
-            f"what is sent to them. {_LASTING}",
-            _insert(drops.outwards, f"iifname {BRIDGE_PREFIX}*", f"oifname {BRIDGE_PREFIX}*"),
+            f"what is sent to them. {_PERSIST_RULES}",
+            _make_insert_command(
+                drops.outwards, f"iifname {BRIDGE_PREFIX}*", f"oifname {BRIDGE_PREFIX}*"
+            ),
         )
 
 
 def _check_egress(facts: HostFacts) -> Iterator[Finding]:
-    """A warning only: the administrator may have opened it with narrower rules."""
+    """Warn if FORWARD drops by default.  The administrator may have added narrower rules."""
     if facts.engine is not None and facts.engine.has_nftables and drops_outgoing(facts.rules):
         bridges = f"{BRIDGE_PREFIX}+"
         yield _warning(
@@ -261,17 +274,17 @@ def _check_egress(facts: HostFacts) -> Iterator[Finding]:
         )
 
 
-def _insert(chain: str, *conditions: str) -> str:
+def _make_insert_command(chain: str, *conditions: str) -> str:
     return " && ".join(
         shlex.join(("nft", f"insert rule {chain} {condition} accept")) for condition in conditions
     )
 
 
-def _tunnel(facts: HostFacts) -> Iterator[Finding]:
+def _check_tunnel(facts: HostFacts) -> Iterator[Finding]:
     if chain := facts.drops.encrypted:
         yield _problem(
-            f"The chain `{chain}` of nftables drops the traffic of encrypted networks. {_LASTING}",
-            _insert(chain, f"iifname {TUNNEL} udp dport {facts.overlay_port}"),
+            f"The chain `{chain}` of nftables drops the traffic of encrypted networks. {_PERSIST_RULES}",
+            _make_insert_command(chain, f"iifname {TUNNEL} udp dport {facts.overlay_port}"),
         )
     if facts.silent_tunnels:
         yield _problem(
@@ -280,14 +293,14 @@ def _tunnel(facts: HostFacts) -> Iterator[Finding]:
         )
 
 
-def _kept(facts: HostFacts, node_id: str) -> Iterator[Finding]:
-    """Tables, names and ways of the swarm's networks, which swarmd keeps right."""
+def _check_networks(facts: HostFacts, node_id: str) -> Iterator[Finding]:
+    """Report the warnings, failures and repairs of the networks that swarmd maintains."""
     keys = {text: fault_key(kind, node_id) for text, kind in facts.fault_kinds.items()}
     # `info` also warns of refused networks, which are among the failures.
     failures = "\n".join(facts.kept.failures if facts.kept else ())
     for warning in facts.warnings:
         if (text := warning.removeprefix("WARNING: ")) not in failures:
-            yield replace(_of_info(warning), key=keys.get(text, ""))
+            yield replace(_convert_info_warning(warning), key=keys.get(text, ""))
     if facts.kept is None:
         return
     for failure in facts.kept.failures:
@@ -295,48 +308,48 @@ def _kept(facts: HostFacts, node_id: str) -> Iterator[Finding]:
     for repair in facts.kept.repairs:
         often = f", {repair.times} times so far" if repair.times > 1 else ""
         yield _warning(
-            f"Repaired {_ago(repair.ago_s)} ago{often}: {repair.what}. If this repeats, find the "
+            f"Repaired {_format_age(repair.ago_s)} ago{often}: {repair.what}. If this repeats, find the "
             "program on this host that changes the network or the firewall."
         )
 
 
-def _of_info(warning: str) -> Finding:
-    """A warning of `docker info` as a finding.  The proxy's may quote its configuration."""
+def _convert_info_warning(warning: str) -> Finding:
+    """Convert a warning of `docker info`.  One from the proxy may quote its configuration."""
     text = warning.removeprefix("WARNING: ").rstrip(".")
     return Finding(severity=Severity.WARNING, text=f"{text[:1].upper()}{text[1:]}.", may_quote=True)
 
 
-def _limits(facts: HostFacts) -> Iterator[Finding]:
+def _check_limits(facts: HostFacts) -> Iterator[Finding]:
     return near_limits(facts.limits)
 
 
 def near_limits(limits: Limits) -> Iterator[Finding]:
-    """A warning for each limit that the host has reached, or soon will."""
+    """Yield a warning for each limit that the host has reached, or soon will."""
     if files := _select_near_limit(limits.open_files):
         yield _warning(
             f"swarmd has {files.used} files open, and its limit is {files.most}. At the limit it accepts "
-            f"no connections. Restart it with `LimitNOFILE={files.most * _RAISED}` in its unit, or after "
-            f"`ulimit -n {files.most * _RAISED}`."
+            f"no connections. Restart it with `LimitNOFILE={files.most * _RAISE_FACTOR}` in its unit, or after "
+            f"`ulimit -n {files.most * _RAISE_FACTOR}`."
         )
     if table := _select_near_limit(limits.connections):
         yield _warning(
             f"The connection tracking table holds {table.used} of {table.most} entries. When it is full, "
-            f"the kernel drops new connections. {_SYSCTL_D}",
-            f"sysctl -w net.netfilter.nf_conntrack_max={table.most * _RAISED}",
+            f"the kernel drops new connections. {_PERSIST_SYSCTL}",
+            f"sysctl -w net.netfilter.nf_conntrack_max={table.most * _RAISE_FACTOR}",
         )
     if table := _select_near_limit(limits.neighbours):
         yield _warning(
             f"The ARP table has overflowed; its limit is {table.most} entries. When it is full, "
-            f"containers cannot reach new peers. {_SYSCTL_D}",
-            f"sysctl -w net.ipv4.neigh.default.gc_thresh3={max(table.used, table.most) * _RAISED}",
+            f"containers cannot reach new peers. {_PERSIST_SYSCTL}",
+            f"sysctl -w net.ipv4.neigh.default.gc_thresh3={max(table.used, table.most) * _RAISE_FACTOR}",
         )
 
 
 def _select_near_limit(limit: Limit | None) -> Limit | None:
-    return limit if limit is not None and limit.used >= limit.most * _NEARLY else None
+    return limit if limit is not None and limit.used >= limit.most * _WARNING_SHARE else None
 
 
-def _subnets(facts: HostFacts) -> Iterator[Finding]:
+def _check_address_pool(facts: HostFacts) -> Iterator[Finding]:
     if facts.pool_holder:
         yield _warning(
             f"This host already uses {facts.pool_holder}, which holds the swarm's whole default address "
@@ -345,33 +358,33 @@ def _subnets(facts: HostFacts) -> Iterator[Finding]:
         )
 
 
-def _ago(seconds: Seconds) -> str:
+def _format_age(seconds: Seconds) -> str:
     return f"{seconds:.0f} s" if seconds < _MINUTE_S else f"{seconds / _MINUTE_S:.0f} min"
 
 
-def _make_open_command(facts: HostFacts, shut: list[str]) -> str:
-    """The command that opens ports, in the words of whatever manages the firewall."""
+def _make_open_command(facts: HostFacts, closed_ports: list[str]) -> str:
+    """Return the command that opens the ports, for the tool that manages the firewall."""
     if facts.firewalld:
         opened = " ".join(
-            _format_ports(shut, "--add-port={number}/{protocol}", "--add-protocol={vrrp}")
+            _format_ports(closed_ports, "--add-port={number}/{protocol}", "--add-protocol={vrrp}")
         )
         return f"firewall-cmd --permanent {opened} && firewall-cmd --reload"
     if facts.has_ufw:
         # `ufw allow` knows VRRP only from 0.36.2 on.
         edit = "/^# End required lines/a -A ufw-before-input -p {vrrp} -j ACCEPT"
         allow_vrrp = f"sed -i '{edit}' /etc/ufw/before.rules && ufw reload"
-        return " && ".join(_format_ports(shut, "ufw allow {number}/{protocol}", allow_vrrp))
-    matches = _format_ports(shut, "{protocol} --dport {number}", "{vrrp}")
+        return " && ".join(_format_ports(closed_ports, "ufw allow {number}/{protocol}", allow_vrrp))
+    matches = _format_ports(closed_ports, "{protocol} --dport {number}", "{vrrp}")
     return " && ".join(f"iptables -I INPUT -p {match} -j ACCEPT" for match in matches)
 
 
 def _check_resources(facts: HostFacts) -> Iterator[Finding]:
     for room in facts.rooms:
-        if room.free_bytes < _FULL_BYTES:
+        if room.free_bytes < _FULL_DISK_BYTES:
             yield _problem(
                 f"The disk of {room.folder} is full: free some space there.", "docker system df"
             )
-        elif room.free_bytes < _ROOM_BYTES:
+        elif room.free_bytes < _LOW_DISK_BYTES:
             yield _warning(
                 f"The disk of {room.folder} has {room.free_bytes / _GIB:.1f} GiB left.",
                 "docker system df",

@@ -11,32 +11,38 @@ _PROC = Path("/proc")
 def limits(proc: Path = _PROC) -> Limits:
     """Read the limits that the kernel exposes.  Inside a container only some are visible."""
 
-    def known(read: Callable[[Path], Limit | None]) -> Limit | None:
+    def read_if_visible(read: Callable[[Path], Limit | None]) -> Limit | None:
         try:
             return read(proc)
         except OSError:
             return None
 
     return Limits(
-        open_files=known(_open_files),
-        connections=known(_connections),
-        neighbours=known(_neighbours),
+        open_files=read_if_visible(_read_open_files),
+        connections=read_if_visible(_read_connections),
+        neighbours=read_if_visible(_read_neighbours),
     )
 
 
-def _open_files(proc: Path) -> Limit:
+def _read_open_files(proc: Path) -> Limit:
     soft = (proc / "self/limits").read_text().partition("Max open files")[2].split()[0]
     return Limit(len(list((proc / "self/fd").iterdir())), int(soft))
 
 
-def _connections(proc: Path) -> Limit | None:
+def _read_connections(proc: Path) -> Limit | None:
     folder = proc / "sys/net/netfilter"
-    used, most = (int((folder / f"nf_conntrack_{n}").read_text()) for n in ("count", "max"))
-    return Limit(used, most) if most else None
+    used, maximum = (
+        int((folder / f"nf_conntrack_{name}").read_text()) for name in ("count", "max")
+    )
+    return Limit(used, maximum) if maximum else None
 
 
-def _neighbours(proc: Path) -> Limit | None:
-    """The count alone says little: it includes swarmd's permanent entries, which have no limit."""
+def _read_neighbours(proc: Path) -> Limit | None:
+    """Return the usage of the ARP table, but only if it has overflowed.
+
+    The count alone says little, because it includes swarmd's permanent entries, which have no
+    limit.
+    """
     names, *rows = map(str.split, (proc / "net/stat/arp_cache").read_text().splitlines())
     processors = [dict(zip(names, row, strict=False)) for row in rows]
     if not any(int(processor.get("table_fulls", "0"), 16) for processor in processors):

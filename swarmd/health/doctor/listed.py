@@ -14,7 +14,7 @@ Row: TypeAlias = Mapping[str, Any]
 
 
 def to_finding(problem: Row, text: str = "") -> Finding:
-    """A listed problem as a finding.  `text` replaces its title and cause."""
+    """Convert a listed problem to a finding.  `text` replaces its title and cause."""
     is_critical = problem["Severity"] == receiver.Severity.CRITICAL
     sentence = ": ".join(filter(None, (problem["Title"], problem["Cause"])))
     return Finding(
@@ -27,9 +27,10 @@ def to_finding(problem: Row, text: str = "") -> Finding:
 
 
 def merge_findings(listed: Sequence[Finding], probed: Sequence[tuple[str, Finding]]) -> list[Row]:
-    """The report's rows, problems before warnings.  `probed` has each finding with its host's name.
+    """Return the report's rows, problems before warnings.
 
-    A probe adds nothing to a listed problem with its key, unless it is worse or that was cut short.
+    `probed` pairs each finding with its host's name. A probe's finding is left out if a listed
+    problem has the same key, unless the finding is more severe or the problem's text was cut short.
     """
     known = {finding.key: finding for finding in listed if len(finding.text) < MAX_DETAIL_CHARS}
     rows = [{"Node": "", **msgspec.to_builtins(finding)} for finding in listed]
@@ -37,5 +38,5 @@ def merge_findings(listed: Sequence[Finding], probed: Sequence[tuple[str, Findin
         same = known.get(finding.key)
         if same is None or same.severity not in (finding.severity, Severity.PROBLEM):
             rows.append({"Node": hostname, **msgspec.to_builtins(finding)})
-            del rows[-1]["Key"]  # clients tell the listed ones by it
+            del rows[-1]["Key"]  # clients recognise listed problems by their key
     return sorted(rows, key=lambda row: row["Severity"] != Severity.PROBLEM)

@@ -20,14 +20,15 @@ Json: TypeAlias = Any
 #: Family, table and chain, as `nft` takes them.
 _Place: TypeAlias = tuple[str, str, str]
 
-#: Those of swarmd, the engine and firewalld see to themselves.
-_OTHERS = ("swarmd", "docker-bridges", "firewalld")
-_DEEPEST = 20
+#: These tables are skipped, because swarmd, the engine and firewalld manage them.
+_MANAGED_TABLES = ("swarmd", "docker-bridges", "firewalld")
+_MAX_JUMP_DEPTH = 20
 #: Headers that a packet of any family has, or may have.
-_AROUND = ("ether", "th")
+_COMMON_HEADERS = ("ether", "th")
 #: A family of tables and headers → its name in `meta nfproto`.
 _FAMILIES = {"ip": "ipv4", "ip6": "ipv6"}
-_ENDS = {"accept": True, "drop": False, "reject": False}
+#: he statements that end a packet's path, and whether they let it pass.
+_VERDICTS = {"accept": True, "drop": False, "reject": False}
 
 
 class Packet(msgspec.Struct, frozen=True):
@@ -35,14 +36,15 @@ class Packet(msgspec.Struct, frozen=True):
 
     protocol: str
     port: int
-    #: the input and output interfaces; empty: a network card, or this host itself
+    #: The input interface.  It is empty for a network card.
     comes_by: str = ""
+    #: The output interface.  It is empty for a network card, or for this host itself.
     leaves_by: str = ""
     family: str = "ip"
 
 
-class _Fit(enum.IntEnum):
-    """Whether a rule is for a packet; of several conditions the highest holds."""
+class _Match(enum.IntEnum):
+    """Whether a rule matches a packet.  Among several conditions, the highest value decides."""
 
     YES = 0
     #: matches some such packets, depending on sender or interface
@@ -55,70 +57,77 @@ class Tables:
     """The host's nftables rules, parsed for tracing packets."""
 
     def __init__(self, listing: str, *, has_iptables: bool) -> None:
-        """`has_iptables`: `ip filter` and `ip6 filter` belong to iptables, and are skipped."""
-        self._bases: list[tuple[_Place, str, bool]] = []
+        """Parse the listing.
+
+        With `has_iptables`, the tables `ip filter` and `ip6 filter` belong to iptables and are
+        skipped.
+        """
+        #: ach base chain with its hook, and whether its policy is to accept.
+        self._base_chains: list[tuple[_Place, str, bool]] = []
         self._rules: dict[_Place, list[Sequence[Json]]] = {}
         self._sets: dict[_Place, Sequence[Json]] = {}
         for entry in msgspec.json.decode(listing or '{"nftables": []}')["nftables"]:
             ((kind, facts),) = entry.items()
             family = facts.get("family")
             table = facts.get("table")
-            if family not in (*_FAMILIES, "inet") or table in _OTHERS:
+            if family not in (*_FAMILIES, "inet") or table in _MANAGED_TABLES:
                 continue
             if has_iptables and family in _FAMILIES and table == "filter":
                 continue
             if kind == "chain" and facts.get("type") == "filter":
                 is_open = facts.get("policy", "accept") == "accept"
-                self._bases.append(((family, table, facts["name"]), facts["hook"], is_open))
+                self._base_chains.append(((family, table, facts["name"]), facts["hook"], is_open))
             elif kind == "rule":
                 self._rules.setdefault((family, table, facts["chain"]), []).append(facts["expr"])
             elif kind == "set":
                 self._sets[family, table, facts["name"]] = facts.get("elem", ())
 
     def dropping(self, hook: str, packet: Packet) -> str:
-        """The chain that drops the packet, such as "inet filter input"; empty if none does."""
-        for place, at, is_open in self._bases:
-            if at == hook and place[0] in (packet.family, "inet"):
-                verdict = self._verdict(place, packet)
+        """Return the chain that drops the packet, such as "inet filter input", or an empty string."""
+        for place, chain_hook, is_open in self._base_chains:
+            if chain_hook == hook and place[0] in (packet.family, "inet"):
+                verdict = self._find_verdict(place, packet)
                 if not (is_open if verdict is None else verdict):
                     return " ".join(place)
         return ""
 
-    def _verdict(self, place: _Place, packet: Packet, depth: int = 0) -> bool | None:
-        """None: the chain says nothing of it."""
-        if depth < _DEEPEST:
+    def _find_verdict(self, place: _Place, packet: Packet, depth: int = 0) -> bool | None:
+        """Return whether the chain accepts the packet, or None if it does not decide."""
+        if depth < _MAX_JUMP_DEPTH:
             for statements in self._rules.get(place, ()):
-                fit, action = self._read(place, statements, packet)
-                if fit is _Fit.NO or not action:
+                fit, action = self._evaluate_rule(place, statements, packet)
+                if fit is _Match.NO or not action:
                     continue
                 ((kind, value),) = action.items()
                 if kind == "return":
-                    if fit is _Fit.YES:
+                    if fit is _Match.YES:
                         return None
                     continue
-                verdict = _ENDS.get(kind)
+                verdict = _VERDICTS.get(kind)
                 if kind in ("jump", "goto"):
-                    verdict = self._verdict((*place[:2], value["target"]), packet, depth + 1)
-                if verdict is not None and fit <= (_Fit.SOME if verdict else _Fit.YES):
+                    verdict = self._find_verdict((*place[:2], value["target"]), packet, depth + 1)
+                if verdict is not None and fit <= (_Match.SOME if verdict else _Match.YES):
                     return verdict
         return None
 
-    def _read(
+    def _evaluate_rule(
         self, place: _Place, statements: Sequence[Json], packet: Packet
-    ) -> tuple[_Fit, Mapping[str, Json]]:
-        """Whether the rule is for the packet, and what is done with it."""
-        fit = _Fit.YES
+    ) -> tuple[_Match, Mapping[str, Json]]:
+        """Return how far the rule matches the packet, and the rule's action."""
+        fit = _Match.YES
         for statement in statements:
             match statement:
                 case {"match": {"op": op, "left": left, "right": right}}:
-                    values = list(self._values(place, right))
-                    fit = max(fit, _fit(left, values, packet, is_denied=op == "!="))
+                    values = list(self._expand_values(place, right))
+                    fit = max(fit, _match_condition(left, values, packet, is_denied=op == "!="))
                 case {"vmap": {"key": key, "data": {"set": pairs}}}:
                     for value, action in pairs:
-                        found = _fit(key, list(self._values(place, value)), packet)
-                        if found is not _Fit.NO:
+                        found = _match_condition(
+                            key, list(self._expand_values(place, value)), packet
+                        )
+                        if found is not _Match.NO:
                             return max(fit, found), action
-                    return _Fit.NO, {}
+                    return _Match.NO, {}
                 case {"accept": _} | {"drop": _} | {"reject": _} | {"return": _}:
                     return fit, statement
                 case {"jump": _} | {"goto": _}:
@@ -128,33 +137,35 @@ class Tables:
                 case {"limit": {"rate": _, **more}} if not more.get("inv"):
                     pass
                 case _:
-                    fit = max(fit, _Fit.UNKNOWN)
+                    fit = max(fit, _Match.UNKNOWN)
         return fit, {}
 
-    def _values(self, place: _Place, right: Json) -> Iterator[Json]:
-        """One by one, those of named sets as well."""
+    def _expand_values(self, place: _Place, right: Json) -> Iterator[Json]:
+        """Yield the values on the right side of a match, including the members of named sets."""
         match right:
             case str() if right.startswith("@"):
                 for value in self._sets.get((*place[:2], right[1:]), ()):
-                    yield from self._values(place, value)
+                    yield from self._expand_values(place, value)
             case {"set": values} | list(values):
                 for value in values:
-                    yield from self._values(place, value)
+                    yield from self._expand_values(place, value)
             case {"elem": {"val": value}}:
                 yield value
             case _:
                 yield right
 
 
-def _fit(left: Json, values: Sequence[Json], packet: Packet, *, is_denied: bool = False) -> _Fit:
-    """Whether what `left` names of the packet is among the values, or is not if that is asked."""
-    found: bool | _Fit = _Fit.UNKNOWN
-    headers = (*_AROUND, packet.family, packet.protocol)
+def _match_condition(
+    left: Json, values: Sequence[Json], packet: Packet, *, is_denied: bool = False
+) -> _Match:
+    """Test whether the packet's field `left` is among the values, or is not if `is_denied`."""
+    found: bool | _Match = _Match.UNKNOWN
+    headers = (*_COMMON_HEADERS, packet.family, packet.protocol)
     match left:
         case {"payload": {"protocol": protocol}} if protocol not in headers:
-            found = _Fit.NO  # whatever is asked of it
+            found = _Match.NO  # the packet lacks that header, so even a negated match fails
         case {"payload": {"protocol": "ip" | "ip6", "field": "saddr"}} | {"concat": _}:
-            found = _Fit.SOME
+            found = _Match.SOME
         case {"payload": {"field": "protocol" | "nexthdr"}} | {"meta": {"key": "l4proto"}}:
             found = packet.protocol in map(name_protocol, values)
         case {"payload": {"field": "dport"}}:
@@ -162,20 +173,20 @@ def _fit(left: Json, values: Sequence[Json], packet: Packet, *, is_denied: bool 
         case {"meta": {"key": "nfproto" | "protocol"}}:
             found = not {packet.family, _FAMILIES[packet.family]}.isdisjoint(values)
         case {"meta": {"key": "iif" | "iifname"}}:
-            found = _is_link(packet.comes_by, values)
+            found = _match_link(packet.comes_by, values)
         case {"meta": {"key": "oif" | "oifname"}}:
-            found = _is_link(packet.leaves_by, values)
+            found = _match_link(packet.leaves_by, values)
         case {"ct": {"key": "state"}}:
             found = "new" in values
-    if isinstance(found, _Fit):
+    if isinstance(found, _Match):
         return found
-    return _Fit.YES if found is not is_denied else _Fit.NO
+    return _Match.YES if found is not is_denied else _Match.NO
 
 
-def _is_link(link: str, names: Sequence[str]) -> bool | _Fit:
-    """Which card is the right one, nobody knows here."""
+def _match_link(link: str, names: Sequence[str]) -> bool | _Match:
+    """Match an interface.  The host's network card is unknown, so any outward name may be it."""
     if not link and not all(map(INWARD.fullmatch, names)):
-        return _Fit.SOME
+        return _Match.SOME
     return any(fnmatchcase(link, name) for name in names)
 
 
@@ -208,7 +219,7 @@ def drops_of(tables: Tables, ports: Iterable[str], tunnelled_port: int = 0) -> D
 def read_drops(
     listing: str, ports: Iterable[str], *, has_iptables: bool, tunnelled_port: int = 0
 ) -> Drops:
-    """`drops_of` for a listing.  The format varies with nft's version, so it may be unreadable."""
+    """Call `drops_of` for a listing.  Its format varies with nft's version, and may be unreadable."""
     try:
         return drops_of(Tables(listing, has_iptables=has_iptables), ports, tunnelled_port)
     except (ValueError, TypeError, LookupError, AttributeError, RecursionError):

@@ -11,8 +11,8 @@ from swarmd.health.doctor.facts import Answered, Finding, Reach, Severity
 from swarmd.model.network import MTU_OPTION
 from swarmd.model.networking.devices import BRIDGE_PREFIX, RESOLVER_PORT
 
-#: Certificates and logs suffer from more.
-_APART_S = 5.0
+#: A larger offset between clocks harms certificates and logs.
+_MAX_CLOCK_OFFSET_S = 5.0
 #: WireGuard's headers, and the longer IPv6 header inside it.
 _ENCRYPTION_BYTES = 100
 
@@ -29,10 +29,10 @@ def told_apart(nodes: Sequence[Answered]) -> Sequence[Answered]:
 
 
 def findings(nodes: Sequence[Answered]) -> list[Finding]:
-    """The findings for each node and each pair of nodes, in the nodes' order."""
+    """Return the findings for each node and each pair of nodes, in the nodes' order."""
     return [
         *(finding for node in nodes for finding in _list_node_findings(node)),
-        *_of_pairs(nodes),
+        *_list_pair_findings(nodes),
     ]
 
 
@@ -45,35 +45,37 @@ def down(
     advice: str = "",
     has_expired: bool = False,
 ) -> Finding:
-    """The warning for a node that is down, and so was not checked.
+    """Return the warning for a node that is down, and so was not checked.
 
     `waiting` names sticky slots, and `advice` says how they get their data back.
     """
-    held = (
+    data_note = (
         f", and has the data of {', '.join(waiting)}, which cannot run without it"
         if waiting
         else ""
     )
-    forget = f"`swarmd node rm --force {node_id}`"
+    removal = f"`swarmd node rm --force {node_id}`"
     if is_manager:
-        forget = f"`swarmd node demote {node_id}`, then {forget}"
-    steps = f"If both run, `swarmd doctor` there says why. If it is lost for good: {forget}"
+        removal = f"`swarmd node demote {node_id}`, then {removal}"
+    steps = f"If both run, `swarmd doctor` there says why. If it is lost for good: {removal}"
     if advice:
-        steps = f"{advice}. Then remove the node, and with it all data that has no backup: {forget}"
-    first = "start the host, or its swarmd"
+        steps = (
+            f"{advice}. Then remove the node, and with it all data that has no backup: {removal}"
+        )
+    first_step = "start the host, or its swarmd"
     if has_expired:
-        first = (
+        first_step = (
             "its certificate has expired, so the managers refuse it even if host and swarmd run. "
             f"`swarmd node readmit {node_id}` lets it return"
         )
     return Finding(
         severity=Severity.WARNING,
-        text=f"{hostname or node_id} is down{held}: {first}. {steps}.",
+        text=f"{hostname or node_id} is down{data_note}: {first_step}. {steps}.",
     )
 
 
 def down_with_returning_slots(hostname: str, advice: str) -> Finding:
-    """The warning for a node that is down while one of its slots fails over or is restored.
+    """Return the warning for a node that is down while one of its slots fails over or is restored.
 
     It does not advise removing the node, which would end a fail-over.
     """
@@ -91,7 +93,7 @@ def no_route_out(services: Sequence[str], entry: str) -> Finding:
 
 
 def unheard(node_id: str) -> Finding:
-    """The warning for a node that joined but has not described itself to the leader."""
+    """Return the warning for a node that joined but has not described itself to the leader."""
     return Finding(
         severity=Severity.WARNING,
         text=f"Node {node_id} has not reached the leader yet, and gets no tasks. If that lasts, the log of "
@@ -111,7 +113,8 @@ def _list_node_findings(node: Answered) -> Iterator[Finding]:
     if node.is_leaderless:
         yield Finding(
             severity=Severity.PROBLEM,
-            # No remedy: typed where only this host is cut off, `recover` would part it from the swarm.
+            # There is no remedy to copy: on a host that is only cut off, `recover` would split it
+            # from the swarm.
             text="The swarm has no leader, so nothing can be changed: more than half of the "
             "managers must answer one another. Start those that are off, and check the "
             "network to them. Only if they are lost for good, `swarmd recover` lets this one "
@@ -122,7 +125,7 @@ def _list_node_findings(node: Answered) -> Iterator[Finding]:
             severity=Severity.PROBLEM,
             text=f"{node.hostname} does not answer: run `swarmd doctor` on that host.",
         )
-    elif abs(node.ahead_s) > _APART_S:
+    elif abs(node.ahead_s) > _MAX_CLOCK_OFFSET_S:
         side = "ahead of" if node.ahead_s > 0 else "behind"
         yield Finding(
             severity=Severity.WARNING,
@@ -132,21 +135,21 @@ def _list_node_findings(node: Answered) -> Iterator[Finding]:
         )
 
 
-def _of_pairs(nodes: Sequence[Answered]) -> Iterator[Finding]:
+def _list_pair_findings(nodes: Sequence[Answered]) -> Iterator[Finding]:
     names = {node.node_id: node.hostname for node in nodes}
     broken = {node.node_id for node in nodes if _has_failures(node)}
-    missing = {
+    problems = {
         (node.hostname, names.get(reach.node_id, reach.hostname or reach.node_id)): text
         for node in nodes
         if node.examined
         for reach in node.examined.reaches
-        if (text := _missing(node, reach, broken))
+        if (text := _describe_path_problem(node, reach, broken))
     }
-    for (entry, other), text in missing.items():
-        if missing.get((other, entry)) != text:
-            yield Finding(severity=Severity.PROBLEM, text=f"From {entry} to {other}: {text}")
-        elif entry < other:
-            yield Finding(severity=Severity.PROBLEM, text=f"Between {entry} and {other}: {text}")
+    for (source, target), text in problems.items():
+        if problems.get((target, source)) != text:
+            yield Finding(severity=Severity.PROBLEM, text=f"From {source} to {target}: {text}")
+        elif source < target:
+            yield Finding(severity=Severity.PROBLEM, text=f"Between {source} and {target}: {text}")
 
 
 def _has_failures(node: Answered) -> bool:
@@ -154,11 +157,14 @@ def _has_failures(node: Answered) -> bool:
     return kept is not None and bool(kept.failures)
 
 
-def _missing(node: Answered, reach: Reach, broken: AbstractSet[str]) -> str:
-    """`broken`: nodes that could not set up their networks, which looks like a closed port."""
+def _describe_path_problem(node: Answered, reach: Reach, broken: AbstractSet[str]) -> str:
+    """Describe what fails on the path from the node to another, or return an empty string.
+
+    `broken` are the nodes that could not set up their networks, which looks like a closed port.
+    """
     overlay_port = node.examined.host.overlay_port if node.examined else 0
     if reach.port_error:
-        return _port_problem(reach.port_error, reach.port)
+        return _describe_port_problem(reach.port_error, reach.port)
     if not reach.is_heard:
         return "gossip does not arrive; open 7946/udp."
     if reach.small is False:
@@ -184,7 +190,7 @@ def _missing(node: Answered, reach: Reach, broken: AbstractSet[str]) -> str:
 
 
 def _advise_lower_mtu(largest_bytes: int) -> str:
-    """The advice for a path that carries overlay packets up to this size."""
+    """Return the advice for a path that carries overlay packets up to this size."""
     if not largest_bytes:  # An older swarmd does not measure it.
         return "Lower the card's MTU to the path's."
     return (
@@ -193,7 +199,7 @@ def _advise_lower_mtu(largest_bytes: int) -> str:
     )
 
 
-def _port_problem(error: str, port: int) -> str:
+def _describe_port_problem(error: str, port: int) -> str:
     if "certificate" in error:
         return (
             f"the swarm's port is open, but TLS fails ({error}); {_advise_on_certificate(error)}."
@@ -202,7 +208,7 @@ def _port_problem(error: str, port: int) -> str:
 
 
 def _advise_on_certificate(port_error: str) -> str:
-    """The advice for a certificate that was refused with this error."""
+    """Return the advice for a certificate that was refused with this error."""
     if "expired" in port_error or "not yet valid" in port_error:
         return "check the clocks of both hosts, then run `swarmd doctor` on the other one"
     return (
@@ -214,7 +220,7 @@ def _advise_on_certificate(port_error: str) -> str:
 
 
 def _advise_on_port(port_error: str, port: int) -> str:
-    """What lets a connection through that failed so."""
+    """Return the advice for a connection that failed with this error."""
     if "Network is unreachable" in port_error:
         return "there is no route: see `ip address` and `ip route`"
     if "refused" in port_error or "No route to host" in port_error:

@@ -10,24 +10,27 @@ from swarmd.model.payload import NONCE
 from swarmd.model.receiver import Receiver
 from swarmd.ports import Crypto
 
-#: Shorter parts would match ordinary words and numbers.
+#: Shorter parts of an address are not hidden, because they would match ordinary words and numbers.
 _SECRET_CHARS = 4
 
 
 def sealed(crypto: Crypto, receiver: Receiver, address: str) -> Receiver:
-    """The receiver with this address.  Its `key` must be new."""
+    """Return the receiver with this address sealed in it.  Its `key` must be new."""
     return replace(receiver, sealed=crypto.seal(receiver.key, NONCE, address.encode()))
 
 
 def address_of(crypto: Crypto, receiver: Receiver) -> str:
-    """Raises UnavailableError if its key was destroyed."""
+    """Return the receiver's address.  Raises UnavailableError if its key was destroyed."""
     if not receiver.key:
         raise UnavailableError("its address is lost: add the receiver again")
     return crypto.unseal(receiver.key, NONCE, receiver.sealed).decode()
 
 
 def without(address: str, text: str) -> str:
-    """The text without any part of the address but its scheme.  Even the host can be a token."""
+    """Return the text with all parts of the address hidden, except for the scheme.
+
+    Even the host can be a token.
+    """
     parts = re.split(r"[/:@?&=#,]", address.partition("://")[2] or address)
     spellings = {form for part in parts for form in (part, unquote(part))}
     for part in sorted(spellings, key=lambda form: (-len(form), form)):

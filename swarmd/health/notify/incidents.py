@@ -19,44 +19,49 @@ from swarmd.store.view import View
 
 #: An incident ends when its problem has been gone for this long.
 CALM = MINUTE
-#: Of one receiver.  What finds no room stays a problem, and is told later.
+#: The most open incidents of one receiver.  A problem that finds no room is told later.
 MOST_INCIDENTS = 500
+#: The most notices in the outbox of one receiver.
 MOST_NOTICES = 50
-#: Incidents of one stack, and of all.  So no tenant takes the room of another, or that of a dead node.
-_OF_ONE_STACK = 25
-_OF_STACKS = 400
+#: The most open incidents of one stack, so that no tenant takes the room of another.
+_MAX_INCIDENTS_PER_STACK = 25
+#: A stack gets no further incident once this many are open, which leaves room for dead nodes.
+_MAX_INCIDENTS_FOR_STACKS = 400
 
 
 class Watch:
-    """Remembers since when each problem lasts, and when it was last seen."""
+    """Remembers when each problem was first and last seen."""
 
     def __init__(self, now: Timestamp) -> None:
         self._began = self._now = now
-        self._first: dict[str, Timestamp] = {}
-        self._last: dict[str, Timestamp] = {}
-        #: keys that each look has found unresolved since their problem; None before the first look
+        self._first_seen_at: dict[str, Timestamp] = {}
+        self._last_seen_at: dict[str, Timestamp] = {}
+        #: The keys that were a problem, and have stayed unresolved since. It is None before the
+        #: first look.
         self._open: AbstractSet[str] | None = None
         #: the problems that have outlasted their grace time, each before its effects
-        self._ripe: list[Sequence[Problem]] = []
-        #: by an effect's key, that of its cause; it is kept while the cause is being repaired
+        self._due_incidents: list[Sequence[Problem]] = []
+        #: Maps an effect's key to that of its cause. An entry stays while the cause is being
+        #: repaired.
         self._causes: dict[str, str] = {}
-        #: keys that are no problem now, and may not be over
+        #: The keys that are no problem now, but may not be over.
         self._undecided: AbstractSet[str] = frozenset()
-        #: of the keys that have lately ended: when, and the services that were at zero then
+        #: For each key that has lately ended, the time of its end and the services that were scaled
+        #: to zero then.
         self._ends: dict[str, tuple[Timestamp, AbstractSet[str]]] = {}
 
     def look(self, found: Found, now: Timestamp) -> None:
-        """Take the list of problems as of `now`."""
+        """Update the watch with the list of problems as of `now`."""
         incidents = defaultdict[str, list[Problem]](list)
         for problem in found.problems.values():
             incidents[problem.follows or problem.key].append(problem)
         self._now = now
-        self._first = {key: self._first.get(key, now) for key in incidents}
-        self._last = {key: at for key, at in self._last.items() if now - at < CALM}
-        # After a good run, the next one is no reason to hold back the all-clear.
+        self._first_seen_at = {key: self._first_seen_at.get(key, now) for key in incidents}
+        self._last_seen_at = {key: at for key, at in self._last_seen_at.items() if now - at < CALM}
+        # Once a job has had a good run, its next run is no reason to hold back the all-clear.
         before = found.unresolved if self._open is None else self._open
         self._open = found.problems.keys() | (found.unresolved & before)
-        self._last.update(dict.fromkeys(self._open, now))
+        self._last_seen_at.update(dict.fromkeys(self._open, now))
         self._ends = {key: end for key, end in self._ends.items() if now - end[0] < 2 * CALM}
         self._ends |= dict.fromkeys(before - self._open, (now, found.at_zero))
         self._undecided = found.unresolved - found.problems.keys()
@@ -65,28 +70,28 @@ class Watch:
         } | {
             key: cause
             for key, cause in self._causes.items()
-            if key in self._open and cause in self._last and cause not in found.problems
+            if key in self._open and cause in self._last_seen_at and cause not in found.problems
         }
-        self._ripe = [
+        self._due_incidents = [
             problems
             for key, problems in incidents.items()
-            if (grace := problems[0].grace) is not None and now - self._first[key] >= grace
+            if (grace := problems[0].grace) is not None and now - self._first_seen_at[key] >= grace
         ]
 
     @property
     def lasting(self) -> list[Problem]:
         """The problems that have outlasted their grace time, and their effects."""
-        return [problem for incident in self._ripe for problem in incident]
+        return [problem for incident in self._due_incidents for problem in incident]
 
     def has_all_clear(self, receiver: Receiver) -> bool:
-        """Whether `advanced` would end one of the receiver's incidents."""
+        """Return whether `advanced` would end one of the receiver's incidents."""
         return len(receiver.outbox) < MOST_NOTICES and any(map(self._is_over, receiver.incidents))
 
     def _is_over(self, key: str) -> bool:
-        return key not in self._last and self._now - self._began >= CALM
+        return key not in self._last_seen_at and self._now - self._began >= CALM
 
     def _is_under_repair(self, problem: Problem, incidents: Mapping[str, Incident]) -> bool:
-        """Whether it is left over from one of these incidents, whose cause is being repaired."""
+        """Return whether the problem is left over from an incident whose cause is being repaired."""
         cause = self._causes.get(problem.key, "")
         known = incidents.get(cause) if cause in self._undecided else None
         return known is not None and not _has_worsened(problem, known)
@@ -96,7 +101,7 @@ class Watch:
         return key not in self._ends or service_id in self._ends[key][1]
 
     def advanced(self, view: View, receiver: Receiver) -> Receiver:
-        """The receiver with a notice for each incident that has begun or ended."""
+        """Return the receiver with a notice for each incident that has begun or ended."""
         if receiver.heartbeat:
             return receiver
         incidents = dict(receiver.incidents)
@@ -107,17 +112,17 @@ class Watch:
                 fate = _describe_ending(view, incident, was_at_zero=was_at_zero)
                 outbox.append(all_clear(key, incident, self._now - CALM, fate))
                 del incidents[key]
-        ripe = () if self._now < receiver.muted_until else self._ripe
+        due = () if self._now < receiver.muted_until else self._due_incidents
         counts = Counter(incident.stack for incident in incidents.values())
         for problem, *effects in filter(
-            None, (_filter_visible(receiver, problem) for problem in ripe)
+            None, (_filter_visible(receiver, problem) for problem in due)
         ):
             known = incidents.get(problem.key)
             if not known and self._is_under_repair(problem, incidents):
                 continue
-            is_new = _is_news(problem, known) if known else _fits(problem.stack, counts)
+            is_new = _is_news(problem, known) if known else _has_room(problem.stack, counts)
             if is_new and len(outbox) < MOST_NOTICES:
-                since = problem.since or self._first[problem.follows or problem.key]
+                since = problem.since or self._first_seen_at[problem.follows or problem.key]
                 outbox.append(alert(problem, effects, since))
                 counts[problem.stack] += not known
                 incidents[problem.key] = Incident(
@@ -138,13 +143,13 @@ def _has_worsened(problem: Problem, known: Incident) -> bool:
 
 def _is_news(problem: Problem, known: Incident) -> bool:
     has_worsened = _has_worsened(problem, known)
-    if problem.spread_at:  # the time is rough, and parts that begin together are one
+    if problem.spread_at:  # the time is rough, so parts that begin together count as one
         return has_worsened or problem.spread_at > known.occasion + BRIEF
     return has_worsened or problem.occasion != known.occasion
 
 
 def _describe_ending(view: View, incident: Incident, *, was_at_zero: bool) -> str:
-    """How an incident has ended, if not by a recovery."""
+    """Describe how an incident has ended, or return an empty string if by a recovery."""
     if incident.node_id:
         node = view.node(incident.node_id)
         return "" if node and not node.status.has_left else "node removed"
@@ -153,15 +158,17 @@ def _describe_ending(view: View, incident: Incident, *, was_at_zero: bool) -> st
     return "service removed" if incident.service_id else ""
 
 
-def _fits(stack: str, counts: Counter[str]) -> bool:
-    """Whether there is room for another incident.  `counts` has the open ones by stack."""
+def _has_room(stack: str, counts: Counter[str]) -> bool:
+    """Return whether there is room for another incident.  `counts` has the open ones by stack."""
     if stack:
-        return counts[stack] < _OF_ONE_STACK and counts.total() < _OF_STACKS
+        return (
+            counts[stack] < _MAX_INCIDENTS_PER_STACK and counts.total() < _MAX_INCIDENTS_FOR_STACKS
+        )
     return counts.total() < MOST_INCIDENTS
 
 
 def _filter_visible(receiver: Receiver, incident: Sequence[Problem]) -> Sequence[Problem]:
-    """The problems of an incident that the receiver is told of.  Another stack's stay hidden."""
+    """Return the problems of an incident that concern the receiver, without other stacks'."""
     root, *effects = incident
     own = [effect for effect in effects if _concerns(receiver, effect)]
     if _concerns(receiver, root) or (own and root.topic is Topic.NODE):

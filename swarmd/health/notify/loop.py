@@ -1,7 +1,7 @@
 """The leader's loop that stores notices and delivers them.
 
-A notice is stored before it is sent, and removed afterwards.  So none is lost with a leader; one is
-sent twice only if the leader fails between the receiver's answer and the removal.
+A notice is stored before it is sent, and removed afterwards, so none is lost with a leader. A
+notice is sent twice only if the leader fails between the receiver's answer and the removal.
 """
 
 import asyncio
@@ -32,17 +32,18 @@ from swarmd.store.view import View
 
 log = logging.getLogger(__name__)
 
-#: `LogBroker.read`
+#: The type of `LogBroker.read`.
 ReadLogs = Callable[
     [str, Callable[[View], Sequence[Task]], LogOptions], AsyncGenerator[LogBatch, None]
 ]
 
 PERIOD_S: Seconds = 1.0
-#: In a large swarm the pause grows, so that looking takes at most this share of the leader's time.
-_SHARE = 0.05
+#: In a large swarm the pause grows, so that searching takes at most this share of the leader's
+#: time.
+_MAX_TIME_SHARE = 0.05
 _FIRST_RETRY_S: Seconds = 5.0
-_LAST_RETRY_S: Seconds = 300.0
-_LOGS_S: Seconds = 2.0
+_MAX_RETRY_S: Seconds = 300.0
+_LOGS_TIMEOUT_S: Seconds = 2.0
 
 
 class Notifications:
@@ -62,8 +63,8 @@ class Notifications:
     async def run(self) -> None:
         """Run until cancelled."""
         watch = Watch(self._store.now())
-        #: by the receiver's id; each has its own, so that a slow one holds up no other
-        couriers: dict[str, asyncio.Task[None]] = {}
+        #: The delivery task of each receiver, by its id, so that a slow one holds up no other.
+        deliveries: dict[str, asyncio.Task[None]] = {}
         async with asyncio.TaskGroup() as group:
             group.create_task(self._measure())
             while True:
@@ -80,11 +81,11 @@ class Notifications:
                 else:
                     watch = Watch(self._store.now())
                 receivers = self._store.view().receivers()
-                for gone in couriers.keys() - receivers.keys():
-                    couriers.pop(gone).cancel()
-                for new in [receiver for receiver in receivers if receiver not in couriers]:
-                    couriers[new] = group.create_task(self._serve(new))
-                await asyncio.sleep(max(PERIOD_S, took_s / _SHARE))
+                for removed_id in deliveries.keys() - receivers.keys():
+                    deliveries.pop(removed_id).cancel()
+                for added_id in [receiver for receiver in receivers if receiver not in deliveries]:
+                    deliveries[added_id] = group.create_task(self._serve(added_id))
+                await asyncio.sleep(max(PERIOD_S, took_s / _MAX_TIME_SHARE))
 
     async def _measure(self) -> None:
         while True:
@@ -93,7 +94,10 @@ class Notifications:
             await asyncio.sleep(MEASURE_S)
 
     async def _update(self, name: str, change: Callable[[Receiver], Receiver]) -> bool:
-        """Change a receiver; False if that may not have been written.  All would not fit one write."""
+        """Change one receiver, and return False if the change may not have been written.
+
+        Each receiver has its own write, because all of them would not fit into one.
+        """
 
         def decide(view: View, _now: Timestamp) -> Sequence[Change]:
             pairs = (
@@ -121,20 +125,24 @@ class Notifications:
                 continue
             notices = messages.next_notices(receiver.outbox)
             is_sent, problem = await self._send(receiver, notices)
-            outcome = partial(_after, notices if is_sent else (), problem)
-            # Until it is stored, or the message would be sent again.
+            outcome = partial(_record_attempt, notices if is_sent else (), problem)
+            # Retry until the outcome is stored, or else the message would be sent again.
             while not await self._update(receiver.name, outcome):  # noqa: ASYNC110
                 await asyncio.sleep(PERIOD_S)
             period_s = receiver.heartbeat / SECOND
             await asyncio.sleep(period_s if is_sent else min(retry_s, period_s or retry_s))
-            retry_s = _FIRST_RETRY_S if is_sent else min(2 * retry_s, _LAST_RETRY_S)
+            retry_s = _FIRST_RETRY_S if is_sent else min(2 * retry_s, _MAX_RETRY_S)
 
     async def _send(self, receiver: Receiver, notices: Sequence[Notice]) -> tuple[bool, str]:
-        """Whether the message has arrived, and what went wrong."""
+        """Send one message.  Return whether it has arrived, and what went wrong."""
         if receiver.heartbeat:
             message = messages.heartbeat(receiver)
         else:
-            logs = await self._last_lines(notices, receiver.log_lines) if receiver.log_lines else {}
+            logs = (
+                await self._read_last_lines(notices, receiver.log_lines)
+                if receiver.log_lines
+                else {}
+            )
             message = messages.message(receiver, notices, logs)
         try:
             sending = self._ports.notifier.send(address_of(self._ports.crypto, receiver), message)
@@ -142,19 +150,20 @@ class Notifications:
         except UnavailableError as error:
             extra = {"receiver": receiver.name, "reason": str(error)}
             log.warning("could not send a notification", extra=extra)
-            # A retry would repeat it to the other targets, for as long as one is wrong.
+            # A partial delivery counts as sent. Otherwise each retry would repeat the message to
+            # the working targets.
             return isinstance(error, PartlyDeliveredError), str(error)
         return True, ""
 
-    async def _last_lines(self, notices: Sequence[Notice], count: int) -> dict[str, list[str]]:
-        """By task id, as far as the nodes answer in time."""
+    async def _read_last_lines(self, notices: Sequence[Notice], count: int) -> dict[str, list[str]]:
+        """Return the last log lines by task id, as far as the nodes answer in time."""
         tasks = list(filter(None, (self._store.view().task(notice.task_id) for notice in notices)))
         found: dict[str, list[str]] = {task.id: [] for task in tasks}
         awaited = set(found)
         identity = id_of(self._ports.random.token(16))
         reading = self._logs(identity, lambda _: tasks, LogOptions(tail=str(count)))
         with contextlib.suppress(TimeoutError, SwarmError):
-            async with asyncio.timeout(_LOGS_S), contextlib.aclosing(reading):
+            async with asyncio.timeout(_LOGS_TIMEOUT_S), contextlib.aclosing(reading):
                 while awaited:
                     batch = await anext(reading)
                     awaited -= {*batch.ended, *batch.errors}
@@ -164,8 +173,8 @@ class Notifications:
         return found
 
 
-def _after(sent: Sequence[Notice], problem: str, receiver: Receiver) -> Receiver:
-    """The receiver after an attempt to reach it."""
+def _record_attempt(sent: Sequence[Notice], problem: str, receiver: Receiver) -> Receiver:
+    """Return the receiver with the outcome of an attempt to reach it."""
     is_still_there = receiver.outbox[: len(sent)] == tuple(sent)
     outbox = receiver.outbox[len(sent) :] if is_still_there else receiver.outbox
     return replace(receiver, outbox=outbox, problem=problem)

@@ -1,4 +1,4 @@
-"""The words of notifications.  Pure.
+"""Writes the text of notifications.  Pure.
 
 Text from containers and users stays text: it has no control characters, and no chat reads a
 mention or a disguised link in it.
@@ -17,16 +17,17 @@ from swarmd.ports import Timestamp
 from swarmd.ports.notifier import Message, MessageKind
 from swarmd.wire.times import rfc3339
 
-#: Effects that one notice names.
-_EFFECTS = 8
+#: The most effects that one notice names.
+_MAX_EFFECTS = 8
 _LOG_LINE_CHARS = 300
-#: Of the notices in one message, and of all its text.  Push services refuse more than 4 KiB.
+#: The most bytes of the notices in one message.
 _NOTICE_BYTES = 2000
+#: The most bytes of a message with its log lines.  Push services refuse more than 4 KiB.
 _MESSAGE_BYTES = 3600
 #: Chats read these in plain text too: `@here`, `<@id>`, `<!channel>`, `<url|text>` and `[text](url)`.
 _MARKUP = re.compile(r"(?<![^\W_])@(?=\S)|@(?=everyone|here)|<(?=[!@#]|\w+:)|\](?=\()")
 _ZERO_WIDTH_SPACE = "\u200b"
-#: By a notice's severity, the worst first.
+#: The kind of message for each severity of a notice, the worst first.
 _KINDS: Mapping[Severity | None, MessageKind] = {
     Severity.CRITICAL: "failure",
     Severity.WARNING: "warning",
@@ -35,79 +36,83 @@ _KINDS: Mapping[Severity | None, MessageKind] = {
 
 
 def alert(problem: Problem, effects: Sequence[Problem], since: Timestamp) -> Notice:
-    """The notice that an incident has begun."""
+    """Return the notice that an incident has begun."""
     lines = [*filter(None, [str(problem.advice)]), f"Next: {problem.command}"]
-    lines += (f"Because of it: {effect.title}" for effect in effects[:_EFFECTS])
-    if more := effects[_EFFECTS:]:
+    lines += (f"Because of it: {effect.title}" for effect in effects[:_MAX_EFFECTS])
+    if more := effects[_MAX_EFFECTS:]:
         lines.append(f"`swarmd status` lists {len(more)} more effects")
     return Notice(
         key=problem.key,
         severity=problem.severity,
         title=problem.title,
-        lines=(*lines, f"Since {_time(since)}"),
+        lines=(*lines, f"Since {_format_time(since)}"),
         task_id=problem.task_id,
     )
 
 
 def all_clear(key: str, incident: Incident, ended_at: Timestamp, fate: str) -> Notice:
-    """The notice that an incident is over.  `fate` is empty if its service or node has recovered."""
+    """Return the notice that an incident is over.  `fate` is empty after a recovery."""
     lasted = duration_text(max(1, (ended_at - incident.since) // SECOND) * SECOND)
-    line = f"It ended at {_time(ended_at)}, after {lasted}"
+    line = f"It ended at {_format_time(ended_at)}, after {lasted}"
     title = f"{fate or 'resolved'}: {incident.title}"
     return Notice(key=key, severity=None, title=title, lines=(line,))
 
 
 def next_notices(outbox: Sequence[Notice]) -> Sequence[Notice]:
-    """The first ones that fit into a message; at least one."""
-    return outbox[: max(1, _count_fitting(map(_size, outbox), _NOTICE_BYTES))]
+    """Return the first notices that fit into one message, and at least one."""
+    return outbox[: max(1, _count_fitting(map(_count_bytes, outbox), _NOTICE_BYTES))]
 
 
 def message(
     receiver: Receiver, notices: Sequence[Notice], logs: Mapping[str, Sequence[str]]
 ) -> Message:
-    """One message for all these notices.  `logs` has the last lines by task id."""
+    """Build one message for all these notices.  `logs` has the last lines by task id."""
     blocks = []
     logged = sum(bool(logs.get(notice.task_id)) for notice in notices)
-    room = (_MESSAGE_BYTES - sum(map(_size, notices))) // max(1, logged)
+    room = (_MESSAGE_BYTES - sum(map(_count_bytes, notices))) // max(1, logged)
     for notice in notices:
-        lines = list(map(_plain, ([notice.title] if len(notices) > 1 else []) + list(notice.lines)))
-        last = [f"  {_plain(line)[:_LOG_LINE_CHARS]}" for line in logs.get(notice.task_id, ())]
+        lines = list(
+            map(_defuse_markup, ([notice.title] if len(notices) > 1 else []) + list(notice.lines))
+        )
+        last = [
+            f"  {_defuse_markup(line)[:_LOG_LINE_CHARS]}" for line in logs.get(notice.task_id, ())
+        ]
         if count := _count_fitting((len(line.encode()) + 1 for line in reversed(last)), room):
             lines += ["Last log lines:", *last[-count:]]
         blocks.append("\n".join(lines))
     more = f" (and {len(notices) - 1} more)" if notices[1:] else ""
     worst = min(notices, key=lambda notice: list(_KINDS).index(notice.severity))
     return Message(
-        title=_plain(f"{receiver.prefix}: {worst.title}{more}"),
+        title=_defuse_markup(f"{receiver.prefix}: {worst.title}{more}"),
         body="\n\n".join(blocks),
         kind=_KINDS[worst.severity],
     )
 
 
 def heartbeat(receiver: Receiver) -> Message:
-    """The sign that the swarm has a leader."""
-    title = _plain(f"{receiver.prefix}: heartbeat")
+    """Build the message which shows that the swarm has a leader."""
+    title = _defuse_markup(f"{receiver.prefix}: heartbeat")
     return Message(title=title, body="The swarm has a leader.", kind="info")
 
 
 def trial(receiver: Receiver) -> Message:
-    """What `notify test` sends."""
+    """Build the message that `notify test` sends."""
     body = f"The swarm can reach the receiver {receiver.name}."
-    return Message(title=_plain(f"{receiver.prefix}: test"), body=body, kind="info")
+    return Message(title=_defuse_markup(f"{receiver.prefix}: test"), body=body, kind="info")
 
 
-def _size(notice: Notice) -> int:
-    return sum(len(_plain(line).encode()) + 1 for line in (notice.title, *notice.lines))
+def _count_bytes(notice: Notice) -> int:
+    return sum(len(_defuse_markup(line).encode()) + 1 for line in (notice.title, *notice.lines))
 
 
 def _count_fitting(sizes: Iterable[int], room: int) -> int:
-    """How many of the first ones fit."""
+    """Return how many of the sizes, from the first on, fit into the room."""
     return sum(total <= room for total in accumulate(sizes))
 
 
-def _plain(text: str) -> str:
+def _defuse_markup(text: str) -> str:
     return _MARKUP.sub(rf"\g<0>{_ZERO_WIDTH_SPACE}", one_line(text))
 
 
-def _time(at: Timestamp) -> str:
+def _format_time(at: Timestamp) -> str:
     return f"{rfc3339(at)[:19].replace('T', ' ')} UTC"

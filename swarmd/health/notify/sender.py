@@ -1,7 +1,7 @@
 """`swarmd sender`: the process that hands one message to Apprise, or posts it to a plain URL.
 
-It reads `[address, message]` as JSON, and without a message only checks the address.  It prints
-the name of the service; or why it has failed, and then exits with `FAILED` or `PARTLY`.
+It reads `[address, message]` as JSON. Without a message, it only checks the address. On success it
+prints the name of the service. Otherwise it prints the reason, and exits with `FAILED` or `PARTLY`.
 """
 
 import json
@@ -27,17 +27,18 @@ _CAUSES = re.compile(
     r"|closed connection without response|\([45]\d\d, b'[^']*'"
 )
 _LOGIN = re.compile(r"\w+://[^/?:]*:(?P<password>[^/?]*|.*)@")
-_FORMS = "Apprise's forms are listed at https://github.com/caronc/apprise"
-_ENCODING = "in a password, write / as %2F, # as %23, ? as %3F, @ as %40 and : as %3A"
-_CONNECT_S = 15.0
-_READ_S = 30.0
-#: They read Markdown even in plain text.  Apprise escapes it only for the format of that name.
-_MARKDOWN = ("Discord", "Guilded", "Mattermost", "Rocket.Chat", "Zulip")
+_FORMS_HINT = "Apprise's forms are listed at https://github.com/caronc/apprise"
+_ENCODING_HINT = "in a password, write / as %2F, # as %23, ? as %3F, @ as %40 and : as %3A"
+_CONNECT_TIMEOUT_S = 15.0
+_READ_TIMEOUT_S = 30.0
+#: These services read Markdown even in plain text. Apprise escapes it only if the format is set to
+#: Markdown.
+_MARKDOWN_SERVICES = ("Discord", "Guilded", "Mattermost", "Rocket.Chat", "Zulip")
 #: A service with a lower limit, such as SMS, gets the start of a message instead of many pieces.
 _PIECE_CHARS = 1000
 
 
-class _Complaints(logging.Handler):
+class _FailureCollector(logging.Handler):
     """Collects why Apprise has failed."""
 
     def __init__(self) -> None:
@@ -52,45 +53,52 @@ class _Complaints(logging.Handler):
 
 
 def main() -> None:
-    """Run as the process."""
+    """Read the request from standard input, carry it out, and exit."""
     address, message = json.load(sys.stdin)
     if trusted := find_roots():  # else requests uses a list of its own
         os.environ["REQUESTS_CA_BUNDLE"] = trusted
-    complaints = _Complaints()
+    complaints = _FailureCollector()
     logger = logging.getLogger("apprise")
     logger.addHandler(complaints)
     logger.setLevel(logging.DEBUG)
     logger.propagate = False
-    service = _service(address)
+    service = _load_service(address)
     if service is None and address.lower().startswith(("http://", "https://")):
         _post(address, message)
     if message is None and service is not None and _loses_password(service, address):
-        _end(FAILED, f"its login cannot be read: {_ENCODING}")
+        _exit(FAILED, f"its login cannot be read: {_ENCODING_HINT}")
     # Apprise only warns of a topic or a chat that it cannot use.
     if service is None or (message is None and complaints.texts):
         reasons = list(complaints.texts) or ["Apprise cannot read it"]
-        hints = [_ENCODING] if service is None and _LOGIN.match(address) else []
-        _end(FAILED, f"{'; '.join(reasons + hints)}. {_FORMS}")
+        hints = [_ENCODING_HINT] if service is None and _LOGIN.match(address) else []
+        _exit(FAILED, f"{'; '.join(reasons + hints)}. {_FORMS_HINT}")
     complaints.texts.clear()
     if message is not None and (status := _notify(service, address, message)):
-        _end(status, ": ".join(complaints.texts) or "the service did not take the message")
-    _end(0, str(service.service_name))
+        _exit(status, ": ".join(complaints.texts) or "the service did not take the message")
+    _exit(0, str(service.service_name))
 
 
-def _service(address: str) -> apprise.NotifyBase | None:
-    """With defaults that the address can override."""
-    apprise.URLBase.socket_connect_timeout = _CONNECT_S
-    apprise.URLBase.socket_read_timeout = _READ_S
+def _load_service(address: str) -> apprise.NotifyBase | None:
+    """Return Apprise's plugin for the address, with defaults that the address can override."""
+    apprise.URLBase.socket_connect_timeout = _CONNECT_TIMEOUT_S
+    apprise.URLBase.socket_read_timeout = _READ_TIMEOUT_S
     # A redirect turns a POST into a GET, which succeeds without the message.
     asset = apprise.AppriseAsset(http_redirects=False)
     service = apprise.Apprise.instantiate(address, asset)
-    if service is not None and str(service.service_name) in _MARKDOWN and "format=" not in address:
-        return _service(f"{address}{'&' if '?' in address else '?'}format=markdown")
+    if (
+        service is not None
+        and str(service.service_name) in _MARKDOWN_SERVICES
+        and "format=" not in address
+    ):
+        return _load_service(f"{address}{'&' if '?' in address else '?'}format=markdown")
     return service
 
 
 def _loses_password(service: apprise.NotifyBase, address: str) -> bool:
-    """Apprise silently drops a password with `/`, `#` or `?`, and cuts one at `@` or `:`."""
+    """Return whether Apprise would misread the password in the address.
+
+    It silently drops a password with `/`, `#` or `?`, and cuts one at `@` or `:`.
+    """
     login = _LOGIN.match(address)
     templates: tuple[str, ...] = service.templates
     if not login or not any("{password}@{host}" in template for template in templates):
@@ -101,7 +109,7 @@ def _loses_password(service: apprise.NotifyBase, address: str) -> bool:
 
 
 def _notify(service: apprise.NotifyBase, address: str, message: Mapping[str, str]) -> int:
-    """The exit status."""
+    """Send the message, and return the process's exit status."""
     if "overflow=" not in address:
         modes = apprise.OverflowMode
         is_roomy = service.body_maxlen >= _PIECE_CHARS
@@ -117,25 +125,30 @@ def _notify(service: apprise.NotifyBase, address: str, message: Mapping[str, str
 
 
 def _post(url: str, message: Mapping[str, str] | None) -> NoReturn:
-    """Post what Apprise's `json://` posts.  That form would rewrite the path and the query."""
+    """Post the message as JSON, and exit.
+
+    Apprise's `json://` is not used, because it would rewrite the URL's path and query.
+    """
     try:
         requests.Request("POST", url).prepare()
     except requests.RequestException:
-        _end(FAILED, "it has no valid host and port")
+        _exit(FAILED, "it has no valid host and port")
     if message is not None:
         body = {"title": message["title"], "message": message["body"], "type": message["kind"]}
-        limits = (_CONNECT_S, _READ_S)
+        timeouts = (_CONNECT_TIMEOUT_S, _READ_TIMEOUT_S)
         try:
-            got = requests.post(url, json=body, timeout=limits, allow_redirects=False, stream=True)
+            response = requests.post(
+                url, json=body, timeout=timeouts, allow_redirects=False, stream=True
+            )
         except requests.RequestException as error:
             cause = _CAUSES.search(str(error))
-            _end(FAILED, cause[0] if cause else type(error).__name__)
-        if got.status_code // 100 != 2:
-            advice = ": give the address that it redirects to" if got.is_redirect else ""
-            _end(FAILED, f"it answered with the status {got.status_code}{advice}")
-    _end(0, "Webhook")
+            _exit(FAILED, cause[0] if cause else type(error).__name__)
+        if response.status_code // 100 != 2:
+            advice = ": give the address that it redirects to" if response.is_redirect else ""
+            _exit(FAILED, f"it answered with the status {response.status_code}{advice}")
+    _exit(0, "Webhook")
 
 
-def _end(status: int, text: str) -> NoReturn:
+def _exit(status: int, text: str) -> NoReturn:
     sys.stdout.buffer.write(text.encode(errors="replace"))
     sys.exit(status)

@@ -1,7 +1,7 @@
 """Sends a message by Apprise, in a process of its own.
 
-So the daemon never loads Apprise and its plugins, and can end an attempt that hangs.  The address
-travels in a memory file, where no list of processes shows it.
+The daemon therefore never loads Apprise and its plugins, and can end an attempt that hangs. The
+address is passed in a memory file, so that no list of processes shows it.
 """
 
 import asyncio
@@ -16,11 +16,12 @@ from swarmd.linux.background import own_command
 from swarmd.ports import Seconds
 from swarmd.ports.notifier import Message
 
-#: Exit statuses of the sender: no target has accepted the message, or only some have.
+#: The sender's exit status if no target has accepted the message.
 FAILED = 1
+#: The sender's exit status if only some targets have accepted it.
 PARTLY = 3
-_ATTEMPT_S: Seconds = 60.0
-_ANSWER_CHARS = 300
+_ATTEMPT_TIMEOUT_S: Seconds = 60.0
+_MAX_ANSWER_CHARS = 300
 
 
 class AppriseNotifier:
@@ -38,17 +39,17 @@ class AppriseNotifier:
 async def _run(address: str, message: Message | None) -> str:
     lines = list[bytes]()
     try:
-        with programs.in_memory(msgspec.json.encode([address, message])) as order:
-            async with asyncio.timeout(_ATTEMPT_S):
+        with programs.in_memory(msgspec.json.encode([address, message])) as request:
+            async with asyncio.timeout(_ATTEMPT_TIMEOUT_S):
                 command = own_command("sender")
-                ended = await programs.run(command, stdin=order.fileno(), stdout=lines.append)
+                ended = await programs.run(command, stdin=request.fileno(), stdout=lines.append)
     except TimeoutError:
-        raise UnavailableError(f"it did not answer within {_ATTEMPT_S:.0f} s") from None
+        raise UnavailableError(f"it did not answer within {_ATTEMPT_TIMEOUT_S:.0f} s") from None
     except (OSError, ProgramError) as error:
         raise UnavailableError(f"the leader could not start its sender: {error}") from error
     answer = b" ".join(lines).decode(errors="replace")
     if ended.status:
-        why = answer or ": ".join((f"the sender {ended.how}", *list(ended.errors)[-1:]))
+        reason = answer or ": ".join((f"the sender {ended.how}", *list(ended.errors)[-1:]))
         failure = PartlyDeliveredError if ended.status == PARTLY else UnavailableError
-        raise failure(one_line(without(address, why))[:_ANSWER_CHARS])
-    return one_line(answer)[:_ANSWER_CHARS]
+        raise failure(one_line(without(address, reason))[:_MAX_ANSWER_CHARS])
+    return one_line(answer)[:_MAX_ANSWER_CHARS]

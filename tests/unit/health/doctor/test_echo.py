@@ -16,5 +16,5 @@ async def test_the_largest_size_is_found_exactly(
     async def answered(_host: str, sizes: Collection[int]) -> set[int]:
         return {size for size in sizes if size <= path}
 
-    monkeypatch.setattr(echo, "_answered_sizes", answered)
+    monkeypatch.setattr(echo, "_list_answered_sizes", answered)
     assert await echo.largest_size("192.0.2.1", 100, card) == path

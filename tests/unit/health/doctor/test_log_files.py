@@ -22,7 +22,7 @@ def events(folder: Path, **selection: int) -> list[str]:
 
 @pytest.fixture(autouse=True)
 def _patient(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(log_files, "_CLOSE_S", 200)
+    monkeypatch.setattr(log_files, "_CLOSE_TIMEOUT_S", 200)
 
 
 def test_entries_are_selected_across_runs(tmp_path: Path) -> None:
