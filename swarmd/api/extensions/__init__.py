@@ -1,7 +1,13 @@
 """The endpoints that Docker lacks (docs/reference/api.md).
 
+The invariant is that these endpoints follow the same rules as Docker's. A handler reads the
+request, and passes a pure function to `Call.write`, which checks the caller's rights and commits
+all changes or none. Predictions run the ordinary handlers on a fork of the state, so a plan and a
+deployment are decided by the same code. Handlers that walk many records yield to the event loop, so
+that the leader keeps working.
+
 problems       what is wrong now
-receivers      who is told of it
+receivers      who is notified of problems
 explain        why a service does not run
 whatif plan    predict the effect of changes, and of requests
 offline        the same predictions from a backup
@@ -16,7 +22,7 @@ quotas         what stacks may take, and what they have booked
 expiries       when stacks expire
 saved_plans    saves plans, and applies each in one write
 _deploy        commits a client's plan at once
-_one_write     how both combine their requests
+_one_write     combines the requests of a plan into one write
 steering       pauses, resumes, promotes and aborts updates
 job_runs       runs a job with other arguments
 rebalance      spreads running tasks evenly, on request
@@ -29,10 +35,10 @@ state_index    tells pollers whether anything has changed
 users tokens   accounts, and the credentials of the remote API
 reveal         shows the value of a generated secret
 doctor         diagnoses hosts, also outside a swarm
-doctor_report  builds its response
+doctor_report  builds the doctor's response
 _homes         chooses the nodes for a project's data
 _left_data     returns a slot to data that it has left on another node
-_chosen_copy   does that for a sticky slot, whose home it changes
+_chosen_copy   returns a sticky slot to a node's copy, which changes its home
 _protection    plans, sets and shows a project's protection
 _pools         enlarges a node's pool
 _backup_keys   compares, checks and stores new keys of the backups

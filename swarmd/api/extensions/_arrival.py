@@ -27,11 +27,11 @@ class ArrivalHandlers:
         self._crypto = crypto
 
     def handlers(self) -> Mapping[str, CallHandler]:
-        """The handlers by route name."""
+        """Return the handlers by route name."""
         return {"arrival_inspect": self._inspect, "arrival_add": self._add}
 
     async def _inspect(self, call: Call) -> Response:
-        """Whether objects may still arrive.  If so, no task has started."""
+        """Respond whether objects may still arrive.  If so, no task has started."""
         cluster = call.view.cluster
         return respond.json({"IsOpen": bool(cluster and cluster.is_arriving)})
 

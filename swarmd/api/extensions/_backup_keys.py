@@ -45,7 +45,7 @@ from swarmd.volumes.repository import (
 )
 from swarmd.volumes.slots import bound_slots
 
-#: Enough for a node to give up on both the new keys and the present ones.
+#: This is long enough for a node to give up on both the new keys and the present ones.
 _CHECK_TIMEOUT_S: Seconds = 90.0
 _MAX_PROBLEM_CHARS = 600
 _UNCHANGED = "The swarm keeps its keys. If you did not mean to change them, leave out --backup-to"
@@ -56,7 +56,10 @@ def _read_keys(request: Request) -> NewKeys:
 
 
 class KeyCheckHandlers:
-    """The handler that takes long.  The callables raise NotManagerError on other nodes."""
+    """Checks new keys on the manager that is asked, because that takes long.
+
+    The callables raise NotManagerError on a node that is not a manager.
+    """
 
     def __init__(
         self,
@@ -69,7 +72,7 @@ class KeyCheckHandlers:
         self._ask = ask
 
     def handlers(self) -> Mapping[str, Handler]:
-        """The handlers by route name."""
+        """Return the handlers by route name."""
         return {"backup_keys_check": self._check}
 
     async def _check(self, request: Request) -> Response:
@@ -85,7 +88,10 @@ class KeyCheckHandlers:
         return respond.empty()
 
     async def _check_nodes(self, view: View, probe: Repository) -> None:
-        """A key may be limited to some addresses.  A node that fails with any key prevents nothing."""
+        """Try the new keys on the nodes, because a key may be limited to some addresses.
+
+        A node that fails with the present keys too does not prevent the change.
+        """
         present = repository_of(view, self._ports.crypto, PROBE)
         problems: dict[str, str] = {}
 
@@ -108,7 +114,7 @@ class KeyCheckHandlers:
 
 
 def _list_writers(view: View) -> set[str]:
-    """The nodes that get the keys for their next backup anyway."""
+    """Return the ids of the nodes that would get the keys for their next backup anyway."""
     slots = bound_slots(view)
     homes = {node.id for owner, _, node in slots if view.spec(owner).labels.get(BACKUP)}
     return {*homes, *(node.id for node in view.nodes_marked(MANAGING))}
@@ -144,7 +150,7 @@ async def _store(crypto: Crypto, call: Call) -> Response:
 
 
 def make_handlers(crypto: Crypto) -> Mapping[str, CallHandler]:
-    """The leader's handlers by route name."""
+    """Return the leader's handlers by route name."""
     return {
         "backup_keys_compare": partial(_compare, crypto),
         "backup_keys_reveal": partial(_reveal, crypto),

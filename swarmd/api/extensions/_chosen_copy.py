@@ -40,7 +40,7 @@ _LIST_COPIES = NextStep("see where its copies are", ("swarmd", "volume", "ls"))
 
 
 async def choose_copy(volumes: VolumeHandlers | None, call: Call) -> Response:
-    """Let a sticky slot go on with a node's copy, and respond with the nodes that it goes between."""
+    """Let a sticky slot go on with a node's copy, and respond with its new and former nodes."""
     reference = call.request.params["id"]
     node_reference = call.request.query.get("node", "")
 
@@ -68,7 +68,7 @@ async def choose_copy(volumes: VolumeHandlers | None, call: Call) -> Response:
 
 
 def _find_choice(view: View, reference: str, node_reference: str) -> tuple[Service, int, Node]:
-    """The slot, and the node on which it can go on now.  Raises SwarmError."""
+    """Return the service, the slot, and the node on which it can go on.  Raises SwarmError."""
     service, slot = find_slot(view, reference)
     subject = f"{service.name}.{slot}"
     advised = merge_steps(_list_advised_steps(view, service, slot))
@@ -92,7 +92,7 @@ def _find_choice(view: View, reference: str, node_reference: str) -> tuple[Servi
 
 
 def _list_advised_steps(view: View, service: Service, slot: int) -> Iterator[NextStep]:
-    """What `status` advises on the slot's data."""
+    """Yield the steps that `status` advises for the slot's data."""
     if loss := view.losses().get(home_label(service.name, slot)):
         yield from advise_recovering(view, loss, None).steps
     for spec in map(view.spec, sharers(view, service, slot)):
@@ -121,9 +121,10 @@ def _check_volumes(
     node: Node,
     inventory: Mapping[NodeID, Sequence[Volume]],
 ) -> None:
-    """Raise SwarmError unless the node has the slot's volumes: a prune may have removed them.
+    """Raise SwarmError unless the node has the slot's volumes, which a prune may have removed.
 
-    A home keeps what it has, and a claimant has to show its stamps before a task starts.
+    Two nodes need no check. The slot's only home keeps whatever it has. A claimant, which is a node
+    that remembers being the home, has to show its volumes' stamps before a task starts.
     """
     label = home_label(service.name, slot)
     location = whereabouts(view, label)
@@ -133,7 +134,7 @@ def _check_volumes(
         raise UnavailableError(f"{name_of(node)} has not listed its volumes: try again")
     present = {volume.name for volume in inventory[node.id]}
     kept = list_home_volumes(view, view.spec(service), slot, node)
-    # Beside volumes with a record, one without has never been written to.
+    # If some volumes have a record, those without one have never been written to.
     needed = [volume for volume in kept if volume.record] or kept
     if missing := [volume.name for volume in needed if volume.name not in present]:
         raise PreconditionError(
@@ -143,14 +144,16 @@ def _check_volumes(
 
 
 def _make_only_home(view: View, label: str, node: Node, now: Timestamp) -> list[Change]:
-    """Give the node the slot's label, and take it from all others.
+    """Give the node the slot's home label, and take it from all others.
 
-    A sole claimant gets no label: the leader follows its claim, and so admits only the right stamp.
+    The only claimant gets no label. The leader follows its claim instead, and so accepts only
+    volumes with the right stamp.
     """
     write = Transaction(view, now)
     location = whereabouts(view, label)
     if node is not location.claimant or isinstance(location, Contest):
-        text = "anyway" if node.homes.get(label) == "yes" else "yes"  # a new text is a request
+        # only a changed value counts as a request
+        text = "anyway" if node.homes.get(label) == "yes" else "yes"
         labels = unmark_named_copies(view, node, {**node.spec.labels, label: text})
         write.add(put_spec(view, node, replace(node.spec, labels=labels), now))
     for home in location.homes:

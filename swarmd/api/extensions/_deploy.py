@@ -23,7 +23,7 @@ from swarmd.store.view import View
 
 #: The requests of a project's plan that change none of the stack's specs.
 _BESIDE_THE_STACK = frozenset({"node_update", "service_start"})
-#: They are decided without a pause, which must stay well below the time-out of an election.
+#: The requests are decided without a pause, which must take far less than an election timeout.
 _MAX_REQUESTS = 600
 
 
@@ -32,12 +32,12 @@ class _Body(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     seed: str = ""
     files: tuple[StackFile, ...] = ()
     warnings: tuple[str, ...] = ()
-    #: as `GET /project` has returned them; None for a plan that rests on nothing
+    #: The premises that `GET /project` has returned, or None for a plan that depends on nothing.
     premises: Mapping[str, str] | None = None
 
 
 def read_deployment(request: Request) -> _Body:
-    """Raises BadRequestError for a body that cannot be one write."""
+    """Parse a deployment's body.  Raises BadRequestError if it cannot be one write."""
     body = read_json(request, msgspec.json.Decoder(_Body).decode, _Body())
     if not body.seed:
         raise BadRequestError("a deployment needs a Seed: send a random text")

@@ -38,7 +38,7 @@ from swarmd.volumes.take_over.records import Ownership
 from swarmd.volumes.take_over.return_plan import ReturnPlan, choose_host
 from swarmd.wire.packed import pack
 
-#: The longest copy of a take-over.
+#: The saved deployment must outlast the longest copy of a take-over.
 _PLAN_LIFETIME = 7 * 24 * HOUR
 
 
@@ -54,21 +54,21 @@ class _TakeOverBody(_Body, frozen=True, kw_only=True):
 
 
 class _ReleaseBody(_Body, frozen=True, kw_only=True):
-    #: each with the nodes that have a copy
+    #: The ids of the nodes that have a copy, by volume.
     volumes: Mapping[str, tuple[NodeID, ...]] = {}
-    #: those of them that Compose mounts
+    #: The volumes that Compose mounts.
     shared: tuple[str, ...] = ()
     homes: tuple[str, ...] = ()
 
 
 class _HandBackBody(_Body, frozen=True, kw_only=True):
-    #: the plan's questions
+    #: The plan's questions to which the user has agreed.
     accepted: tuple[str, ...] = ()
     external: tuple[tuple[str, str], ...] = ()
 
 
 def report_handover(view: View, stack: str) -> Report | None:
-    """The stack's latest handover, if the swarm remembers one."""
+    """Return the stack's latest handover, if the swarm remembers one."""
     if (record := view.handovers().get(stack)) is None:
         return None
     node = view.node(record.node_id)
@@ -88,14 +88,14 @@ def report_handover(view: View, stack: str) -> Report | None:
 
 
 class HandoverHandlers:
-    """The handlers."""
+    """The handlers of take-overs from Compose, and of hand-backs to it."""
 
     def __init__(self, crypto: Crypto, get_calls: Callable[[], TakeOverCalls] | None) -> None:
         self._crypto = crypto
         self._get_calls = get_calls
 
     def handlers(self) -> Mapping[str, CallHandler]:
-        """The handlers by route name."""
+        """Return the handlers by route name."""
         return {
             "handover_inspect": _inspect,
             "handover_cancel": _cancel,
@@ -120,7 +120,7 @@ class HandoverHandlers:
             if not body.deployment:
                 return [PutHandover(record=record)]
             sealed = seal(self._crypto, key, _pack_deployment(call, record, bytes(body.deployment)))
-            # Without a stack, no client can apply it.
+            # The plan names no stack, so that no client can apply it.
             plan = SavedPlan(
                 id=record.run, stack="", expires_at=now + _PLAN_LIFETIME, sealed=sealed, key=key
             )
@@ -218,7 +218,7 @@ def _plan_hand_back(
 
 
 def _pack_deployment(call: Call, record: Handover, body: bytes) -> bytes:
-    """The caller's request, as a follower would forward it."""
+    """Encode the caller's deployment as a follower would forward it."""
     request = call.request
     return pack(
         ForwardedRequest(
@@ -248,7 +248,7 @@ async def _inspect(call: Call) -> Response:
 
 
 async def _cancel(call: Call) -> Response:
-    """Give the handover up, unless it is too far.  The response tells which."""
+    """Give the handover up, unless it has gone too far.  The response shows its stage."""
 
     def decide(view: View, now: Timestamp) -> Sequence[Change]:
         record = view.handovers().get(call.request.params["id"])
@@ -261,7 +261,7 @@ async def _cancel(call: Call) -> Response:
 
 
 async def _release(call: Call) -> Response:
-    """Record the user's word that Compose's data counts, and the swarm's copies are old."""
+    """Record the user's decision that Compose's data is current, and the swarm's copies are old."""
     body = read_json(call.request, msgspec.json.Decoder(_ReleaseBody).decode, _ReleaseBody())
     _check_names(list(body.volumes), body.homes)
 

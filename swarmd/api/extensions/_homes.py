@@ -1,6 +1,6 @@
 """`/swarmd/stacks/{id}/homes`: the leader chooses the nodes for a project's data.
 
-It decides on nothing but what the caller may read, so its answer tells a tenant nothing new.
+It uses only what the caller may read, so its answer tells a tenant nothing new.
 """
 
 from collections import defaultdict
@@ -26,12 +26,12 @@ from swarmd.store.view import View
 
 #: A node that takes longer counts as silent, so that the request ends before it is given up.
 _LIST_TIMEOUT_S = REQUEST_S - 5
-#: Of one query, with its groups and assumptions.  A stack has at most 600 objects.
+#: The most names in one query, with its groups and assumptions. A stack has at most 600 objects.
 _MAX_NAMES = 10_000
 
 
 def find_places(view: View, rights: Rights) -> Places:
-    """The homes and old copies that the caller sees."""
+    """Return the homes and old copies that the caller sees."""
     homes = defaultdict(list)
     old_copies = defaultdict(list)
     for node in view.nodes().values():

@@ -28,7 +28,7 @@ from swarmd.volumes.slots import split_slot
 
 
 def find_left_data(view: View, reference: str) -> SlotVolumes | None:
-    """The record of a slot, or of a service's only such slot, that has left data behind.
+    """Return the record of the named slot, or the service's only one, that has left data behind.
 
     Raises InvalidArgumentError if several slots of the service have.
     """
@@ -48,7 +48,7 @@ def find_left_data(view: View, reference: str) -> SlotVolumes | None:
 
 
 def is_with_its_volumes(view: View, reference: str) -> bool:
-    """Whether the slot is not sticky, and is known to have lost nothing."""
+    """Return whether the slot is not sticky, and is known to have lost nothing."""
     name, slot = split_slot(reference)
     label = home_label(name, slot or 1)
     record = view.slot_volumes().get(label)
@@ -56,7 +56,7 @@ def is_with_its_volumes(view: View, reference: str) -> bool:
 
 
 async def return_to_data(volumes: VolumeHandlers | None, call: Call) -> Response:
-    """Send a slot back to data that it has left, and respond with the nodes that it goes between."""
+    """Send a slot back to data that it has left, and respond with its new and former nodes."""
     reference = call.request.params["id"]
     node_reference = call.request.query.get("node", "")
     check_slot(call.view, call.rights, reference)
@@ -87,7 +87,7 @@ async def return_to_data(volumes: VolumeHandlers | None, call: Call) -> Response
 def _choose_copy(
     view: View, reference: str, node_reference: str, now: Timestamp
 ) -> tuple[SlotVolumes, LeftCopy]:
-    """The slot's record, and the copy to which it can return now.  Raises SwarmError."""
+    """Return the slot's record, and the copy to which it can return now.  Raises SwarmError."""
     name, _ = split_slot(reference)
     service = view.service_named(name)
     if service is None:

@@ -58,7 +58,7 @@ async def combine_requests(
         for collected_write in collected.writes:
             write = _at_proposed_index(collected_write) if is_repeated else collected_write
             writes.append(write if is_exempt else _confine(write, stack))
-        await asyncio.sleep(0)  # the leader has a cluster to lead
+        await asyncio.sleep(0)  # let the leader do its other work
 
     def decide(view: View, now: Timestamp) -> Sequence[Change]:
         transaction = Transaction(view, now)
@@ -71,7 +71,10 @@ async def combine_requests(
 
 
 def _check_ids(changes: Sequence[Change]) -> None:
-    """Ids follow from the client's seed.  A new object must not pass for one that it replaces."""
+    """Refuse a new object with the id of one that the write deletes.
+
+    That can happen because ids derive from the client's seed.
+    """
     deleted = set[tuple[Kind, str]]()
     for change in changes:
         if isinstance(change, Delete):

@@ -21,12 +21,12 @@ _ON_HOST = "run `sudo swarmd volume pool grow` there, with --size for a file"
 
 
 class _Growth(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
-    #: of the pool's file; without it, the node chooses
+    #: The new size of the pool's file. Without it, the node chooses one.
     size_bytes: Annotated[int, msgspec.Meta(gt=0, lt=1 << 62)] | None = None
 
 
 class PoolHandlers:
-    """The callables raise NotManagerError on other nodes."""
+    """The handler that grows a pool.  The callables raise NotManagerError on other nodes."""
 
     def __init__(
         self, view: Callable[[], View], ask: Callable[[Node, HostRequest], Awaitable[HostFacts]]
@@ -35,7 +35,7 @@ class PoolHandlers:
         self._ask = ask
 
     def handlers(self) -> Mapping[str, Handler]:
-        """The handlers by route name."""
+        """Return the handlers by route name."""
         return {"pool_grow": self._grow}
 
     async def _grow(self, request: Request) -> Response:

@@ -54,12 +54,15 @@ _Body = TypeVar("_Body")
 _DRY_RUN_TIMEOUT_S: Seconds = 3.0
 
 
-def _read(request: Request, kind: type[_Body]) -> _Body:
+def _read_body(request: Request, kind: type[_Body]) -> _Body:
     return read_json(request, msgspec.json.Decoder(kind).decode, kind())
 
 
 class ProtectionHandlers:
-    """The handlers that take long.  The callables raise NotManagerError on other nodes."""
+    """The handlers that take long, and so run on the manager that is asked.
+
+    The callables raise NotManagerError on a node that is not a manager.
+    """
 
     def __init__(
         self,
@@ -74,7 +77,7 @@ class ProtectionHandlers:
         self._collect = collect
 
     def handlers(self) -> Mapping[str, Handler]:
-        """The handlers by route name."""
+        """Return the handlers by route name."""
         return {
             "protection_plan": self._plan,
             "protection_repository": self._create_repository,
@@ -96,10 +99,10 @@ class ProtectionHandlers:
             ) from None
 
     async def _make_plan(self, name: str, options: Options) -> Plan:
-        view, first = await self._plan_homes(name, options)
+        view, home_plan = await self._plan_homes(name, options)
         homes = list_homes(view, name)
         probe = None if options.is_dry_run else await self._check_repository(view, options)
-        named = (volume for home in first.new_homes for volume in home.named_volumes)
+        named = (volume for home in home_plan.new_homes for volume in home.named_volumes)
         present_names = {volume.name: volume.anonymous_name for volume in named if volume.task}
         measured = [
             home._replace(volumes=[present_names.get(volume, volume) for volume in home.volumes])
@@ -115,14 +118,14 @@ class ProtectionHandlers:
             check_not_deploying(view, name)
         return replace(
             plan,
-            lines=[*first.lines, *plan.lines],
-            costs=[*first.costs, *plan.costs],
-            gaps=first.gaps,
-            new_homes=first.new_homes,
+            lines=[*home_plan.lines, *plan.lines],
+            costs=[*home_plan.costs, *plan.costs],
+            gaps=home_plan.gaps,
+            new_homes=home_plan.new_homes,
         )
 
     async def _check_repository(self, view: View, options: Options) -> Repository | None:
-        """Return what the nodes are to try, if they may have its keys already."""
+        """Check the repository, and return a probe for the nodes if they may already have its keys."""
         if location := location_of(view):
             try:
                 await self._count_states(repository_of(view, self._ports.crypto, ""), location)
@@ -134,7 +137,10 @@ class ProtectionHandlers:
         return None
 
     async def _plan_homes(self, name: str, options: Options) -> tuple[View, Plan]:
-        """The part of the plan that a project does not need, and the swarm as it is after that."""
+        """Plan the homes that the data lacks, and return the state after that with the plan.
+
+        A whole project has its homes already, so its plan is empty.
+        """
         view = self._view()
         check_protectable(view, name)
         is_project = is_of_project(view, name)
@@ -167,7 +173,7 @@ class ProtectionHandlers:
         return after, plan
 
     async def _create_repository(self, request: Request) -> Response:
-        """The nodes get new keys only now that the user has agreed."""
+        """Create the repository.  The nodes get its keys only now, after the user has agreed."""
         name = request.params["id"]
         options = _read_options(self._view(), request)
         if not options.location:
@@ -175,14 +181,15 @@ class ProtectionHandlers:
         view, _ = await self._plan_homes(name, options)
         homes = list_homes(view, name)
         await self._check_unused(options)
-        await self._survey(view, homes, options, _locate(options, PROBE, is_new=True))
-        await self._ports.archive.open(_locate(options, "", is_new=True), creates=True)
-        if options.location.startswith("/"):  # only its files show whether all have the same one
-            await self._survey(view, homes, options, _locate(options, PROBE, is_new=False))
+        await self._survey(view, homes, options, _make_repository(options, PROBE, is_new=True))
+        await self._ports.archive.open(_make_repository(options, "", is_new=True), creates=True)
+        # only a directory's files show whether all nodes see the same one
+        if options.location.startswith("/"):
+            await self._survey(view, homes, options, _make_repository(options, PROBE, is_new=False))
         return respond.empty()
 
     async def _create_pool(self, request: Request) -> Response:
-        pool = _read(request, NewPool)
+        pool = _read_body(request, NewPool)
         node = find_node(self._view(), pool.node)
         order = HostRequest(creates_pool=True, device=pool.device, size_bytes=pool.size_bytes)
         if problem := (await self._ask(node, order)).pool_problem:
@@ -196,8 +203,8 @@ class ProtectionHandlers:
             raise PreconditionError(f"{location} cannot be used for backups: {error}") from error
 
     async def _check_unused(self, options: Options) -> None:
-        """Two swarms in one repository would prune each other's backups."""
-        if await self._count_states(_locate(options, "", is_new=True), options.location):
+        """Refuse a repository in use, because two swarms would prune each other's backups."""
+        if await self._count_states(_make_repository(options, "", is_new=True), options.location):
             raise PreconditionError(
                 f"{options.location} has backups already: choose an empty place, such as a "
                 "subfolder of it"
@@ -206,8 +213,8 @@ class ProtectionHandlers:
     async def _survey(
         self, view: View, homes: Sequence[Home], options: Options, probe: Repository | None
     ) -> Mapping[NodeID, HostFacts]:
-        """Ask the nodes that could run the data or save the state.  No other gets the keys."""
-        nodes = {node.id: node for node in _list_concerned(view, homes, options)}
+        """Ask the nodes that could hold the data or save the state.  No other node gets the keys."""
+        nodes = {node.id: node for node in _list_concerned_nodes(view, homes, options)}
         hosts: dict[NodeID, HostFacts] = {}
         errors = dict.fromkeys(nodes, "it does not answer: see `swarmd status`")
 
@@ -230,9 +237,12 @@ class ProtectionHandlers:
 
 
 def _describe_access(view: View, stack: str) -> Iterator[str]:
-    """Name those whose rights do not reach a service outside the stacks, but will reach this one."""
+    """Name the users and tokens whose rights will cover the service once it is in the stack."""
     users, tokens = (view.cluster.users, view.cluster.tokens) if view.cluster else ((), ())
-    everybody = [*((u.name, u.rights) for u in users), *((t.name, t.rights) for t in tokens)]
+    everybody = [
+        *((user.name, user.rights) for user in users),
+        *((token.name, token.rights) for token in tokens),
+    ]
     names = [
         name
         for name, rights in everybody
@@ -249,7 +259,7 @@ def _check_host(name: str, facts: HostFacts, *, has_device: bool) -> None:
         raise PreconditionError(f"{name} can have no pool: {facts.pool_problem}")
 
 
-def _list_concerned(view: View, homes: Sequence[Home], options: Options) -> Iterator[Node]:
+def _list_concerned_nodes(view: View, homes: Sequence[Home], options: Options) -> Iterator[Node]:
     for home in homes:
         if reason := absence(home.node):
             raise PreconditionError(
@@ -262,7 +272,7 @@ def _list_concerned(view: View, homes: Sequence[Home], options: Options) -> Iter
 
 
 def _read_options(view: View, request: Request) -> Options:
-    options = _read(request, Options)
+    options = _read_body(request, Options)
     location = options.location and LOCATION.parse("--backup-to", options.location)
     if location and location_of(view) not in ("", location):
         raise PreconditionError(
@@ -275,7 +285,7 @@ def _read_options(view: View, request: Request) -> Options:
     return replace(options, location=location, devices=devices)
 
 
-def _locate(options: Options, service: str, *, is_new: bool) -> Repository:
+def _make_repository(options: Options, service: str, *, is_new: bool) -> Repository:
     credentials = read_credentials(options.credentials.encode(), "the file with the password")
     repository = make_repository(options.location, credentials, service)
     is_new_directory = is_new and repository.landmark
@@ -283,7 +293,7 @@ def _locate(options: Options, service: str, *, is_new: bool) -> Repository:
 
 
 def _is_deploying(view: View, name: str) -> bool:
-    """A service whose tasks keep failing is not waited for."""
+    """Return whether a deployment is under way.  A service with failed tasks does not count."""
     for service in list_services(view, name):
         tasks = view.tasks_of(service.id).values()
         is_starting = any(task.is_active and task.node_id and not task.is_running for task in tasks)
@@ -300,9 +310,9 @@ async def _inspect(call: Call) -> Response:
 
 
 async def _update(call: Call) -> Response:
-    """Without policies, this ends the protection."""
+    """Set the stack's protection.  A body without policies ends it."""
     stack = call.request.params["id"]
-    settings = _read(call.request, Settings)
+    settings = _read_body(call.request, Settings)
     call.author = call.author._replace(message="protect" if settings.policies else "protect --off")
     await call.write(set_protection(stack, settings))
     return await _inspect(call)

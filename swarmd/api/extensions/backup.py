@@ -50,7 +50,7 @@ class Backups:
         self._keeping = keeping
 
     def handlers(self) -> Mapping[str, Handler]:
-        """The handlers by route name."""
+        """Return the handlers by route name."""
         return {"backup": self.backup, "restore": self.restore}
 
     async def backup(self, _request: Request) -> Response:
@@ -66,7 +66,7 @@ class Backups:
             listen_addr=request.query.get("listen-addr", ""),
             advertise_addr=request.query.get("advertise-addr", ""),
             data_path_addr=request.query.get("data-path-addr", ""),
-            # Those of the state count.
+            # This spec is a placeholder, because the state has the swarm's settings.
             spec=ClusterSpec(name="default", labels={}),
         )
         try:

@@ -30,7 +30,7 @@ from swarmd.stacks.content import revisions
 from swarmd.store.entry import Change, PutCluster
 from swarmd.store.view import View
 
-#: Every change of the cluster's record writes all of them.
+#: The number is limited because every change of the cluster's record writes all branches.
 _MAX_BRANCHES = 50
 _MAX_SPEC_BYTES = 2048
 #: A server's URL without a password, or ssh's `USER@HOST:PATH`.
@@ -43,8 +43,8 @@ class _Body(msgspec.Struct, frozen=True, rename="pascal", forbid_unknown_fields=
 
 
 async def inspect(call: Call) -> Response:
-    """The branch, its newest commit, and its token's name and grants."""
-    token, branch = _find(call.view, call.request.params["id"])
+    """Respond with the branch, its newest commit, and its token's name and grants."""
+    token, branch = _find_branch(call.view, call.request.params["id"])
     commit = branch.commit
     kept = revisions(call.view, branch.stack)
     made = (revision for revision in kept if commit and revision.number == commit.revision)
@@ -66,7 +66,7 @@ async def inspect(call: Call) -> Response:
 
 
 async def follow(call: Call) -> Response:
-    """Follow a branch from its newest commit on.  The same repository keeps its grants."""
+    """Follow a branch from its newest commit on.  The grants stay if the repository is the same."""
     body = read_json(call.request, msgspec.json.Decoder(_Body).decode, _Body())
     stack = call.request.params["id"]
     name = f"git-{stack}"
@@ -108,7 +108,7 @@ async def suspend(call: Call) -> Response:
     """Deploy no further commit."""
 
     def decide(view: View, _now: Timestamp) -> Sequence[Change]:
-        token, branch = _find(view, call.request.params["id"])
+        token, branch = _find_branch(view, call.request.params["id"])
         reason = f"{call.author.principal} has asked for it"
         return _store(view, token, replace(branch, suspension=reason))
 
@@ -120,7 +120,7 @@ async def resume(call: Call) -> Response:
     """Deploy the newest commit now, even if it is held, has failed or was rolled back, and go on."""
 
     def decide(view: View, _now: Timestamp) -> Sequence[Change]:
-        token, branch = _find(view, call.request.params["id"])
+        token, branch = _find_branch(view, call.request.params["id"])
         renewed = replace(token, digest=_make_digest(call))
         commit = branch.commit
         approved = commit.id if commit and commit.is_held else branch.approved_commit
@@ -136,11 +136,14 @@ def _get_grants(token: Token) -> Sequence[str]:
 
 
 def _make_digest(call: Call) -> str:
-    """Nobody knows a secret for it.  It revokes the follower that has the former digest."""
+    """Return a random token digest, for which nobody knows a secret.
+
+    Storing it revokes the follower that has the former digest.
+    """
     return call.cluster.token(SECRET_BYTES).hex()
 
 
-def _find(view: View, stack: str) -> tuple[Token, FollowedBranch]:
+def _find_branch(view: View, stack: str) -> tuple[Token, FollowedBranch]:
     for token, branch in list_followed(view.cluster):
         if branch.stack == stack:
             return token, branch

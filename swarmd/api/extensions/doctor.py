@@ -4,9 +4,10 @@
      "InLine": ["host2"],
      "Findings": [{"Node": "host1", "Severity": "problem", "Text": "…", "Remedy": "ufw allow …"}]}
 
-`InLine` are the nodes whose part of the swarm's networks is as the managers want it.  A manager asks all
-nodes; `?local=1` is about the node that is asked alone, as is any answer of a
-worker or of a daemon without a swarm.  A report on all nodes begins with the leader's list of problems.
+`InLine` lists the nodes whose part of the swarm's networks is as the managers want it. A manager
+asks all nodes, and its report begins with the leader's list of problems. With `?local=1`, the
+report covers only the node that is asked. So does every report of a worker, or of a daemon without
+a swarm.
 """
 
 from collections.abc import Mapping, Sequence
@@ -48,7 +49,7 @@ class Examination(Protocol):
         ...
 
     def standing(self) -> Standing:
-        """This node's swarm status and role."""
+        """Return this node's swarm status and role."""
         ...
 
     def now(self) -> Timestamp:
@@ -56,7 +57,7 @@ class Examination(Protocol):
         ...
 
     def view(self) -> View:
-        """The committed state.  Managers only."""
+        """Return the committed state.  Managers only."""
         ...
 
 
@@ -72,7 +73,7 @@ class Doctor:
         self._crypto = crypto
 
     def handlers(self) -> Mapping[str, Handler]:
-        """The handlers by route name."""
+        """Return the handlers by route name."""
         return {"doctor": self.examine}
 
     async def examine(self, request: Request) -> Response:
@@ -81,7 +82,7 @@ class Doctor:
         nodes = await self._examination.examine(is_local=is_local)
         standing = self._examination.standing()
         if all(node.node_id != standing.node_id for node in nodes):
-            # The leader has not heard it yet.
+            # The leader has not heard from this node yet.
             nodes = [*await self._examination.examine(is_local=True), *nodes]
         nodes = swarm_findings.told_apart(nodes)
         if is_local or not standing.is_manager or standing.state == "error":
@@ -101,16 +102,22 @@ class Doctor:
         return respond.json({**report(nodes, _list_unheard(view), plain, found), "IsWhole": True})
 
     def _read_records(self, view: View, now: Timestamp) -> list[Told]:
-        """Without the leader's list: the part of it that stays true while the records age."""
+        """Return the findings that stay true while the records age, for lack of the leader's list."""
         routes = [
             ("", Finding(severity=Severity.PROBLEM, text=text, remedy="swarmd route ls"))
             for text in route_problems(view, self._crypto, now)
         ]
-        return [*_losses(view, now), *down(view, now), *doubts(view), *backups(view, now), *routes]
+        return [
+            *_list_losses(view, now),
+            *down(view, now),
+            *doubts(view),
+            *backups(view, now),
+            *routes,
+        ]
 
 
 async def _fetch_problems(handler: Handler, request: Request) -> list[Row]:
-    """Raises SwarmError."""
+    """Return the leader's list of problems.  Raises SwarmError."""
     response = await handler(msgspec.structs.replace(request, target="/swarmd/problems", query={}))
     if response.status != HTTPStatus.OK or not isinstance(response.body, bytes):
         raise UnavailableError(f"the leader answered with status {response.status}")
@@ -118,7 +125,10 @@ async def _fetch_problems(handler: Handler, request: Request) -> list[Row]:
 
 
 def _describe_lost_host(view: View, problem: Row, now: Timestamp) -> str:
-    """The text for a lost host.  Tenants see the list, so that names neither slots nor removal."""
+    """Return the full text for a lost host, or an empty string for any other problem.
+
+    Tenants see the list of problems, so the list names neither the slots nor the removal.
+    """
     node = view.node(problem["NodeID"])
     if node is None or problem["Key"] != node_key(node.id):
         return ""
@@ -127,7 +137,7 @@ def _describe_lost_host(view: View, problem: Row, now: Timestamp) -> str:
     return _describe_down(view, node, now).text
 
 
-def _losses(view: View, now: Timestamp) -> list[Told]:
+def _list_losses(view: View, now: Timestamp) -> list[Told]:
     return [
         ("", Finding(severity=Severity.PROBLEM, text=f"{problem.title}: {problem.advice}."))
         for problem in find_losses(view, now)
@@ -135,7 +145,7 @@ def _losses(view: View, now: Timestamp) -> list[Told]:
 
 
 def doubts(view: View) -> list[Told]:
-    """A finding for each sticky slot whose home may have old data, even if its task runs."""
+    """Return a finding for each sticky slot whose home may have old data, even if its task runs."""
     return [
         ("", Finding(severity=Severity.PROBLEM, text=f"Service {service.name}: {problem.advice}."))
         for problem in find_doubts(view)
@@ -144,21 +154,26 @@ def doubts(view: View) -> list[Told]:
 
 
 def without_route(view: View, nodes: Sequence[Answered]) -> list[Told]:
-    """A finding for each node whose tasks get clients from the mesh, and have no route to them.
+    """Return a finding for each node whose tasks get mesh clients but have no route to them.
 
-    If no node has a default route, the clients are near.  So are those of a port on chosen addresses.
+    If no node has a default route, the clients are assumed to be on a local network. So are those
+    of a port that is published on chosen addresses.
     """
     routed = [(node, node.examined.host.has_route_out) for node in nodes if node.examined]
     entry = next((node.hostname for node, has_route in routed if has_route), None)
     return [
         (node.hostname, swarm_findings.no_route_out(services, entry))
         for node, has_route in routed
-        if entry and has_route is False and (services := _published_on(view, node.node_id))
+        if entry
+        and has_route is False
+        and (services := _list_published_services(view, node.node_id))
     ]
 
 
-def _published_on(view: View, node_id: str) -> list[str]:
-    tasks = (t for t in view.tasks_on(NodeID(node_id)).values() if t.state is TaskState.RUNNING)
+def _list_published_services(view: View, node_id: str) -> list[str]:
+    tasks = (
+        task for task in view.tasks_on(NodeID(node_id)).values() if task.state is TaskState.RUNNING
+    )
     return sorted(
         {
             spec.name
@@ -181,7 +196,7 @@ def backups(view: View, now: Timestamp) -> list[Told]:
 
 
 def down(view: View, now: Timestamp | None = None) -> list[Told]:
-    """A finding for each node that is down or never reported, unless it left the swarm."""
+    """Return a finding for each node that is down or never reported, unless it left the swarm."""
     nodes = [node for node in view.nodes().values() if not node.status.has_left]
     lost = (node for node in nodes if node.status.state is NodeState.DOWN)
     return [*(("", _describe_down(view, node, now)) for node in lost), *_list_unheard(view)]
@@ -195,7 +210,7 @@ def _describe_down(view: View, node: Node, now: Timestamp | None) -> Finding:
     return swarm_findings.down(
         node.hostname,
         node.id,
-        _waiting(view, node),
+        _list_waiting_slots(view, node),
         is_manager=bool(node.member),
         advice=advise_if_lost(view, slots, now),
         has_expired=has_expired(node, now),
@@ -207,7 +222,9 @@ def _list_unheard(view: View) -> list[Told]:
     return [("", swarm_findings.unheard(node.id)) for node in nodes if not node.hostname]
 
 
-def _waiting(view: View, node: Node) -> list[str]:
-    """The sticky slots that wait for a node."""
-    pending = (t for t in view.tasks() if t.is_wanted and t.state is TaskState.PENDING)
-    return sorted(t.short_name(view.spec_of(t).name) for t in pending if node in homes(view, t))
+def _list_waiting_slots(view: View, node: Node) -> list[str]:
+    """Return the names of the sticky slots that wait for the node."""
+    pending = (task for task in view.tasks() if task.is_wanted and task.state is TaskState.PENDING)
+    return sorted(
+        task.short_name(view.spec_of(task).name) for task in pending if node in homes(view, task)
+    )

@@ -10,7 +10,7 @@ from swarmd.health.doctor.facts import Answered, Finding, Severity
 from swarmd.health.doctor.listed import merge_findings
 from swarmd.wire.swarm import Standing
 
-#: A finding and the node that it is about, or "" for several.
+#: A finding with the name of the node that it is about. The name is empty if it is about several.
 Told: TypeAlias = tuple[str, Finding]
 
 
@@ -27,7 +27,11 @@ def report(
     plain: Sequence[Told] = (),
     listed: Sequence[Finding] = (),
 ) -> Mapping[str, object]:
-    """Build the response document, with problems before warnings.  `more` may quote records, `plain` not."""
+    """Build the response document, with problems before warnings.
+
+    `more` and `plain` are further findings. Those in `more` may quote records, and those in `plain`
+    do not. `listed` are the leader's problems.
+    """
     own = [
         (node.hostname, finding)
         for node in nodes

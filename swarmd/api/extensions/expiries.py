@@ -26,17 +26,17 @@ class _Body(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class ExpiryHandlers:
-    """The handlers.  Without `volumes` no node is asked, so no volume would ever be deleted."""
+    """The handlers of TTLs.  Without `volumes` no node is asked, and no volume is ever deleted."""
 
     def __init__(self, volumes: VolumeHandlers | None) -> None:
         self._volumes = volumes
 
     def handlers(self) -> Mapping[str, CallHandler]:
-        """The handlers by route name."""
+        """Return the handlers by route name."""
         return {"expiry_list": _list, "stack_expiry_update": self._update}
 
     async def _update(self, call: Call) -> Response:
-        """Set, renew or end a stack's TTL.  With `dry-run`, only raise what that would."""
+        """Set, renew or end a stack's TTL.  With `dry-run`, only check whether that is refused."""
         from swarmd.api.writes.ttl import list_data_nodes, set_ttl  # noqa: PLC0415 - rarely needed
 
         ttl = read_json(call.request, msgspec.json.Decoder(_Body).decode, _Body()).ttl

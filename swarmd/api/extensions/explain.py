@@ -29,8 +29,8 @@ from swarmd.store.recording import subject_of
 from swarmd.store.view import View
 from swarmd.volumes.status import data_lines
 
-#: Events of a slot that are shown: those of about ten tasks.
-_EVENTS = 40
+#: How many events of a slot are shown. That covers about ten tasks.
+_MAX_EVENTS = 40
 
 
 async def service(call: Call) -> Response:
@@ -69,7 +69,7 @@ async def task(call: Call) -> Response:
     view = call.view
     found = find_named_task(view, call.request.params["id"])
     name = subject_of(view, Kind.TASK, found).name.lower()
-    events = await newest(view, EventQuery(object=name, kinds=frozenset({Kind.TASK})), _EVENTS)
+    events = await newest(view, EventQuery(object=name, kinds=frozenset({Kind.TASK})), _MAX_EVENTS)
     own = [event for event in events if event.subject.service_id == found.service_id]
     return respond.json(explain_task(view, found, own))
 

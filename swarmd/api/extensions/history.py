@@ -42,25 +42,28 @@ from swarmd.wire.times import rfc3339
 
 DEFAULT_LIMIT = 100
 MAX_LIMIT = 1_000
-#: The newest runs of a job that are listed, and the events of tasks that are read for that.
+#: How many of a job's newest runs are listed.
 MAX_RUNS = 50
-_RUN_EVENTS = 5_000
-#: The events of each kind that are read for a timeline, and how far back its deployments go.
+#: How many events of tasks are read for that list.
+_MAX_RUN_EVENTS = 5_000
+#: How many events of each kind are read for a timeline.
 _MAX_TIMELINE_EVENTS = 2_000
+#: How far back a timeline's deployments go.
 _DEPLOYMENTS_PERIOD = 24 * HOUR
-#: Events and objects described between two turns of the loop.
+#: How many events are described before the event loop gets a turn.
 _EVENTS_PER_TURN = 25
+#: How many objects are described before the event loop gets a turn.
 _OBJECTS_PER_TURN = 2_000
-_REFUSAL_CHARS = 400
+_MAX_REFUSAL_CHARS = 400
 
 
 async def events(call: Call) -> Response:
     """Respond with the newest events that the query selects, oldest first."""
-    view = _recording(call.view)
+    view = _require_history(call.view)
     limit = read_number(call.request, "limit") or DEFAULT_LIMIT
     if limit > MAX_LIMIT:
         raise BadRequestError(f"limit is at most {MAX_LIMIT}: use before to get older events")
-    query = _query(call.request)
+    query = _read_query(call.request)
     if call.rights.stacks:
         query = msgspec.structs.replace(query, is_seen=partial(sees_event, view, call.rights))
     found = await newest(view, query, limit + 1)
@@ -71,27 +74,31 @@ async def events(call: Call) -> Response:
         described.append(entry if call.rights.sees_specs else _without_specs(entry))
         if count % _EVENTS_PER_TURN == 0:
             await asyncio.sleep(0)
-    return respond.json({"Events": described, "HasMore": len(found) > limit, **_reach(view)})
+    return respond.json(
+        {"Events": described, "HasMore": len(found) > limit, **_describe_coverage(view)}
+    )
 
 
 async def _find_removed_hostnames(view: View, found: Sequence[Event]) -> dict[str, str]:
-    """The names of the nodes whose removal has caused any of these events, by id."""
+    """Return the names, by id, of the nodes whose removal has caused any of these events."""
     reasons = (event.reason for event in found if event.reason)
     hostnames = {}
-    for node_id in sorted({r.subject for r in reasons if r.cause is Cause.NODE_REMOVED}):
+    for node_id in sorted(
+        {reason.subject for reason in reasons if reason.cause is Cause.NODE_REMOVED}
+    ):
         for event in await newest(view, EventQuery(node=node_id, kinds=frozenset({Kind.NODE})), 1):
             hostnames[node_id] = event.subject.hostname
     return hostnames
 
 
 def _without_specs(event: ShownEvent) -> ShownEvent:
-    """Changed fields are parts of specs, and a refusal quotes some."""
+    """Hide the changed fields, which are parts of specs, and a refusal's text, which quotes some."""
     text = "refused" if event.action == Cause.REFUSAL else event.text
     return msgspec.structs.replace(event, fields=(), text=text)
 
 
 async def newest(view: View, query: EventQuery, limit: int) -> list[Event]:
-    """The newest `limit` selected events, oldest first.  Other work runs during the search."""
+    """Return the newest `limit` selected events, oldest first.  Other work runs meanwhile."""
     found: list[Event] = []
     for batch in search(view, query, limit):
         found += batch
@@ -101,7 +108,7 @@ async def newest(view: View, query: EventQuery, limit: int) -> list[Event]:
 
 async def job_runs(call: Call) -> Response:
     """Respond with the newest runs of a job, oldest first.  Another service has none."""
-    view = _recording(call.view)
+    view = _require_history(call.view)
     service = find_service(view, call.request.params["id"])
     own = EventQuery(
         object=service.id,
@@ -112,10 +119,10 @@ async def job_runs(call: Call) -> Response:
     if not begun:
         return respond.json([])
     query = EventQuery(object=service.id, kinds=frozenset([Kind.TASK]), since=begun[0].time)
-    of_tasks = await newest(view, query, _RUN_EVENTS)
+    of_tasks = await newest(view, query, _MAX_RUN_EVENTS)
     known = [event.number for event in begun if event.time >= view.task_history.complete_since]
     known_from = min(known, default=begun[-1].number + 1)
-    if len(of_tasks) == _RUN_EVENTS:
+    if len(of_tasks) == _MAX_RUN_EVENTS:
         known_from = max(known_from, of_tasks[0].number)
     return respond.json(runs(begun, of_tasks, known_from))
 
@@ -123,7 +130,7 @@ async def job_runs(call: Call) -> Response:
 async def _show_timeline(call: Call) -> Response:
     """Respond with a service's last deployments, and the tasks that ran between its stored ones."""
     now = await call.time()
-    view = _recording(call.view)
+    view = _require_history(call.view)
     service = find_service(view, call.request.params["id"])
 
     def is_own(event: Event) -> bool:
@@ -159,9 +166,9 @@ async def _show_timeline(call: Call) -> Response:
 
 async def state(call: Call) -> Response:
     """Respond with the objects that existed at the time `at`."""
-    view = _recording(call.view)
+    view = _require_history(call.view)
     at = read_time(call.request, "at")
-    query = _query(call.request)
+    query = _read_query(call.request)
     if at is None:
         raise BadRequestError("name a time with the parameter at")
     start = view.object_history.complete_since or view.time
@@ -171,7 +178,7 @@ async def state(call: Call) -> Response:
     for _ in rewind(view, at, objects):
         await asyncio.sleep(0)
     has_tasks = at >= view.task_history.complete_since
-    running = _running(objects) if has_tasks else None
+    running = _count_running_tasks(objects) if has_tasks else None
     rows: dict[str, list[object]] = {kind: [] for kind in SUMMARIES if kind is not Kind.CLUSTER}
     for count, (subject, summary) in enumerate(objects.values(), 1):
         # Such a task had no node yet, even if the event that was undone names one.
@@ -180,16 +187,18 @@ async def state(call: Call) -> Response:
             msgspec.structs.replace(subject, node_id="", hostname="") if is_unplaced else subject
         )
         if subject.kind in rows and query.selects(placed):
-            details = _details(placed, summary, running, with_labels=call.rights.sees_specs)
+            details = _describe_object(placed, summary, running, with_labels=call.rights.sees_specs)
             rows[subject.kind].append({"ID": subject.id, "Name": subject.name, **details})
         if count % _OBJECTS_PER_TURN == 0:
             await asyncio.sleep(0)
     lists = {f"{kind.capitalize()}s": found for kind, found in rows.items()}
-    return respond.json({"At": rfc3339(at), "HasTasks": has_tasks, **_reach(view), **lists})
+    return respond.json(
+        {"At": rfc3339(at), "HasTasks": has_tasks, **_describe_coverage(view), **lists}
+    )
 
 
-def _running(objects: Objects) -> Counter[str]:
-    """By service id, the tasks that ran and were not asked to stop."""
+def _count_running_tasks(objects: Objects) -> Counter[str]:
+    """Count the tasks that ran and were not asked to stop, by service id."""
     return Counter(
         subject.service_id
         for subject, summary in objects.values()
@@ -200,7 +209,7 @@ def _running(objects: Objects) -> Counter[str]:
     )
 
 
-def _details(
+def _describe_object(
     subject: Subject, summary: Summary, running: Counter[str] | None, *, with_labels: bool
 ) -> dict[str, object]:
     match summary:
@@ -255,7 +264,7 @@ async def record_backup(call: Call) -> Response:
 
 async def record_refusal(call: Call) -> Response:
     """Record that a node has refused the caller; the body says what (204)."""
-    text = " ".join(call.request.body.decode(errors="replace").split())[:_REFUSAL_CHARS]
+    text = " ".join(call.request.body.decode(errors="replace").split())[:_MAX_REFUSAL_CHARS]
     reference = call.request.params["id"]
     reason = Reason(Cause.REFUSAL, text)
     return await _record(
@@ -272,19 +281,19 @@ async def _record(call: Call, access: Callable[[View], Change]) -> Response:
     return respond.empty(204)
 
 
-def _recording(view: View) -> View:
+def _require_history(view: View) -> View:
     check_level(view, HISTORY_LEVEL, "the history")
     return view
 
 
-def _reach(view: View) -> dict[str, str]:
+def _describe_coverage(view: View) -> dict[str, str]:
     return {
         "Since": rfc3339(view.object_history.complete_since or view.time),
         "TasksSince": rfc3339(view.task_history.complete_since or view.time),
     }
 
 
-def _query(request: Request) -> EventQuery:
+def _read_query(request: Request) -> EventQuery:
     kinds = frozenset(filter(None, request.query.get("kind", "").split(",")))
     if unknown := kinds.difference(SUMMARIES):
         raise BadRequestError(f"unknown kind {min(unknown)}: use one of {', '.join(SUMMARIES)}")

@@ -23,7 +23,7 @@ Reports = Callable[[View], Awaitable[Mapping[NodeID, ProxyReport]]]
 
 
 class RouteHandlers:
-    """The handlers.  `view` raises NotManagerError on other nodes."""
+    """The handlers of routes.  `view` raises NotManagerError on a node that is not a manager."""
 
     def __init__(
         self,
@@ -40,11 +40,11 @@ class RouteHandlers:
         self._crypto = crypto
 
     def handlers(self) -> Mapping[str, Handler]:
-        """The handlers by route name."""
+        """Return the handlers by route name."""
         return {"route_list": self.routes, "route_logs": self.logs}
 
     async def routes(self, request: Request) -> Response:
-        """Respond with all routes, or those of the service named in `service`; the nodes' faults; and the CA."""
+        """Respond with the routes, the nodes' faults and the CA.  `service` selects one service."""
         view = self._view()
         found = all_routes(view, self._crypto)
         entries = [entry for entry in found.entries if request.rights.sees(entry.stack)]

@@ -42,14 +42,14 @@ log = logging.getLogger(__name__)
 
 
 class ImageHandlers:
-    """The handlers.  `view` raises NotManagerError on other nodes."""
+    """The handlers of images.  `view` raises NotManagerError on a node that is not a manager."""
 
     def __init__(self, view: Callable[[], View], images: Callable[[], Images]) -> None:
         self._view = view
         self._images = images
 
     def handlers(self) -> Mapping[str, Handler]:
-        """The handlers by route name."""
+        """Return the handlers by route name."""
         return {
             "stack_layers": self.layers,
             "stack_image": self.upload,
@@ -57,15 +57,15 @@ class ImageHandlers:
             "stack_pull": self.pull,
         }
 
-    def _prefix(self, route: str, request: Request) -> str:
-        """Raises NotFoundError if the stack is not the caller's."""
+    def _read_prefix(self, route: str, request: Request) -> str:
+        """Return the prefix of the stack's built images, or raise NotFoundError for a hidden stack."""
         view = self._view()
         stack = scoped(view, route, request).params["id"]
         check_level(view, BUILT_IMAGES_LEVEL, "built images")
         return built_prefix(stack)
 
-    def _name(self, route: str, request: Request) -> str:
-        prefix = self._prefix(route, request)
+    def _read_image_name(self, route: str, request: Request) -> str:
+        prefix = self._read_prefix(route, request)
         name = request.query.get("name", "")
         parts = built_parts(name)
         if parts is None or parts.prefix != prefix:
@@ -74,7 +74,7 @@ class ImageHandlers:
 
     async def nodes(self, request: Request) -> Response:
         """Respond with nodes that have the image `name`, or else whether the backups have it."""
-        name = self._name("stack_image_nodes", request)
+        name = self._read_image_name("stack_image_nodes", request)
         images = self._images()
         nodes = await images.keeping.holders(self._view(), name)
         if not nodes and images.is_backed_up and await _ask_backups(images.is_backed_up, name):
@@ -87,7 +87,9 @@ class ImageHandlers:
         images = self._images()
         stack = scoped(view, "stack_pull", request).params["id"]
         asked = _read_pull(view, request)
-        service = next((s for s in view.services_in(stack) if s.name == asked.service), None)
+        service = next(
+            (service for service in view.services_in(stack) if service.name == asked.service), None
+        )
         check_constraints(view, f"{stack}_", asked.constraints, request.caller)
         nodes = _select_permitted_nodes(view, request.rights, service, asked)
         stored = ""
@@ -107,8 +109,8 @@ class ImageHandlers:
         return respond.json({"Nodes": [call.result() for call in calls]})
 
     async def layers(self, request: Request) -> Response:
-        """Respond with the layers of the stack's images that this manager has, and what it reads."""
-        prefix = self._prefix("stack_layers", request)
+        """Respond with the stack's layers on this manager, and the compressions that it accepts."""
+        prefix = self._read_prefix("stack_layers", request)
         _check_grant(request)  # a client asks this before it builds
         chains = sorted(await self._images().built.known(prefix))
         return respond.json({"Chains": chains, "Compressions": ["gzip", "zstd"]})
@@ -118,7 +120,7 @@ class ImageHandlers:
 
         `only` selects one of the two steps, so that a client can deploy during the second.
         """
-        name = self._name("stack_image", request)
+        name = self._read_image_name("stack_image", request)
         only = request.query.get("only", "")
         _check_grant(request)
         if only not in ("", "load", "copy"):
@@ -150,7 +152,7 @@ async def _ask_backups(is_backed_up: Callable[[str], Awaitable[bool]], image: st
 
 
 def _read_pull(view: View, request: Request) -> PullRequest:
-    """A caller may pull what it may deploy."""
+    """Parse and check a request to pull.  A caller may pull the images that it may deploy."""
     asked = read_json(request, msgspec.json.Decoder(PullRequest).decode, PullRequest())
     image = asked.image
     rights = request.rights
@@ -171,7 +173,10 @@ def _read_pull(view: View, request: Request) -> PullRequest:
 def _select_permitted_nodes(
     view: View, rights: Rights, service: Service | None, asked: PullRequest
 ) -> list[Node]:
-    """Images could fill a manager's disk.  A mere look is not refused, so that a plan can go on."""
+    """Return the nodes to pull on.  Managers need a grant, because images could fill their disks.
+
+    A request that only looks for the image is not refused, so that a plan can go on.
+    """
     nodes = select_nodes(view, service, asked)
     if rights.is_root or covers(rights.grants, MANAGERS):
         return nodes
@@ -185,7 +190,11 @@ def _select_permitted_nodes(
 
 
 def _check_grant(request: Request) -> None:
-    """The managers' engines unpack each layer, and a small one may unpack to any size."""
+    """Raise NotPermittedError unless the caller may ship images.
+
+    That needs a grant, because the managers' engines unpack each layer, and a small one may unpack
+    to any size.
+    """
     caller = request.caller
     if caller and not (caller.rights.is_root or covers(caller.rights.grants, BUILD)):
         raise NotPermittedError(

@@ -33,7 +33,7 @@ async def run(call: Call) -> Response:
 
 
 def decide_run(reference: str, args: tuple[str, ...], version: int | None = None) -> Decide:
-    """The write that starts a run; with the job's own arguments if `args` is empty.
+    """Return the write that starts a run, with the job's own arguments if `args` is empty.
 
     With a `version`, it is refused if the job has changed or has begun another run since.
     """

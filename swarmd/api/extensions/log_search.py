@@ -1,7 +1,8 @@
 """`GET /swarmd/logs/search`: the logs of present and past tasks, merged by time.
 
-The nodes search.  An older node cannot, and the leader cannot call one behind NAT.  Without a
-pattern, the present tasks of such nodes are read as Docker's call reads them, after the other lines.
+The nodes do the searching. An older node cannot, and the leader cannot call a node behind NAT. If
+the search has no pattern, the present tasks of such nodes are read as for Docker's logs call, after
+the other lines.
 """
 
 import contextlib
@@ -38,10 +39,10 @@ from swarmd.store.view import View
 from swarmd.wire import logs as wire
 
 PATTERN_CHARS = 1_000
-#: A task that is gone is found by so many characters of its id, as in the history.
-_ID_CHARS = 8
-_NAME_CHARS = 256
-_MOST = 2**63 - 1
+#: A task that is gone is found by at least this many characters of its id, as in the history.
+_MIN_ID_CHARS = 8
+_MAX_NAME_CHARS = 256
+_MAX_TIMESTAMP = 2**63 - 1
 
 
 async def search_logs(call: Call) -> Response:
@@ -53,24 +54,24 @@ async def search_logs(call: Call) -> Response:
     if options.follow:
         raise BadRequestError("a search cannot follow: use /swarmd/logs")
     query = Query(
-        any_of=_selectors(view, call.rights, request.query),
-        limit=_limit(view, call.rights),
-        since=min(golang.moment_ns(options.since, 0), _MOST) if options.since else 0,
-        until=None if asked.until is None else min(asked.until, _MOST),
+        any_of=_read_selectors(view, call.rights, request.query),
+        limit=_make_limit(view, call.rights),
+        since=min(golang.moment_ns(options.since, 0), _MAX_TIMESTAMP) if options.since else 0,
+        until=None if asked.until is None else min(asked.until, _MAX_TIMESTAMP),
         tail=None if options.tail == "all" or len(options.tail) > 9 else int(options.tail),
         stdout=options.stdout,
         stderr=options.stderr,
-        pattern=_pattern(request.query.get("grep", "")),
+        pattern=_check_pattern(request.query.get("grep", "")),
         ignores_case=request.flag("ignorecase"),
     )
     gathering = await call.cluster.search_logs(query, request.caller.name if request.caller else "")
-    return respond.stream(_pieces(call, asked, query, gathering), wire.MULTIPLEXED)
+    return respond.stream(_stream_results(call, asked, query, gathering), wire.MULTIPLEXED)
 
 
 HANDLERS: Mapping[str, CallHandler] = {"search_logs": search_logs}
 
 
-def _pattern(text: str) -> str:
+def _check_pattern(text: str) -> str:
     if len(text) > PATTERN_CHARS:
         raise BadRequestError(f"the pattern has more than {PATTERN_CHARS} characters: shorten it")
     if any(char in "\n\0" or "\ud800" <= char <= "\udfff" for char in text):
@@ -78,19 +79,21 @@ def _pattern(text: str) -> str:
     return text
 
 
-def _selectors(view: View, rights: Rights, query: Mapping[str, str]) -> tuple[Selector, ...]:
+def _read_selectors(view: View, rights: Rights, query: Mapping[str, str]) -> tuple[Selector, ...]:
     match [(key, query[key]) for key in ("name", "stack") if query.get(key)]:
-        case [(_, name)] if len(name) > _NAME_CHARS or not name.isprintable():
+        case [(_, name)] if len(name) > _MAX_NAME_CHARS or not name.isprintable():
             raise BadRequestError("no service, task or stack has such a name")
         case [("stack", name)]:
             return (Selector(stack=visible_id(view, rights, Scope.STACK, name)),)
         case [("name", name)]:
-            return _named(view, rights, name, has_pattern=bool(query.get("grep")))
+            return _resolve_name(view, rights, name, has_pattern=bool(query.get("grep")))
     raise BadRequestError("give either the name of a service or task, or a stack")
 
 
-def _named(view: View, rights: Rights, name: str, *, has_pattern: bool) -> tuple[Selector, ...]:
-    """What `web`, `web.1`, `web.1.ID` or an id means.  What the caller cannot see counts as gone.
+def _resolve_name(
+    view: View, rights: Rights, name: str, *, has_pattern: bool
+) -> tuple[Selector, ...]:
+    """Resolve `web`, `web.1`, `web.1.ID` or an id.  What the caller cannot see counts as gone.
 
     The name of a present service means that service alone, as for Docker.  With a pattern or a
     task's id, it also means the removed services of that name.
@@ -109,14 +112,18 @@ def _named(view: View, rights: Rights, name: str, *, has_pattern: bool) -> tuple
         slot = origin_of(task, view.spec_of(task)).slot
     if not service:
         return ()
-    gone = (Selector(task=name),) if not rest and len(name) >= _ID_CHARS else ()
+    gone = (Selector(task=name),) if not rest and len(name) >= _MIN_ID_CHARS else ()
     return (Selector(service=service, slot=slot, task=task_id), *gone)
 
 
-def _limit(view: View, rights: Rights) -> Limit | None:
+def _make_limit(view: View, rights: Rights) -> Limit | None:
     if not rights.stacks:
         return None
-    own = (i for i, service in view.services().items() if rights.sees(stack_of(view.spec(service))))
+    own = (
+        service_id
+        for service_id, service in view.services().items()
+        if rights.sees(stack_of(view.spec(service)))
+    )
     stacks = {*rights.stacks, *filter(rights.sees, view.stacks_with_services())}
     return Limit(stacks=frozenset(stacks), service_ids=frozenset(own))
 
@@ -132,19 +139,21 @@ def _is_log_gone(view: View, query: Query) -> bool:
     return is_node_gone(view, task)
 
 
-def _nodes(view: View, query: Query) -> Sequence[Node]:
-    """Those that may have a selected log.  The swarm does not remember where past tasks ran."""
+def _list_nodes(view: View, query: Query) -> Sequence[Node]:
+    """Return the nodes that may have a selected log.  The swarm forgets where past tasks ran."""
     task = _find_only_task(view, query)
     nodes = (node for node in view.nodes().values() if not node.status.has_left)
     return [node for node in nodes if task is None or node.id == task.node_id]
 
 
-async def _pieces(
+async def _stream_results(
     call: Call, asked: Asked, query: Query, gathering: Gathering
 ) -> AsyncGenerator[bytes, None]:
-    async with contextlib.aclosing(gathering.lines(call.view, _nodes(call.view, query))) as rounds:
+    async with contextlib.aclosing(
+        gathering.lines(call.view, _list_nodes(call.view, query))
+    ) as rounds:
         async for found in rounds:
-            yield b"".join(_frames(found, asked, is_filtered=bool(query.pattern)))
+            yield b"".join(_encode_frames(found, asked, is_filtered=bool(query.pattern)))
     if _is_log_gone(call.view, query):
         yield wire.warning_frame(NODE_IS_GONE)
     for service in sorted(gathering.unreadable):
@@ -157,8 +166,8 @@ async def _pieces(
         for why in silent.values():
             yield wire.warning_frame(f"{why}, so the logs of its past tasks are missing")
         view = call.view
-        there = (task for task in view.tasks() if task.node_id in silent)
-        tasks = [task for task in there if query.selects(origin_of(task, view.spec_of(task)))]
+        unsearched = (task for task in view.tasks() if task.node_id in silent)
+        tasks = [task for task in unsearched if query.selects(origin_of(task, view.spec_of(task)))]
         async with contextlib.aclosing(read_tasks(call, asked, tasks, problems)) as pieces:
             async for piece in pieces:
                 yield piece
@@ -167,22 +176,23 @@ async def _pieces(
         yield incomplete(problems)
 
 
-def _frames(found: Iterable[Found], asked: Asked, *, is_filtered: bool) -> Iterable[bytes]:
+def _encode_frames(found: Iterable[Found], asked: Asked, *, is_filtered: bool) -> Iterable[bytes]:
     details: dict[tuple[NodeID, str], bytes] = {}
     for node_id, origin, line in found:
         head = line[lines.STAMP] + b" " if asked.timestamps else b""
         if asked.options.details:
             if (key := (node_id, origin.task_id)) not in details:
-                details[key] = _details(node_id, origin)
+                details[key] = _encode_details(node_id, origin)
             head += details[key]
-        # The rest of a long line may not match, and then would not end this piece.
+        # The rest of a long line may not match the pattern, so each matching piece gets its own
+        # line end.
         end = b"\n" if is_filtered or lines.is_whole(line) else b""
         stream = 2 if line[lines.STREAM] == lines.STDERR else 1
         yield wire.frame(stream, head + line[lines.TEXT] + end)
 
 
-def _details(node_id: NodeID, origin: Origin) -> bytes:
-    """With the task's name, which a client cannot look up once the task is gone."""
+def _encode_details(node_id: NodeID, origin: Origin) -> bytes:
+    """Encode a line's details, with the task's name, which a client cannot look up later."""
     attributes = {
         labels.NODE_ID_LABEL: node_id,
         labels.SERVICE_ID_LABEL: origin.service_id,

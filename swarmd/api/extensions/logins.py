@@ -34,12 +34,12 @@ from swarmd.store.entry import Change, Delete, Kind, PutLogin
 from swarmd.store.view import View
 from swarmd.wire.times import rfc3339
 
-#: Each pull looks through all of them.
+#: The number is limited because each pull looks through all logins.
 MAX_LOGINS = 100
-_USER_CHARS = 255
-_PASSWORD_CHARS = 16_000
-#: Less than the time of a request.
-_VERIFY_S: Seconds = 17.0
+_MAX_USER_CHARS = 255
+_MAX_PASSWORD_CHARS = 16_000
+#: This is shorter than the timeout of a request.
+_VERIFY_TIMEOUT_S: Seconds = 17.0
 
 
 class _Body(msgspec.Struct, frozen=True, rename="pascal", forbid_unknown_fields=True):
@@ -50,13 +50,13 @@ class _Body(msgspec.Struct, frozen=True, rename="pascal", forbid_unknown_fields=
 
 
 class Logins:
-    """The handlers."""
+    """The handlers of registry logins."""
 
     def __init__(self, crypto: Crypto) -> None:
         self._crypto = crypto
 
     def handlers(self) -> Mapping[str, CallHandler]:
-        """The handlers by route name."""
+        """Return the handlers by route name."""
         return {"login_list": _list, "login_create": self._create, "login_remove": _remove}
 
     async def _create(self, call: Call) -> Response:
@@ -64,8 +64,8 @@ class Logins:
         body = read_json(call.request, msgspec.json.Decoder(_Body).decode, _Body())
         scope = parse_scope(body.registry)
         _check_form(body)
-        _check(call.view, scope, body.program)
-        account = await _verified(call.cluster.registries, scope, body)
+        _check_can_store(call.view, scope, body.program)
+        account = await _verify_account(call.cluster.registries, scope, body)
         identity = id_from(Kind.LOGIN, call.request_id)
         key = call.cluster.token(KEY_BYTES)
         login = Login(id=identity, scope=scope, program=body.program, key=key)
@@ -73,7 +73,7 @@ class Logins:
         how = f"by docker-credential-{body.program}" if body.program else f"as {body.username}"
 
         def decide(view: View, now: Timestamp) -> Sequence[Change]:
-            _check(view, scope, body.program)
+            _check_can_store(view, scope, body.program)
             reason = Reason(Cause.LOGIN, f"logged in to {scope} {how}")
             former = (login.id for login in view.logins().values() if login.scope == scope)
             return [
@@ -94,13 +94,13 @@ def _check_form(body: _Body) -> None:
             )
     elif not (body.username and body.password):
         raise BadRequestError("a login needs a user and a password, or a program")
-    elif len(body.username) > _USER_CHARS or not body.username.isprintable():
-        raise BadRequestError(f"a user's name has at most {_USER_CHARS} printable characters")
-    elif len(body.password) > _PASSWORD_CHARS:
-        raise BadRequestError(f"a password has at most {_PASSWORD_CHARS} characters")
+    elif len(body.username) > _MAX_USER_CHARS or not body.username.isprintable():
+        raise BadRequestError(f"a user's name has at most {_MAX_USER_CHARS} printable characters")
+    elif len(body.password) > _MAX_PASSWORD_CHARS:
+        raise BadRequestError(f"a password has at most {_MAX_PASSWORD_CHARS} characters")
 
 
-def _check(view: View, scope: str, program: str) -> None:
+def _check_can_store(view: View, scope: str, program: str) -> None:
     check_level(view, LOGINS_LEVEL, "logins of the swarm")
     managers = (node for node in view.nodes().values() if node.role is Role.MANAGER)
     lacking = sorted(
@@ -118,12 +118,12 @@ def _check(view: View, scope: str, program: str) -> None:
         check_deployers(view, scope)
 
 
-async def _verified(registries: Registries, scope: str, body: _Body) -> Account:
+async def _verify_account(registries: Registries, scope: str, body: _Body) -> Account:
     server = server_of(scope)
     waited_for = f"docker-credential-{body.program}"
     account = Account(serveraddress=server, username=body.username, password=body.password)
     try:
-        async with asyncio.timeout(_VERIFY_S):
+        async with asyncio.timeout(_VERIFY_TIMEOUT_S):
             if body.program:
                 account = await registries.ask_program(body.program, server)
             waited_for = "the registry"
@@ -137,7 +137,7 @@ async def _verified(registries: Registries, scope: str, body: _Body) -> Account:
 
 
 async def _list(call: Call) -> Response:
-    """All logins, by their scopes."""
+    """Respond with all logins, sorted by scope."""
     return respond.json(
         [
             {

@@ -41,7 +41,7 @@ def _single(name: str, text: str, value: float) -> Metric:
 
 
 def of_daemon(standing: Standing, expires_at: Timestamp) -> Iterator[Metric]:
-    """What every daemon reports, also outside a swarm, where `expires_at` is 0."""
+    """Yield the metrics of every daemon.  Outside a swarm, `expires_at` is 0."""
     about = (swarmd.__version__, standing.node_id, standing.state)
     yield _metric("info", "The daemon's version and state.", "version node_id state", [(about, 1)])
     yield _single("network_warnings", "Network warnings in `docker info`.", len(standing.warnings))
@@ -51,14 +51,14 @@ def of_daemon(standing: Standing, expires_at: Timestamp) -> Iterator[Metric]:
 
 
 def of_crashes(counts: Mapping[str, int], standing: Standing) -> Iterator[Metric]:
-    """The crashes of the daemon's loops; `counts` has them by loop."""
+    """Yield the metrics of crashed loops.  `counts` has the number of crashes by loop."""
     rows = [([loop], count) for loop, count in counts.items()]
     yield _metric("loop_crashes_total", "Internal errors that restarted a loop.", "loop", rows)
     yield _single("crashing_loops", "Loops that keep crashing.", len(standing.crashing))
 
 
 def of_sample(sample: Sample, names: Mapping[ServiceID, str]) -> Iterator[Metric]:
-    """The counters of a node and its tasks.  `names` has the services with published ports."""
+    """Yield the counters of a node and its tasks.  `names` has the services with published ports."""
     host = sample.host
     disk = sample.disk
     yield _single("host_cpu_seconds_total", "CPU time that the host used.", host.cpu_ns / 1e9)
@@ -67,7 +67,10 @@ def of_sample(sample: Sample, names: Mapping[ServiceID, str]) -> Iterator[Metric
         yield _single("host_disk_used_bytes", "Used space on the engine's disk.", disk.used_bytes)
         yield _single("host_disk_size_bytes", "The size of the engine's disk.", disk.total_bytes)
     labels = "service task task_id"
-    tasks = [((task.service_name, task.name, i), task.reading) for i, task in sample.tasks.items()]
+    tasks = [
+        ((task.service_name, task.name, object_id), task.reading)
+        for object_id, task in sample.tasks.items()
+    ]
     cpu = [(task, reading.cpu_ns / 1e9) for task, reading in tasks]
     yield _metric("task_cpu_seconds_total", "CPU time that a task used.", labels, cpu)
     memory = [(task, reading.memory_bytes) for task, reading in tasks]
@@ -76,18 +79,26 @@ def of_sample(sample: Sample, names: Mapping[ServiceID, str]) -> Iterator[Metric
         "mesh_connections_total",
         "Connections to a service's published ports on this node.",
         "service",
-        [([names[i]], count) for i, count in sample.connections.items() if i in names],
+        [
+            ([names[object_id]], count)
+            for object_id, count in sample.connections.items()
+            if object_id in names
+        ],
     )
     yield _metric(
         "route_requests_total",
         "Requests to a service's routes on this node.",
         "service",
-        [([names[i]], count) for i, count in sample.requests.items() if i in names],
+        [
+            ([names[object_id]], count)
+            for object_id, count in sample.requests.items()
+            if object_id in names
+        ],
     )
 
 
 def of_manager(status: Status, *, hears_leader: bool) -> Iterator[Metric]:
-    """A manager's part in Raft."""
+    """Yield the metrics of a manager's part in Raft."""
     yield _single("raft_is_leader", "1 on the leader.", status.is_leader)
     yield _single("raft_has_leader", "1 if the manager leads or hears the leader.", hears_leader)
     yield _single("raft_term", "The Raft term, which rises with each election.", status.term)
@@ -98,8 +109,12 @@ def of_manager(status: Status, *, hears_leader: bool) -> Iterator[Metric]:
 
 
 def of_cluster(view: View) -> Iterator[Metric]:
-    """The state of nodes and services.  Only the leader reports it, so sums count nothing twice."""
-    nodes = [((n.hostname, n.id), n) for n in view.nodes().values() if not n.status.has_left]
+    """Yield the state of nodes and services.  Only the leader does, so sums count nothing twice."""
+    nodes = [
+        ((node.hostname, node.id), node)
+        for node in view.nodes().values()
+        if not node.status.has_left
+    ]
     ready = [(labels, node.status.state is NodeState.READY) for labels, node in nodes]
     yield _metric("node_ready", "1 if the node is ready.", "hostname node_id", ready)
     counts = [
@@ -117,7 +132,7 @@ def of_cluster(view: View) -> Iterator[Metric]:
 
 
 def of_routes(view: View, crypto: Crypto, now: Timestamp) -> Iterator[Metric]:
-    """The certificates from ACME and from secrets.  Only the leader reports them."""
+    """Yield the expiries of certificates from ACME and from secrets.  Only the leader does."""
     hosts = certified(view, crypto, all_routes(view, crypto), now).items()
     rows = [
         ([host], certificate.expires_at / 1e9)
@@ -129,7 +144,10 @@ def of_routes(view: View, crypto: Crypto, now: Timestamp) -> Iterator[Metric]:
 
 
 def of_backups(view: View, now: Timestamp) -> Iterator[Metric]:
-    """The scheduled backups, by slot; that of the swarm's state is empty.  Only the leader reports it."""
+    """Yield the metrics of scheduled backups.  Only the leader does.
+
+    The label `slot` is empty for the backup of the swarm's state.
+    """
     found = [
         (operation.subject if operation.service else "", operation) for operation in scheduled(view)
     ]
@@ -152,7 +170,10 @@ def of_backups(view: View, now: Timestamp) -> Iterator[Metric]:
 
 
 def of_lasting_problems(view: View, problems: Iterable[Problem]) -> Iterator[Metric]:
-    """What receivers are told of, for the alerts.  Keys and titles may name tokens, so none is a label."""
+    """Yield the counts of the problems that receivers are told of, for alerting rules.
+
+    Keys and titles may name tokens, so neither becomes a label.
+    """
     counts = Counter[tuple[str, ...]]()
     for problem in problems:
         service = view.service(problem.service_id)
@@ -165,7 +186,7 @@ def of_lasting_problems(view: View, problems: Iterable[Problem]) -> Iterator[Met
 
 
 def of_problems(found: Found) -> Iterator[Metric]:
-    """What `swarmd status` lists.  Only the leader reports it."""
+    """Yield the counts of the problems that `swarmd status` lists.  Only the leader does."""
     counts = Counter((problem.topic, problem.severity) for problem in found.problems.values())
     rows = [(key, counts[key]) for key in itertools.product(Topic, Severity)]
     yield _metric("problems", "Problems that `swarmd status` lists.", "kind severity", rows)

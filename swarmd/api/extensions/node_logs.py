@@ -34,13 +34,14 @@ from swarmd.store.find import find_node
 from swarmd.store.view import View
 
 _SELF = "self"
-#: For the own disk, and for another node.
-_READ_S: Seconds = 10.0
-_ASK_S: Seconds = 15.0
-#: Of another node's answer: its two files, and room for the rest.
-_MAX_BYTES = 3 * log_files.FILE_BYTES
-_REASON_CHARS = 500
-_THERE = "run `journalctl -u swarmd` on that host"
+#: The timeout for reading this node's log from its disk.
+_READ_TIMEOUT_S: Seconds = 10.0
+#: The timeout for asking another node.
+_ASK_TIMEOUT_S: Seconds = 15.0
+#: The largest answer of another node: its two log files, and room for the rest.
+_MAX_ANSWER_BYTES = 3 * log_files.FILE_BYTES
+_MAX_REASON_CHARS = 500
+_JOURNAL_ADVICE = "run `journalctl -u swarmd` on that host"
 
 
 class Records(Protocol):
@@ -51,12 +52,12 @@ class Records(Protocol):
         ...
 
     def own_id(self) -> NodeID:
-        """This node's id; empty outside a swarm."""
+        """Return this node's id; empty outside a swarm."""
         ...
 
 
 class NodeLog(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
-    """The response."""
+    """The response: a node's log entries, versions and settings."""
 
     hostname: str
     versions: dict[str, str]
@@ -65,7 +66,10 @@ class NodeLog(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
 
 
 class NodeLogs:
-    """The handler, until `close`.  `socket_of` gives the path that leads to another node's API."""
+    """Serves the logs of nodes until `close` is called.
+
+    `socket_of` returns the path of a socket that leads to another node's API.
+    """
 
     def __init__(
         self, config: DaemonConfig, records: Records, socket_of: Callable[[NodeID], Awaitable[str]]
@@ -73,11 +77,12 @@ class NodeLogs:
         self._config = config
         self._records = records
         self._socket_of = socket_of
-        #: not the disk's own thread, in which Raft's writes would wait
+        #: Reads have their own thread, because on the disk's thread they would hold up Raft's
+        #: writes.
         self._thread = CallThread("log reader", skips_cancelled=True)
 
     def handlers(self) -> Mapping[str, Handler]:
-        """The handlers by route name."""
+        """Return the handlers by route name."""
         return {"node_logs": self.logs}
 
     def close(self) -> None:
@@ -93,10 +98,10 @@ class NodeLogs:
             since=read_time(request, "since") or 0,
             tail=read_number(request, "tail"),
         )
-        node = self._other(request.params["id"])
-        return respond.json(await (self._ask(node, request) if node else self._own(read)))
+        node = self._find_other_node(request.params["id"])
+        return respond.json(await (self._ask(node, request) if node else self._read_own_log(read)))
 
-    def _other(self, reference: str) -> Node | None:
+    def _find_other_node(self, reference: str) -> Node | None:
         own = self._records.own_id()
         if reference in (_SELF, own):
             return None
@@ -111,13 +116,15 @@ class NodeLogs:
             ) from error
         return None if node.id == own else node
 
-    async def _own(self, read: Callable[[], list[log_files.Entry]]) -> NodeLog:
+    async def _read_own_log(self, read: Callable[[], list[log_files.Entry]]) -> NodeLog:
         try:
-            async with asyncio.timeout(_READ_S):
+            async with asyncio.timeout(_READ_TIMEOUT_S):
                 entries = await self._thread.run(read)
         except OSError as error:
             reason = str(error) or "the disk does not answer"
-            raise UnavailableError(f"the log cannot be read ({reason}): {_THERE}") from error
+            raise UnavailableError(
+                f"the log cannot be read ({reason}): {_JOURNAL_ADVICE}"
+            ) from error
         return NodeLog(
             hostname=platform.node(),
             versions={
@@ -131,33 +138,33 @@ class NodeLogs:
 
     async def _ask(self, node: Node, request: Request) -> NodeLog:
         name = node.hostname or node.id
-        upstream = Upstream(await self._socket_of(node.id), _MAX_BYTES)
+        upstream = Upstream(await self._socket_of(node.id), _MAX_ANSWER_BYTES)
         await upstream.open()
         try:
-            async with asyncio.timeout(_ASK_S):
+            async with asyncio.timeout(_ASK_TIMEOUT_S):
                 target = f"/swarmd/nodes/{_SELF}/logs?{urlencode(request.query)}"
                 answer = await upstream.ask("GET", target)
         except (EngineError, TimeoutError) as error:
-            raise _silent(node, "no complete answer came") from error
+            raise _make_no_answer_error(node, "no complete answer came") from error
         finally:
             await upstream.close()
         assert isinstance(answer.body, bytes)
         if answer.status == HTTPStatus.NOT_FOUND:
             raise UnavailableError(
-                f"the swarmd of {name} is too old to send its log: upgrade it, or {_THERE}"
+                f"the swarmd of {name} is too old to send its log: upgrade it, or {_JOURNAL_ADVICE}"
             )
         try:
             if answer.status == HTTPStatus.OK:
                 return msgspec.json.decode(answer.body, type=NodeLog)
             reason = msgspec.json.decode(answer.body, type=dict[str, str]).get("message", "")
         except UNREADABLE as error:
-            raise _silent(node, "its answer cannot be read") from error
+            raise _make_no_answer_error(node, "its answer cannot be read") from error
         if answer.headers.get(ERROR_CODE_HEADER) == ErrorCode.UNREACHABLE:
-            raise _silent(node, reason.removeprefix(UNREACHED)[:_REASON_CHARS])
-        raise UnavailableError(f"{name}: {reason[:_REASON_CHARS]}")
+            raise _make_no_answer_error(node, reason.removeprefix(UNREACHED)[:_MAX_REASON_CHARS])
+        raise UnavailableError(f"{name}: {reason[:_MAX_REASON_CHARS]}")
 
 
-def _silent(node: Node, reason: str) -> UnavailableError:
+def _make_no_answer_error(node: Node, reason: str) -> UnavailableError:
     state = "is down" if node.status.state is NodeState.DOWN else "does not answer"
     name = node.hostname or node.id
     return UnavailableError(f"node {name} {state} ({reason})").with_steps(

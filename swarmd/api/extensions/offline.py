@@ -29,11 +29,11 @@ class _FrozenCluster:
         self.token = token
 
     def view(self) -> View:
-        """The backup's state."""
+        """Return the backup's state."""
         return self._view
 
     def manager_statuses(self) -> Mapping[NodeID, ManagerStatus]:
-        """A backup does not say which managers were reachable."""
+        """Return no statuses, because a backup does not say which managers were reachable."""
         return {}
 
     async def write(self, write: Write) -> Version:
@@ -61,7 +61,7 @@ class Offline:
         self._handlers = {**objects, **planning.handlers(), **Forecasting(planning).handlers()}
 
     async def answer(self, request: Request) -> Response:
-        """The response to a request; an error is a response too."""
+        """Return the response to a request.  An error becomes a response too."""
         match = routes.find(request.method, request.path)
         if match.name not in self._handlers:
             return respond.error(404, f"a backup cannot answer {request.path}")

@@ -180,7 +180,7 @@ async def accept(call: Call) -> Response:
 
 
 def _find_unusable(view: View, reference: str) -> tuple[Slot, list[VolumeRecord]]:
-    """The slot, and the records of its home whose current copy is gone."""
+    """Return the slot, and the records of its home whose current copy is gone."""
     try:
         service, number = find_slot(view, reference)
     except NotFoundError:  # its service was removed
@@ -195,7 +195,10 @@ def _find_unusable(view: View, reference: str) -> tuple[Slot, list[VolumeRecord]
 
 
 def _give_up_writes(view: View, reference: str, now: Timestamp) -> Iterator[Change]:
-    """Accept the writes that only another copy has.  They come first, since that changes no data."""
+    """Yield the changes that give up the writes which only another copy has.
+
+    `accept` tries these first, because they change no data.
+    """
     if left := find_left_data(view, reference):
         yield PutSlotVolumes(record=left.accept())
         return
@@ -235,7 +238,7 @@ def _refuse_while_down(view: View, reference: str, slot: Slot, now: Timestamp) -
 
 
 def _find_loss(view: View, reference: str, now: Timestamp) -> Loss | None:
-    """The loss that a user may accept now, also of a removed service.  Raises SwarmError."""
+    """Return the loss that a user may accept now, even of a removed service.  Raises SwarmError."""
     slot = split_slot(reference)
     if home_label(*slot) not in view.losses() and (
         view.service_named(slot[0]) or not whereabouts(view, home_label(*slot)).homes
@@ -263,12 +266,12 @@ async def create(call: Call) -> Response:
     check_constraints(call.view, request.slot, request.constraints, call.request.caller)
     if not (call.rights.is_root or covers(call.rights.grants, MANAGERS)):
         request = msgspec.structs.replace(request, constraints=(*request.constraints, ON_WORKERS))
-    # The leader then moves the slots of all stacks.
+    # A move for a drain makes the leader move the slots of all stacks, so it needs full rights.
     may_drain = call.rights.is_root and level_of(call.view.cluster) >= DRAINS_LEVEL
     is_for_drain = may_drain and request.action is Action.MOVE and call.request.flag("drain")
 
     def decide(view: View, now: Timestamp) -> Sequence[Change]:
-        operation = _requested(view, request, run, now)
+        operation = _build_operation(view, request, run, now)
         return [PutOperation(record=msgspec.structs.replace(operation, is_for_drain=is_for_drain))]
 
     if not call.request.flag("dry-run"):
@@ -278,30 +281,30 @@ async def create(call: Call) -> Response:
         return respond.json({"ID": run})
     now = await call.time()
     view = assume_moved(call.view, request.after)
-    operation = _requested(view, request, run, now)
+    operation = _build_operation(view, request, run, now)
     call.permitted(view, [PutOperation(record=operation)], now)
-    plan = _as_planned(view, operation)
-    warnings = _warnings(view, operation)
+    plan = _try_planning(view, operation)
+    warnings = _list_warnings(view, operation)
     return respond.json(
         {"Operation": shown(view, plan), "NodeID": plan.node_id, "Warnings": warnings}
     )
 
 
-def _requested(view: View, request: Request, run: str, now: Timestamp) -> Operation:
+def _build_operation(view: View, request: Request, run: str, now: Timestamp) -> Operation:
     check_level(view, OPERATIONS_LEVEL, "moves and backups of volumes")
     if request.action in (Action.IMPORT, Action.EXPORT):
         check_level(view, ARCHIVES_LEVEL, "imports and exports of volumes")
     return requested(view, request, run, now)
 
 
-def _as_planned(view: View, operation: Operation) -> Operation:
+def _try_planning(view: View, operation: Operation) -> Operation:
     try:
         return planned(view, operation)
     except PreconditionError as error:
         return msgspec.structs.replace(operation, problem=str(error))
 
 
-def _warnings(view: View, operation: Operation) -> list[str]:
+def _list_warnings(view: View, operation: Operation) -> list[str]:
     if operation.has_archive:
         return []
     service, _ = find_slot(view, operation.subject)
@@ -336,7 +339,7 @@ async def cancel(call: Call) -> Response:
     """End an operation.  Its slot goes on with the data that it had."""
 
     def decide(view: View, now: Timestamp) -> Sequence[Change]:
-        operation = _find(view, call.rights, call.request.params["id"])
+        operation = _find_operation(view, call.rights, call.request.params["id"])
         node = view.node(operation.node_id)
         if operation.must_finish and node and (absence(node) or not operation.problem):
             raise PreconditionError(
@@ -352,7 +355,7 @@ async def cancel(call: Call) -> Response:
     return respond.empty()
 
 
-def _find(view: View, rights: Rights, run: str) -> Operation:
+def _find_operation(view: View, rights: Rights, run: str) -> Operation:
     found = next(
         (operation for operation in view.operations().values() if operation.run == run), None
     )

@@ -31,11 +31,11 @@ from swarmd.store.entry import Change
 from swarmd.store.store import check_fits
 from swarmd.store.view import View
 
-#: Objects and fields compared between two turns of the loop.
-_SLICE = 250
-#: What an updated object counts for.
-_UPDATE = 125
-#: A few short requests can ask for large answers.
+#: How many objects and fields are compared before the event loop gets a turn.
+_COMPARISONS_PER_TURN = 250
+#: An updated object counts as this many comparisons.
+_COMPARISONS_PER_UPDATE = 125
+#: The size is limited because a few short requests can ask for large answers.
 MOST_ANSWER_BYTES = 16 << 20
 
 
@@ -43,7 +43,7 @@ class Asked(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     """One request, as it would be sent."""
 
     method: str
-    #: without version and query
+    #: The path, without the API version and the query.
     path: str
     query: Mapping[str, str] = {}
     headers: Mapping[str, str] = {}
@@ -52,7 +52,7 @@ class Asked(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
 
 class _Body(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     requests: tuple[Asked, ...] = ()
-    #: the ids of new objects derive from it
+    #: The ids of new objects derive from this text.
     seed: str = ""
 
 
@@ -61,7 +61,7 @@ class Answer(msgspec.Struct, frozen=True, kw_only=True, rename="pascal", omit_de
 
     status: int
     body: msgspec.Raw | None
-    #: of a refusal
+    #: The error code, if the request would be refused.
     code: str = ""
     missing_grants: tuple[str, ...] = ()
 
@@ -71,9 +71,9 @@ class Planned(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
 
     answers: Sequence[Answer]
     differences: Sequence[Difference] = ()
-    #: whether each task would be on the node that is named; else on one like it
+    #: True if each task would be on the node that is named. Otherwise it may be on a similar one.
     is_exact: bool = True
-    #: only with `needs-of`
+    #: Present only if the query has `needs-of`.
     needs: Sequence[StackNeed] | msgspec.UnsetType = msgspec.UNSET
 
 
@@ -92,7 +92,7 @@ class _PlannedCall(Call):
         return self._forecast.view()
 
     async def write(self, decide: Decide) -> None:
-        """Into the fork."""
+        """Check the write, and apply it to the fork."""
         view = self.view
         now = self._forecast.now
         changes = self.permitted(view, decide(view, now), now)
@@ -103,7 +103,10 @@ class _PlannedCall(Call):
 
 
 class _OwnNeedsCall(_PlannedCall):
-    """Tells a caller whom a stack's deployed services shut out what else it would need."""
+    """A call that tells a caller which grants its own request needs.
+
+    It is for a caller who is refused anyway because of the stack's deployed services.
+    """
 
     def permitted(self, view: View, changes: Sequence[Change], now: Timestamp) -> Sequence[Change]:
         """See `check_own_needs`."""
@@ -117,7 +120,7 @@ class Planning:
         self._parts = parts
 
     def handlers(self) -> Mapping[str, CallHandler]:
-        """The handlers by route name."""
+        """Return the handlers by route name."""
         return {"plan": self.plan}
 
     async def plan(self, call: Call) -> Response:
@@ -126,7 +129,7 @@ class Planning:
         now = await call.time()
         before = call.view
         forecast = Forecast(before, now)
-        is_whole = not call.request.flag("answers")
+        wants_forecast = not call.request.flag("answers")
         answers = []
         size = 0
         for number, asked in enumerate(body.requests):
@@ -134,14 +137,14 @@ class Planning:
             size += len(answers[-1].body or b"")
             if size > MOST_ANSWER_BYTES and not call.rights.is_root:
                 raise BadRequestError("the answers of this plan exceed 16 MiB: plan less at once")
-            await asyncio.sleep(0)  # the leader has a cluster to lead
-            if is_whole:
+            await asyncio.sleep(0)  # let the leader do its other work
+            if wants_forecast:
                 for _ in forecast.decide():
                     await asyncio.sleep(0)
-        if not is_whole:
+        if not wants_forecast:
             return respond.json(Planned(answers=answers))
         needs = _list_needs(call, before, forecast)
-        found, is_exact = await _outcome(before, now, forecast)
+        found, is_exact = await _predict_outcome(before, now, forecast)
         seen = seen_differences(before, call.rights, found)
         return respond.json(
             Planned(answers=answers, differences=seen, is_exact=is_exact, needs=needs)
@@ -161,10 +164,10 @@ class Planning:
     ) -> Answer:
         grants: tuple[str, ...] = ()
         is_own = call.request.flag("answers") and call.request.flag("own-needs")
-        kind = _OwnNeedsCall if is_own else _PlannedCall
+        call_class = _OwnNeedsCall if is_own else _PlannedCall
         try:
             handler, request = self.route(call.request, asked)
-            response = await handler(kind(call.cluster, request, request_id, forecast))
+            response = await handler(call_class(call.cluster, request, request_id, forecast))
         except SwarmError as error:
             response = respond.refusal(error)
             if isinstance(error, NotPermittedError):
@@ -175,7 +178,7 @@ class Planning:
         return Answer(status=response.status, body=body, code=code, missing_grants=grants)
 
     def route(self, around: Request, asked: Asked) -> tuple[CallHandler, Request]:
-        """The handler and the request for one part of a plan.  Raises SwarmError."""
+        """Return the handler and the request for one part of a plan.  Raises SwarmError."""
         match = routes.find(asked.method, asked.path)
         if match.name not in self._parts:
             raise BadRequestError(f"{asked.method} {asked.path} cannot be planned")
@@ -211,14 +214,14 @@ def _list_needs(
 
 
 def planned_id(seed: str, number: int) -> RequestID:
-    """The id of a planned request.  It is stable, so a client can name what the request creates."""
+    """Return a planned request's id.  It is stable, so a client can name what the request creates."""
     return RequestID(id_from(f"planned{seed}", number))
 
 
 async def forecast_of(
     view: View, now: Timestamp, changes: Sequence[Change]
 ) -> tuple[Sequence[Difference], bool]:
-    """The differences that one write would cause, and whether the placement is exact.
+    """Return the differences that one write would cause, and whether the placement is exact.
 
     Raises SwarmError if a quota or a guard of data would refuse the write.
     """
@@ -227,11 +230,11 @@ async def forecast_of(
     forecast.change(*changes)
     for _ in forecast.decide():
         await asyncio.sleep(0)
-    return await _outcome(view, now, forecast)
+    return await _predict_outcome(view, now, forecast)
 
 
 def seen_differences(view: View, rights: Rights, found: Sequence[Difference]) -> list[Difference]:
-    """Without the consequences for stacks that the caller does not see."""
+    """Return the differences, without the consequences for stacks that the caller does not see."""
     return [
         difference
         for difference in found
@@ -243,18 +246,21 @@ def _decode(body: bytes) -> _Body:
     return msgspec.json.decode(body, type=_Body)
 
 
-async def _outcome(
+async def _predict_outcome(
     before: View, now: Timestamp, forecast: Forecast
 ) -> tuple[Sequence[Difference], bool]:
-    """What would be otherwise because of the requests, and whether down to the single node."""
-    found, is_exact = await _run(before, forecast)
+    """Return the differences that the requests cause, and whether the placement is exact.
+
+    Differences that would come about without the requests are left out.
+    """
+    found, is_exact = await _run_and_compare(before, forecast)
     if all(difference.action for difference in found):
         return found, is_exact
-    usual, _ = await _run(before, Forecast(before, now))
-    return beyond(found, usual), is_exact
+    baseline, _ = await _run_and_compare(before, Forecast(before, now))
+    return beyond(found, baseline), is_exact
 
 
-async def _run(before: View, forecast: Forecast) -> tuple[Sequence[Difference], bool]:
+async def _run_and_compare(before: View, forecast: Forecast) -> tuple[Sequence[Difference], bool]:
     asked = forecast.view()
     shorter, is_exact = fast_forwarded(asked, HORIZON)
     if shorter:
@@ -268,8 +274,10 @@ async def _run(before: View, forecast: Forecast) -> tuple[Sequence[Difference], 
         if difference is not None:
             found.append(difference)
             # An update compares all fields of the spec, however few have changed.
-            compared += _UPDATE if difference.action == "update" else len(difference.fields)
-        if compared >= _SLICE:
+            compared += (
+                _COMPARISONS_PER_UPDATE if difference.action == "update" else len(difference.fields)
+            )
+        if compared >= _COMPARISONS_PER_TURN:
             compared = 0
             await asyncio.sleep(0)
     return found, is_exact

@@ -16,7 +16,7 @@ from swarmd.stacks.sources import find_branch, find_source, is_project, map_fold
 
 
 async def inspect_project(call: Call) -> Response:
-    """Respond with the stack's dialect, its source, its settings by hand, and a plan's premises."""
+    """Respond with the stack's dialect, source and manual settings, and a plan's premises."""
     view = call.view
     stack = call.request.params["id"]
     services = view.services_in(stack)

@@ -26,7 +26,7 @@ from swarmd.model.user import Rights
 from swarmd.store.view import View
 
 _Number = Annotated[int, msgspec.Meta(ge=0, le=2**63 - 1)]
-_NAME_CHARS = 255
+_MAX_NAME_CHARS = 255
 
 
 class _Body(msgspec.Struct, frozen=True, rename=docker_name, forbid_unknown_fields=True):
@@ -40,28 +40,28 @@ class _Body(msgspec.Struct, frozen=True, rename=docker_name, forbid_unknown_fiel
 
 
 async def list_(call: Call) -> Response:
-    """The stacks that have a quota, by name."""
+    """Respond with the stacks that have a quota, sorted by name."""
     view = call.view
     assert view.cluster is not None
     return respond.json(
         [
-            _shown(view, call.rights, stack)
+            _show_quota(view, call.rights, stack)
             for stack in filter(call.rights.sees, view.cluster.quotas)
         ]
     )
 
 
 async def inspect(call: Call) -> Response:
-    """One stack's quota.  Neither the stack nor its quota has to exist."""
+    """Respond with one stack's quota.  Neither the stack nor its quota has to exist."""
     scope = find_quota_scope(call.view, call.request.params["id"])
-    return respond.json(_shown(call.view, call.rights, scope))
+    return respond.json(_show_quota(call.view, call.rights, scope))
 
 
 async def update(call: Call) -> Response:
     """Change the fields that the body has.  No task is stopped for it."""
     stack = call.request.params["id"]
-    if not stack.isprintable() or len(stack) > _NAME_CHARS:
-        raise BadRequestError(f"a stack's name has at most {_NAME_CHARS} printable characters")
+    if not stack.isprintable() or len(stack) > _MAX_NAME_CHARS:
+        raise BadRequestError(f"a stack's name has at most {_MAX_NAME_CHARS} printable characters")
     body = read_json(call.request, msgspec.json.Decoder(_Body).decode, _Body())
     fields = {
         name: limit for name, limit in msgspec.structs.asdict(body).items() if limit is not UNSET
@@ -70,20 +70,20 @@ async def update(call: Call) -> Response:
     return respond.empty()
 
 
-def _shown(view: View, rights: Rights, stack: str) -> Mapping[str, object]:
+def _show_quota(view: View, rights: Rights, stack: str) -> Mapping[str, object]:
     quota = quota_of(view, stack) or Quota()
     services = list_scope_services(view, stack)
     seen = (spec for spec in map(view.spec, services) if rights.sees(stack_of(spec)))
     return {
         "Stack": stack,
-        "Quota": _named(msgspec.structs.asdict(quota)),
-        "Booked": _named(booked(view, stack)._asdict()),
+        "Quota": _with_docker_names(msgspec.structs.asdict(quota)),
+        "Booked": _with_docker_names(booked(view, stack)._asdict()),
         "Services": len(services),
         "Unlimited": sorted(spec.name for spec in seen if unlimited(quota, spec)),
     }
 
 
-def _named(fields: Mapping[str, int]) -> Mapping[str, int]:
+def _with_docker_names(fields: Mapping[str, int]) -> Mapping[str, int]:
     return {docker_name(name): value for name, value in fields.items()}
 
 

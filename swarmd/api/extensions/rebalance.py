@@ -28,9 +28,8 @@ async def rebalance(call: Call) -> Response:
     services = [find_service(view, name) for name in names] or [
         service for service in view.services().values() if view.spec(service).mode.replicated
     ]
-    services.sort(
-        key=lambda service: service.id
-    )  # the order in which waiting services get their turn
+    # This is the order in which waiting services get their turn.
+    services.sort(key=lambda service: service.id)
     followed = followed_by(view)
     skipped: dict[str, str] = {}
     for service in services:
@@ -40,14 +39,15 @@ async def rebalance(call: Call) -> Response:
 
     def decide(newest: View, _now: Timestamp) -> Sequence[Change]:
         found = (newest.service(service.id) for service in services if service.name not in skipped)
-        return [_requested(service) for service in found if service]
+        return [_request_rebalancing(service) for service in found if service]
 
     requested = {service.name for service in services} - skipped.keys()
     forecast = Forecast(view, now)
-    # One after the other, as the budget makes them: simulating their waits would be quadratic.
+    # The services are simulated one after the other, as the budget would order them. Simulating
+    # their waits would take quadratic time.
     for service in services:
         if service.name in requested:
-            forecast.change(_requested(service))
+            forecast.change(_request_rebalancing(service))
             for _ in forecast.run():
                 await asyncio.sleep(0)
     if call.request.method == "POST":
@@ -62,7 +62,7 @@ async def rebalance(call: Call) -> Response:
     return respond.json({"Services": moves, "Skipped": skipped})
 
 
-def _requested(service: Service) -> Change:
+def _request_rebalancing(service: Service) -> Change:
     return PutService(record=msgspec.structs.replace(service, is_rebalancing=True))
 
 

@@ -31,24 +31,24 @@ from swarmd.store.view import View
 from swarmd.wire.times import rfc3339
 
 MAX_RECEIVERS = 20
-_ADDRESS_CHARS = 4096
-_PREFIX_CHARS = 60
-_STACK_CHARS = 255
-_STACKS = 100
-_LOG_LINES = 50
+_MAX_ADDRESS_CHARS = 4096
+_MAX_PREFIX_CHARS = 60
+_MAX_STACK_CHARS = 255
+_MAX_STACKS = 100
+_MAX_LOG_LINES = 50
 _NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]{0,62}")
-_FASTEST = 10 * SECOND
-_SLOWEST = 24 * HOUR
+_MIN_HEARTBEAT = 10 * SECOND
+_MAX_HEARTBEAT = 24 * HOUR
 _LONGEST_MUTE = 30 * 24 * HOUR
-#: Less than the time of a request.
-_ANSWER_S: Seconds = 17.0
+#: This is shorter than the timeout of a request.
+_ANSWER_TIMEOUT_S: Seconds = 17.0
 
 
 class _Body(msgspec.Struct, frozen=True, rename="pascal", forbid_unknown_fields=True):
     name: str = ""
     address: str = ""
     severity: Severity = Severity.WARNING
-    stacks: Annotated[tuple[str, ...], msgspec.Meta(max_length=_STACKS)] = ()
+    stacks: Annotated[tuple[str, ...], msgspec.Meta(max_length=_MAX_STACKS)] = ()
     log_lines: int = 0
     heartbeat: int = 0
     prefix: str = "swarmd"
@@ -58,20 +58,20 @@ class _Body(msgspec.Struct, frozen=True, rename="pascal", forbid_unknown_fields=
 
 
 class _Mute(msgspec.Struct, frozen=True, rename="pascal", forbid_unknown_fields=True):
-    #: empty for all
+    #: The receivers to mute. Without names, all are muted.
     names: tuple[str, ...] = ()
-    #: 0 ends a mute
+    #: The duration in nanoseconds. A duration of 0 ends a mute.
     duration: int = 0
 
 
 class Receivers:
-    """The handlers."""
+    """The handlers of receivers."""
 
     def __init__(self, crypto: Crypto) -> None:
         self._crypto = crypto
 
     def handlers(self) -> Mapping[str, CallHandler]:
-        """The handlers by route name."""
+        """Return the handlers by route name."""
         return {
             "receiver_list": _list,
             "receiver_create": self._create,
@@ -86,12 +86,16 @@ class Receivers:
         _check_form(body)
         _check_room(call.view, body.name)
         try:
-            async with asyncio.timeout(_ANSWER_S):
+            async with asyncio.timeout(_ANSWER_TIMEOUT_S):
                 service = await call.cluster.notifier.check(body.address)
         except (UnavailableError, TimeoutError) as error:
             why = str(error) or "the leader could not check it in time"
             raise BadRequestError(f"the address is not stored: {why}") from error
-        settings = {k: v for k, v in msgspec.structs.asdict(body).items() if k != "address"}
+        settings = {
+            field: value
+            for field, value in msgspec.structs.asdict(body).items()
+            if field != "address"
+        }
         identity = id_from(Kind.RECEIVER, call.request_id)
         key = call.cluster.token(KEY_BYTES)
         receiver = Receiver(id=identity, key=key, service=service, **settings)
@@ -99,34 +103,34 @@ class Receivers:
 
         def decide(view: View, _now: Timestamp) -> Sequence[Change]:
             _check_room(view, body.name)
-            old = _named(view, body.name)
+            old = _find_by_name(view, body.name)
             new = receiver
             if old and not new.heartbeat:
                 new = replace(new, muted_until=old.muted_until)
-                if _may_know(new, old):
+                if _may_inherit_incidents(new, old):
                     new = replace(new, incidents=old.incidents, outbox=old.outbox)
-            done = f"{'changed' if old else 'added'} the receiver {body.name} ({service})"
-            gone = [Delete(kind=Kind.RECEIVER, id=old.id)] if old else []
-            return [*gone, PutReceiver(record=new, reason=Reason(Cause.RECEIVER, done))]
+            summary = f"{'changed' if old else 'added'} the receiver {body.name} ({service})"
+            removals = [Delete(kind=Kind.RECEIVER, id=old.id)] if old else []
+            return [*removals, PutReceiver(record=new, reason=Reason(Cause.RECEIVER, summary))]
 
         await call.write(decide)
         return respond.json({"Name": body.name, "Service": service})
 
     async def _test(self, call: Call) -> Response:
         """Send a message now (204), even if the receiver is muted."""
-        receiver = _find(call.view, call.request.params["id"])
+        receiver = _require_receiver(call.view, call.request.params["id"])
         try:
-            async with asyncio.timeout(_ANSWER_S):
+            async with asyncio.timeout(_ANSWER_TIMEOUT_S):
                 address = address_of(self._crypto, receiver)
                 await call.cluster.notifier.send(address, trial(receiver))
         except (UnavailableError, TimeoutError) as error:
-            why = str(error) or f"it did not answer within {_ANSWER_S:.0f} s"
+            why = str(error) or f"it did not answer within {_ANSWER_TIMEOUT_S:.0f} s"
             raise ConflictError(f"the leader could not reach {receiver.name}: {why}") from error
         return respond.empty(204)
 
 
-def _may_know(new: Receiver, old: Receiver) -> bool:
-    """Whether `new` watches all stacks that `old` was told of."""
+def _may_inherit_incidents(new: Receiver, old: Receiver) -> bool:
+    """Return whether `new` watches all stacks that `old` was told of."""
     return not new.stacks or (bool(old.stacks) and {*old.stacks} <= {*new.stacks})
 
 
@@ -134,18 +138,18 @@ def _check_form(body: _Body) -> None:
     if not _NAME.fullmatch(body.name):
         raise BadRequestError("a receiver's name has at most 63 letters, digits and _.-")
     is_url = "://" in body.address and body.address.isprintable() and " " not in body.address
-    if not is_url or len(body.address) > _ADDRESS_CHARS:
+    if not is_url or len(body.address) > _MAX_ADDRESS_CHARS:
         raise BadRequestError(
-            f"an address is one URL of at most {_ADDRESS_CHARS} characters, such as "
+            f"an address is one URL of at most {_MAX_ADDRESS_CHARS} characters, such as "
             "ntfys://ntfy.example.com/topic; write a space as %20"
         )
-    if not 0 < len(body.prefix) <= _PREFIX_CHARS or not body.prefix.isprintable():
-        raise BadRequestError(f"a prefix has 1 to {_PREFIX_CHARS} printable characters")
-    if not all(0 < len(stack) <= _STACK_CHARS and stack.isprintable() for stack in body.stacks):
-        raise BadRequestError(f"a stack's name has 1 to {_STACK_CHARS} printable characters")
-    if not 0 <= body.log_lines <= _LOG_LINES:
-        raise BadRequestError(f"a message has 0 to {_LOG_LINES} log lines")
-    if body.heartbeat and not _FASTEST <= body.heartbeat <= _SLOWEST:
+    if not 0 < len(body.prefix) <= _MAX_PREFIX_CHARS or not body.prefix.isprintable():
+        raise BadRequestError(f"a prefix has 1 to {_MAX_PREFIX_CHARS} printable characters")
+    if not all(0 < len(stack) <= _MAX_STACK_CHARS and stack.isprintable() for stack in body.stacks):
+        raise BadRequestError(f"a stack's name has 1 to {_MAX_STACK_CHARS} printable characters")
+    if not 0 <= body.log_lines <= _MAX_LOG_LINES:
+        raise BadRequestError(f"a message has 0 to {_MAX_LOG_LINES} log lines")
+    if body.heartbeat and not _MIN_HEARTBEAT <= body.heartbeat <= _MAX_HEARTBEAT:
         raise BadRequestError("the period of a heartbeat is between 10s and 24h")
     if body.heartbeat and (body.stacks or body.log_lines or body.severity is not Severity.WARNING):
         raise BadRequestError("a heartbeat has no filters and no log lines: add a second receiver")
@@ -153,22 +157,22 @@ def _check_form(body: _Body) -> None:
 
 def _check_room(view: View, name: str) -> None:
     check_level(view, RECEIVERS_LEVEL, "notifications")
-    if _named(view, name) is None and len(view.receivers()) >= MAX_RECEIVERS:
+    if _find_by_name(view, name) is None and len(view.receivers()) >= MAX_RECEIVERS:
         raise ConflictError(f"a swarm has at most {MAX_RECEIVERS} receivers: remove one first")
 
 
-def _named(view: View, name: str) -> Receiver | None:
+def _find_by_name(view: View, name: str) -> Receiver | None:
     return next((receiver for receiver in view.receivers().values() if receiver.name == name), None)
 
 
-def _find(view: View, name: str) -> Receiver:
-    if (found := _named(view, name)) is None:
+def _require_receiver(view: View, name: str) -> Receiver:
+    if (found := _find_by_name(view, name)) is None:
         raise NotFoundError("receiver", name)
     return found
 
 
 async def _list(call: Call) -> Response:
-    """All receivers, by name."""
+    """Respond with all receivers, sorted by name."""
     now = await call.time()
     return respond.json(
         [
@@ -199,10 +203,10 @@ async def _mute(call: Call) -> Response:
         raise BadRequestError("a mute lasts at most 30 days: remove the receiver instead")
 
     def chosen(view: View) -> list[Receiver]:
-        named = {name: _find(view, name) for name in body.names}.values()
-        if beating := [receiver.name for receiver in named if receiver.heartbeat]:
+        named = {name: _require_receiver(view, name) for name in body.names}.values()
+        if heartbeats := [receiver.name for receiver in named if receiver.heartbeat]:
             raise BadRequestError(
-                f"{beating[0]} is a heartbeat, whose silence is an alarm: pause its check instead"
+                f"{heartbeats[0]} is a heartbeat, whose silence is an alarm: pause its check instead"
             )
         return [
             receiver for receiver in named or view.receivers().values() if not receiver.heartbeat
@@ -210,10 +214,10 @@ async def _mute(call: Call) -> Response:
 
     def decide(view: View, now: Timestamp) -> Sequence[Change]:
         def change(receiver: Receiver) -> Change:
-            done = f"muted the receiver {receiver.name} for {duration_text(body.duration)}"
-            done = done if body.duration else f"unmuted the receiver {receiver.name}"
+            summary = f"muted the receiver {receiver.name} for {duration_text(body.duration)}"
+            summary = summary if body.duration else f"unmuted the receiver {receiver.name}"
             record = replace(receiver, muted_until=body.duration and now + body.duration)
-            return PutReceiver(record=record, reason=Reason(Cause.RECEIVER, done))
+            return PutReceiver(record=record, reason=Reason(Cause.RECEIVER, summary))
 
         return list(map(change, chosen(view)))
 
@@ -225,7 +229,7 @@ async def _remove(call: Call) -> Response:
     """Remove a receiver (204), with the messages that wait for it."""
 
     def decide(view: View, _now: Timestamp) -> Sequence[Change]:
-        found = _find(view, call.request.params["id"])
+        found = _require_receiver(view, call.request.params["id"])
         reason = Reason(Cause.RECEIVER, f"removed the receiver {found.name}")
         return [Delete(kind=Kind.RECEIVER, id=found.id, reason=reason)]
 

@@ -36,7 +36,7 @@ from swarmd.store.view import View
 from swarmd.wire.times import rfc3339
 
 LIFETIME = 3600 * SECOND
-#: Plans kept by a cluster; the oldest makes room.
+#: How many plans a cluster keeps. A further one replaces the oldest.
 KEPT = 64
 _ID_LENGTH = 6
 
@@ -51,13 +51,14 @@ class _Body(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
 class _Sealed(msgspec.Struct, frozen=True, kw_only=True):
     """The content of a plan, stored as JSON."""
 
-    #: the JSON of a `_Body`, and the API version that it was sent with
+    #: The JSON of a `_Body`.
     body: msgspec.Raw
+    #: The API version that the body was sent with.
     version: tuple[int, int]
     basis: Basis
-    #: service → its tasks that the plan showed without a node
+    #: For each service, how many of its tasks the plan showed without a node.
     waiting: Mapping[str, int]
-    #: of a limited author.  Its limits hold whoever applies the plan.
+    #: The author, if its rights are limited. Those limits hold whoever applies the plan.
     author: Caller | None = None
 
 
@@ -69,7 +70,7 @@ class SavedPlans:
         self._crypto = crypto
 
     def handlers(self) -> Mapping[str, CallHandler]:
-        """The handlers by route name."""
+        """Return the handlers by route name."""
         return {"stack_plan": self._save, "stack_apply": self._apply}
 
     async def _save(self, call: Call) -> Response:
@@ -84,7 +85,7 @@ class SavedPlans:
         view = call.view
         check_level(view, STACKS_LEVEL, "saved plans")
         author = None if call.rights.is_root else call.request.caller
-        changes = (await self._as_one_write(call, body, version, author))(view, now)
+        changes = (await self._combine_writes(call, body, version, author))(view, now)
         found, is_exact = await forecast_of(view, now, changes)
         found = seen_differences(view, call.rights, found)
         answer = {"ID": "", "Differences": found, "IsExact": is_exact}
@@ -108,7 +109,7 @@ class SavedPlans:
             sealed=seal(self._crypto, key, msgspec.json.encode(content)),
             key=key,
         )
-        await call.write(lambda view, _now: _stored(view, plan))
+        await call.write(lambda view, _now: _store_plan(view, plan))
         return respond.json({**answer, "ID": plan.id, "ExpiresAt": rfc3339(plan.expires_at)})
 
     async def _apply(self, call: Call) -> Response:
@@ -118,21 +119,21 @@ class SavedPlans:
         if (index := view.answered(call.request_id)) is not None:  # a retry
             call.index = index
             return written(call)
-        plan = _find(view, now, call.request)
+        plan = _find_plan(view, now, call.request)
         content = msgspec.json.decode(
             self._crypto.unseal(plan.key, NONCE, plan.sealed), type=_Sealed
         )
-        _refuse(plan, changed_since(view, plan.stack, content.basis))
-        body = _rebased(_decode(bytes(content.body)), view)
+        _refuse_if_outdated(plan, changed_since(view, plan.stack, content.basis))
+        body = _with_current_versions(_decode(bytes(content.body)), view)
         author = content.author or call.request.caller
-        write = await self._as_one_write(call, body, ApiVersion(*content.version), author)
+        write = await self._combine_writes(call, body, ApiVersion(*content.version), author)
         found, _ = await forecast_of(view, now, write(view, now))
         unfit = [
             difference
             for difference in found
             if difference.action and difference.waiting > content.waiting.get(difference.name, 0)
         ]
-        _refuse(
+        _refuse_if_outdated(
             plan,
             [
                 f"service {difference.name} no longer fits: {difference.reason}"
@@ -142,7 +143,9 @@ class SavedPlans:
 
         def decide(view: View, now: Timestamp) -> Sequence[Change]:
             # Other writes may have come during the forecast.
-            _refuse(_find(view, now, call.request), changed_since(view, plan.stack, content.basis))
+            _refuse_if_outdated(
+                _find_plan(view, now, call.request), changed_since(view, plan.stack, content.basis)
+            )
             return [*write(view, now), Delete(kind=Kind.PLAN, id=plan.id)]
 
         call.author = call.author._replace(
@@ -155,7 +158,7 @@ class SavedPlans:
         await call.write(decide)
         return written(call)
 
-    async def _as_one_write(
+    async def _combine_writes(
         self, call: Call, body: _Body, version: ApiVersion, author: Caller | None
     ) -> Decide:
         """Run the requests' handlers, and combine their writes."""
@@ -169,20 +172,23 @@ def _decode(body: bytes) -> _Body:
     return msgspec.json.decode(body, type=_Body)
 
 
-def _rebased(body: _Body, view: View) -> _Body:
-    """With current versions: an update that changed no field does not make a plan outdated."""
+def _with_current_versions(body: _Body, view: View) -> _Body:
+    """Return the body with current versions.
+
+    An update that changed no field then does not make the plan outdated.
+    """
     version = {"version": str(view.index)}
     requests = tuple(replace(asked, query={**asked.query, **version}) for asked in body.requests)
     return replace(body, requests=requests)
 
 
-def _stored(view: View, plan: SavedPlan) -> Sequence[Change]:
+def _store_plan(view: View, plan: SavedPlan) -> Sequence[Change]:
     check_new(view, Kind.PLAN, plan.id)
     oldest = list(view.plans())[: 1 - KEPT]
     return [PutPlan(record=plan), *(Delete(kind=Kind.PLAN, id=identity) for identity in oldest)]
 
 
-def _find(view: View, now: Timestamp, request: Request) -> SavedPlan:
+def _find_plan(view: View, now: Timestamp, request: Request) -> SavedPlan:
     stack = request.params["id"]
     identity = request.query.get("plan", "")
     plan = view.plans().get(identity)
@@ -193,7 +199,7 @@ def _find(view: View, now: Timestamp, request: Request) -> SavedPlan:
     return plan
 
 
-def _refuse(plan: SavedPlan, reasons: Sequence[str]) -> None:
+def _refuse_if_outdated(plan: SavedPlan, reasons: Sequence[str]) -> None:
     if reasons:
         lines = "".join(f"\n  {reason}" for reason in reasons)
         raise ConflictError(

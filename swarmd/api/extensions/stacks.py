@@ -57,12 +57,12 @@ from swarmd.wire.templates import without_values
 from swarmd.wire.times import rfc3339
 
 #: The files of a revision share a log entry with a config of up to 1,000 KiB.
-_FILES_BYTES = 256 * 1024
-_ERROR_LENGTH = 300
-_NUMBER_DIGITS = 18
+_MAX_FILES_BYTES = 256 * 1024
+_MAX_ERROR_CHARS = 300
+_MAX_NUMBER_DIGITS = 18
 #: The longest wait for a change.  Time alone changes some verdicts, and clients have deadlines.
 _LONG_POLL_S: Seconds = 0.5
-#: Judging costs the leader time for each task, so a large stack's changes are answered in batches.
+#: Judging costs the leader time for each task, so a poll waits this long per task to batch changes.
 _BATCH_PER_TASK_S: Seconds = 0.001
 _MAX_BATCH_S: Seconds = 0.1
 
@@ -76,7 +76,7 @@ class _Report(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
 
 
 async def list_(call: Call) -> Response:
-    """The stacks, also removed ones whose revisions are kept."""
+    """Respond with the stacks, including removed ones whose revisions are kept."""
     view = call.view
     present = {member.stack for _, member in everything(view)} - {""}
     names = sorted(filter(call.rights.sees, {*present, *view.stacks()}))
@@ -96,10 +96,10 @@ async def list_(call: Call) -> Response:
 
 
 async def history(call: Call) -> Response:
-    """The kept revisions of a stack, oldest first."""
+    """Respond with the kept revisions of a stack, oldest first."""
     stack = call.request.params["id"]
-    view = _current(call.view, stack)
-    found = [_summary(view, revision, call.rights) for revision in revisions(view, stack)]
+    view = _fork_with_current_revision(call.view, stack)
+    found = [_summarize(view, revision, call.rights) for revision in revisions(view, stack)]
     if not call.rights.sees_specs:  # the cause of a failure may quote a spec
         found = [
             {**entry, "Outcome": "failed"} if str(entry["Outcome"]).startswith("failed") else entry
@@ -109,10 +109,10 @@ async def history(call: Call) -> Response:
 
 
 async def inspect(call: Call) -> Response:
-    """One revision, with its files and objects."""
+    """Respond with one revision, its files and its objects."""
     stack = call.request.params["id"]
-    view = _current(call.view, stack)
-    revision = _named(view, stack, call.request.params["number"])
+    view = _fork_with_current_revision(call.view, stack)
+    revision = _find_numbered(view, stack, call.request.params["number"])
     objects = []
     for member in content_at(view, stack, revision.number).values():
         stored = member.service if call.request.flag("specs") else None
@@ -122,27 +122,27 @@ async def inspect(call: Call) -> Response:
     if not call.request.flag("inputs"):
         files = tuple(replace(file, inputs=None) for file in files)
     return respond.json(
-        {**_summary(view, revision, call.rights), "Files": files, "Objects": objects}
+        {**_summarize(view, revision, call.rights), "Files": files, "Objects": objects}
     )
 
 
 async def diff(call: Call) -> Response:
-    """The differences between two revisions; by default, what the newest one changed."""
+    """Respond with the differences between two revisions, by default the last two."""
     stack = call.request.params["id"]
     query = call.request.query
-    view = _current(call.view, stack)
-    second = _named(view, stack, query.get("to", "")).number
+    view = _fork_with_current_revision(call.view, stack)
+    second = _find_numbered(view, stack, query.get("to", "")).number
     given = query.get("from") or str(second - 1)
-    first = 0 if given == "0" else _named(view, stack, given).number
+    first = 0 if given == "0" else _find_numbered(view, stack, given).number
     found = list(compared(view, stack, first, second))
     return respond.json({"From": first, "To": second, "Differences": found})
 
 
 async def plan_rollback(call: Call) -> Response:
-    """What a rollback would do, or its refusal.  Nothing is written."""
+    """Respond with what a rollback would do, or with its refusal.  Nothing is written."""
     now = await call.time()
     view = call.view
-    target, decision = _rollback(call, view, now)
+    target, decision = _prepare_rollback(call, view, now)
     changes = call.permitted(view, decision.decide(), now)
     data = {}
     warnings = decision.warnings
@@ -167,7 +167,7 @@ async def rollback(call: Call) -> Response:
     """Return a stack to a revision, in one write."""
 
     def decide(view: View, now: Timestamp) -> Sequence[Change]:
-        target, decision = _rollback(call, view, now)
+        target, decision = _prepare_rollback(call, view, now)
         changes = decision.decide()
         call.author = call.author._replace(
             deployment=call.request_id,
@@ -182,23 +182,26 @@ async def rollback(call: Call) -> Response:
     return written(call)
 
 
-def _rollback(call: Call, view: View, now: Timestamp) -> tuple[StackRevision, RollbackDecision]:
+def _prepare_rollback(
+    call: Call, view: View, now: Timestamp
+) -> tuple[StackRevision, RollbackDecision]:
     stack = call.request.params["id"]
     given = call.request.query.get("to", "")
-    view = _current(view, stack)
+    view = _fork_with_current_revision(view, stack)
     decision = RollbackDecision
     if call.request.flag("with-data"):
         decision = UndoDecision
         given = given or str(find_save(view, stack).revision)
-    target = _named(view, stack, given) if given else _previous(view, stack)
+    target = _find_numbered(view, stack, given) if given else _find_previous(view, stack)
     keeps_secrets = call.request.flag("keep-secrets")
     return target, decision(view, now, target, call.request_id, keeps_secrets=keeps_secrets)
 
 
-def _previous(view: View, stack: str) -> StackRevision:
-    """The revision before a client's last change, so never a deployment that has just failed.
+def _find_previous(view: View, stack: str) -> StackRevision:
+    """Return the revision before a client's last change, which is a rollback's default.
 
-    It skips those at which the stack was removed: an undo must not remove it again.
+    That is never a deployment that has just failed. Revisions at which the stack was removed are
+    skipped, because a rollback must not remove it again.
     """
     kept = revisions(view, stack)
     while kept and (not kept[-1].principals or kept[-1].action.startswith(AUTOMATIC_ROLLBACK)):
@@ -218,17 +221,19 @@ def _advise_history(stack: str) -> NextStep:
 
 
 def _is_empty(view: View, revision: StackRevision) -> bool:
-    """Whether the revision has no service, although another one has."""
+    """Return whether the revision has no service, although another one has."""
     content = content_at(view, revision.stack, revision.number).values()
     versions = view.stack_objects(revision.stack).values()
-    return not any(member.service for member in content) and any(v.service for v in versions)
+    return not any(member.service for member in content) and any(
+        version.service for version in versions
+    )
 
 
 def summarize_deployment(call: Call, deployment: str) -> object:
-    """The revision that a deployment has made of the call's stack; None if there is none."""
+    """Summarize the revision that a deployment has made of the call's stack, or return None."""
     view = call.view
-    revision = _made_by(view, call.request.params["id"], deployment)
-    return _summary(view, revision, call.rights) if revision else None
+    revision = _find_made_by(view, call.request.params["id"], deployment)
+    return _summarize(view, revision, call.rights) if revision else None
 
 
 def written(call: Call, warnings: Sequence[str] = ()) -> Response:
@@ -239,23 +244,25 @@ def written(call: Call, warnings: Sequence[str] = ()) -> Response:
 
 async def report(call: Call) -> Response:
     """Add the files, and the error if there was one, to the revision that a deployment made."""
-    told = read_json(call.request, msgspec.json.Decoder(_Report).decode, _Report())
-    check_files(told.files)
+    body = read_json(call.request, msgspec.json.Decoder(_Report).decode, _Report())
+    check_files(body.files)
     if not call.author.deployment:
         raise BadRequestError("name the deployment in the header X-Swarmd-Deployment")
 
     def decide(view: View, now: Timestamp) -> Sequence[Change]:
-        revision = _made_by(view, call.request.params["id"], call.author.deployment)
+        revision = _find_made_by(view, call.request.params["id"], call.author.deployment)
         if revision is None:
             return ()
-        files = limit_files(view, told.files)
-        warnings = limit_warnings(view, told.warnings)
+        files = limit_files(view, body.files)
+        warnings = limit_warnings(view, body.warnings)
         atomic = revision.atomic
         revision = replace(revision, files=files, warnings=warnings)
         is_sending = atomic is not None and atomic.state is AtomicState.SENDING
-        if told.error and (atomic is None or is_sending):
+        if body.error and (atomic is None or is_sending):
             return [
-                failed(revision, " ".join(without_values(told.error).split())[:_ERROR_LENGTH], now)
+                failed(
+                    revision, " ".join(without_values(body.error).split())[:_MAX_ERROR_CHARS], now
+                )
             ]
         if atomic and is_sending:
             revision = replace(revision, atomic=replace(atomic, state=AtomicState.WATCHED))
@@ -266,23 +273,26 @@ async def report(call: Call) -> Response:
         ]
 
     await call.write(decide)
-    made = _made_by(call.view, call.request.params["id"], call.author.deployment)
-    return respond.json({"Revision": _summary(call.view, made, call.rights) if made else None})
+    made = _find_made_by(call.view, call.request.params["id"], call.author.deployment)
+    return respond.json({"Revision": _summarize(call.view, made, call.rights) if made else None})
 
 
 def list_upload_removals(
     view: View, changes: Sequence[Change], now: Timestamp, stack: str, author: Author
 ) -> list[Change]:
-    """The last changes of a write that is a whole deployment of `swarmd up`."""
+    """Return the removal of unneeded uploads, if the write is a whole `swarmd up`."""
     if not (author.is_guarded and any(is_upload(stack, key) for key in members(view, stack))):
         return []
     after = forked(view, recorded(view, changes, now, author), now)
-    revision = _made_by(after, stack, author.deployment)
+    revision = _find_made_by(after, stack, author.deployment)
     return _remove_uploads(after, revision) if revision else []
 
 
 def _remove_uploads(view: View, revision: StackRevision) -> list[Change]:
-    """The last changes of a revision that `swarmd up` has sent whole, unless another has begun."""
+    """Return the removal of the uploads that a complete revision does not need.
+
+    Nothing is removed once another revision has begun.
+    """
     if revision.number != revisions(view, revision.stack)[-1].number:
         return []
     changes: list[Change] = []
@@ -293,7 +303,10 @@ def _remove_uploads(view: View, revision: StackRevision) -> list[Change]:
 
 
 async def progress(call: Call) -> Response:
-    """How far each service of a stack is, and `revision`: by default the one that is watched."""
+    """Respond with the progress of each service of a stack, and of a revision.
+
+    The query's `revision` defaults to the open atomic deployment.
+    """
     if after := call.request.query.get("after"):
         await _await_change(call, after)
     now = await call.time()
@@ -302,7 +315,7 @@ async def progress(call: Call) -> Response:
     stack = call.request.params["id"]
     number = call.request.query.get("revision", "")
     is_named = number and stack in view.stacks()
-    revision = _named(view, stack, number) if is_named else open_deployment(view, stack)
+    revision = _find_numbered(view, stack, number) if is_named else open_deployment(view, stack)
     timeout = call.request.query.get("timeout", "0")
     if not re.fullmatch("[0-9]{1,19}", timeout):
         raise BadRequestError("invalid timeout: write a number of nanoseconds")
@@ -310,8 +323,13 @@ async def progress(call: Call) -> Response:
     if not re.fullmatch("[0-9]{0,19}", since):
         raise BadRequestError("invalid since: write the number of a revision")
     newest = max((kept.number for kept in revisions(view, stack)), default=0)
-    base = int(since) if since else revision.number if revision else newest
-    atomic = revision.atomic if revision else None  # then the leader's own verdict counts
+    if since:
+        base = int(since)
+    elif revision:
+        base = revision.number
+    else:
+        base = newest
+    atomic = revision.atomic if revision else None  # if set, the leader's verdict counts
     before = atomic.to if atomic else base - 1
     excused = find_bystanders(view, stack, before) if revision else ()
     services = judged(view, view.services_in(stack), now, 0 if atomic else int(timeout), excused)
@@ -324,7 +342,7 @@ async def progress(call: Call) -> Response:
             "Since": base,
             "Superseded": list_superseded(view, stack, base),
             "Stopping": list_stopping_services(view, stack),
-            "Revision": revision and _summary(view, revision, call.rights),
+            "Revision": revision and _summarize(view, revision, call.rights),
             **({"WayBack": way_back} if way_back else {}),
             **show_undo(view, stack),
         }
@@ -351,12 +369,15 @@ async def purge(call: Call) -> Response:
 
 def check_files(files: Sequence[StackFile]) -> None:
     """Raise BadRequestError if the files are too large for a revision."""
-    if len(msgspec.msgpack.encode(files)) > _FILES_BYTES:
-        raise BadRequestError(f"the stack's files are larger than {_FILES_BYTES >> 10} KiB")
+    if len(msgspec.msgpack.encode(files)) > _MAX_FILES_BYTES:
+        raise BadRequestError(f"the stack's files are larger than {_MAX_FILES_BYTES >> 10} KiB")
 
 
-def _current(view: View, stack: str) -> View:
-    """A fork whose newest revision is the stack as it is now.  Raises SwarmError if it has none."""
+def _fork_with_current_revision(view: View, stack: str) -> View:
+    """Return a fork whose newest revision is the stack as it is now.
+
+    Raises SwarmError if the stack has no revision.
+    """
     check_level(view, STACKS_LEVEL, "revisions of stacks")
     fork = forked(view, catch_up(view, stack) if stack else (), view.time)
     if stack not in fork.stacks():
@@ -364,22 +385,29 @@ def _current(view: View, stack: str) -> View:
     return fork
 
 
-def _named(view: View, stack: str, text: str) -> StackRevision:
-    """The revision with this number; the newest for an empty text."""
+def _find_numbered(view: View, stack: str, text: str) -> StackRevision:
+    """Return the revision with this number, or the newest for an empty text."""
     if not text:
         return revisions(view, stack)[-1]
-    if not text.isdecimal() or len(text) > _NUMBER_DIGITS:
+    if not text.isdecimal() or len(text) > _MAX_NUMBER_DIGITS:
         raise BadRequestError(f'invalid revision "{text}": give its number').with_steps(
             _advise_history(stack)
         )
     return find_revision(view, stack, int(text))
 
 
-def _made_by(view: View, stack: str, deployment: str) -> StackRevision | None:
-    return next((r for r in reversed(revisions(view, stack)) if r.deployment == deployment), None)
+def _find_made_by(view: View, stack: str, deployment: str) -> StackRevision | None:
+    return next(
+        (
+            revision
+            for revision in reversed(revisions(view, stack))
+            if revision.deployment == deployment
+        ),
+        None,
+    )
 
 
-def _summary(view: View, revision: StackRevision, rights: Rights) -> Mapping[str, object]:
+def _summarize(view: View, revision: StackRevision, rights: Rights) -> Mapping[str, object]:
     changed = changed_in(view, revision)
     saved = list_restorable(view, revision.stack)
     return {
@@ -395,7 +423,7 @@ def _summary(view: View, revision: StackRevision, rights: Rights) -> Mapping[str
         "Outcome": shown_outcome(view, revision),
         "Message": revision.message,
         "Images": sorted({version.service.spec.image for version in changed if version.service}),
-        "Atomic": _atomic(view, revision),
+        "Atomic": _show_atomic(view, revision),
         **({"Source": revision.source} if revision.source else {}),
         # A warning may quote a file.
         **({"Warnings": revision.warnings} if revision.warnings and rights.may_deploy else {}),
@@ -404,7 +432,7 @@ def _summary(view: View, revision: StackRevision, rights: Rights) -> Mapping[str
     }
 
 
-def _atomic(view: View, revision: StackRevision) -> Mapping[str, object] | None:
+def _show_atomic(view: View, revision: StackRevision) -> Mapping[str, object] | None:
     if (atomic := revision.atomic) is None:
         return None
     watched = open_deployment(view, revision.stack)

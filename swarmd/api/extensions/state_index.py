@@ -18,7 +18,7 @@ from swarmd.wire.task import TaskEncoder
 
 
 async def index(call: Call) -> Response:
-    """The log index of the state, and the status of managers, which is not in the log."""
+    """Respond with the state's log index, and the managers' status, which is not in the log."""
     managers = call.cluster.manager_statuses()
     since = call.request.query.get("since", "")
     if not re.fullmatch("[0-9]{0,20}", since):
@@ -30,13 +30,16 @@ async def index(call: Call) -> Response:
             "Unreachable": sorted(
                 key for key, manager in managers.items() if not manager.is_reachable
             ),
-            **(await _changes(call, int(since)) if since else {}),
+            **(await _list_changes(call, int(since)) if since else {}),
         }
     )
 
 
-async def _changes(call: Call, since: int) -> dict[str, object]:
-    """The managers, and the nodes and tasks written after an index.  The ids reveal removals."""
+async def _list_changes(call: Call, since: int) -> dict[str, object]:
+    """Return the managers, and the nodes and tasks that were written after an index.
+
+    The lists of all ids let a client notice removals.
+    """
     view = call.view
     managers = call.cluster.manager_statuses()
     root = view.cluster.root_certificate if view.cluster else ""
@@ -46,7 +49,11 @@ async def _changes(call: Call, since: int) -> dict[str, object]:
         for node in view.nodes().values()
         if node.meta.version > since or node.id in managers
     )
-    tasks = (encoder.encode(t, view.spec_of(t)) for t in view.tasks() if t.meta.version > since)
+    tasks = (
+        encoder.encode(task, view.spec_of(task))
+        for task in view.tasks()
+        if task.meta.version > since
+    )
     return {
         "NodeIDs": list(view.nodes()),
         "TaskIDs": [key for own in view.services_with_tasks().values() for key in own],

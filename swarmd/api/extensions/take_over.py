@@ -24,14 +24,14 @@ _RUN = re.compile("[0-9a-z]{8,64}")
 
 
 class TakeOverHandlers:
-    """The handlers.  Both callables raise NotManagerError on other nodes."""
+    """The handlers of take-overs.  Both callables raise NotManagerError on other nodes."""
 
     def __init__(self, view: Callable[[], View], calls: Callable[[], TakeOverCalls]) -> None:
         self._view = view
         self._calls = calls
 
     def handlers(self) -> Mapping[str, Handler]:
-        """The handlers by route name."""
+        """Return the handlers by route name."""
         return {"stack_installations": self.list_installations, "stack_take_over": self.send_order}
 
     async def list_installations(self, request: Request) -> Response:
@@ -61,7 +61,7 @@ class TakeOverHandlers:
 
 
 def check_order(view: View, stack: str, order: Order) -> None:
-    """Raises SwarmError for an order that no node may get."""
+    """Raise SwarmError for an order that no node may get."""
     check_level(view, TAKE_OVER_LEVEL, "a take-over from Compose")
     if stack in view.expiries():
         raise ConflictError(f"data that is taken over must not expire: end the TTL of {stack}")

@@ -26,13 +26,13 @@ _TIMES_PER_SLICE = 2000
 
 
 class TimeResets:
-    """Runs on the leader."""
+    """Resets the cluster's time.  The handler runs on the leader."""
 
     def __init__(self, crypto: Crypto) -> None:
         self._crypto = crypto
 
     def handlers(self) -> Mapping[str, CallHandler]:
-        """The handlers by route name."""
+        """Return the handlers by route name."""
         return {"reset_time": self._reset}
 
     async def _reset(self, call: Call) -> Response:
@@ -82,10 +82,11 @@ class TimeResets:
 
 
 async def _find_right_until(view: View, now: Timestamp, step: int) -> Timestamp:
-    """The last stored time that keeps its date.
+    """Return the last stored time that the reset leaves unchanged.
 
-    A jump ahead has left a gap in which nothing happened, and the step back closes the newest gap
-    that is wide enough.  A step forward takes along what may be under way, so no lease ends early.
+    A jump ahead has left a gap in which nothing happened, and a step back closes the newest gap
+    that is wide enough. A step forward also shifts the times of what may be under way, so that no
+    lease ends early.
     """
     if step > 0:
         down = (node for node in view.nodes().values() if node.status.state is NodeState.DOWN)
@@ -101,7 +102,7 @@ async def _find_right_until(view: View, now: Timestamp, step: int) -> Timestamp:
 
 
 async def _pace(times: Iterable[Timestamp]) -> AsyncIterator[Timestamp]:
-    """The leader must go on answering during a walk over all records."""
+    """Yield the times with pauses, so that the leader keeps answering during a long walk."""
     for count, time in enumerate(times, 1):
         yield time
         if count % _TIMES_PER_SLICE == 0:

@@ -26,7 +26,7 @@ from swarmd.store.entry import Change, PutCluster
 from swarmd.store.view import View
 from swarmd.wire.times import rfc3339
 
-#: Every change of the cluster's record writes all of them.
+#: The number is limited because every change of the cluster's record writes all tokens.
 MAX_TOKENS = 500
 LONGEST_LIFE = 3650 * 24 * HOUR
 
@@ -50,21 +50,21 @@ class _Change(msgspec.Struct, frozen=True, rename="pascal", forbid_unknown_field
 
 
 async def list_(call: Call) -> Response:
-    """All tokens by name, without their digests."""
+    """Respond with all tokens, sorted by name and without their digests."""
     now = await call.time()
     cluster = call.view.cluster
     assert cluster is not None
     users = {user.name: user.rights for user in cluster.users}
     return respond.json(
-        [_shown(token, token.rights or users[token.user], now) for token in cluster.tokens]
+        [_show_token(token, token.rights or users[token.user], now) for token in cluster.tokens]
     )
 
 
-def _shown(token: Token, rights: Rights, now: Timestamp) -> Mapping[str, object]:
+def _show_token(token: Token, rights: Rights, now: Timestamp) -> Mapping[str, object]:
     return {
         "Name": token.name,
         "User": token.user,
-        **_of_rights(rights),
+        **_show_rights(rights),
         "IsCertificate": bool(token.certificate),
         "CreatedAt": rfc3339(token.created_at),
         "ExpiresAt": rfc3339(token.expires_at),
@@ -73,7 +73,7 @@ def _shown(token: Token, rights: Rights, now: Timestamp) -> Mapping[str, object]
     }
 
 
-def _of_rights(rights: Rights) -> Mapping[str, object]:
+def _show_rights(rights: Rights) -> Mapping[str, object]:
     return {"Role": rights.role, "Stacks": rights.stacks, "Grants": rights.grants}
 
 
@@ -81,8 +81,8 @@ async def create(call: Call) -> Response:
     """Add a token (201).  The response has the root certificate that its client is to trust."""
     body = read_json(call.request, msgspec.json.Decoder(_Body).decode, _Body())
     check_name("token", body.name)
-    digest = _digest(body)
-    rights = _own_rights(body)
+    digest = _read_digest(body)
+    rights = _read_own_rights(body)
     if not SECOND <= body.lifetime <= LONGEST_LIFE:
         raise BadRequestError("a token is valid for at least a second, and at most 3650 days")
 
@@ -106,14 +106,14 @@ async def create(call: Call) -> Response:
             created_at=now,
             expires_at=now + body.lifetime,
         )
-        return _stored(view, [*tokens, token])
+        return _store_tokens(view, [*tokens, token])
 
     await call.write(decide)
     assert call.view.cluster is not None
     return respond.json({"Root": call.view.cluster.signing_root[0]}, status=201)
 
 
-def _digest(body: _Body) -> str:
+def _read_digest(body: _Body) -> str:
     if body.certificate and not body.digest:
         return client_digest(body.certificate)
     if body.certificate or not re.fullmatch("[0-9a-f]{64}", body.digest):
@@ -123,7 +123,7 @@ def _digest(body: _Body) -> str:
     return body.digest
 
 
-def _own_rights(body: _Body) -> Rights | None:
+def _read_own_rights(body: _Body) -> Rights | None:
     if body.user and not (body.role or body.stacks or body.grants):
         return None
     if body.user or body.role is None:
@@ -138,7 +138,7 @@ async def update(call: Call) -> Response:
     body = read_json(call.request, msgspec.json.Decoder(_Change).decode, _Change())
 
     def decide(view: View, _now: Timestamp) -> Sequence[Change]:
-        token, others = _split(view, call.request.params["id"])
+        token, others = _split_off_token(view, call.request.params["id"])
         if (old := token.rights) is None:
             raise ConflictError(
                 f"token {token.name} has the rights of a user: run `swarmd user update {token.user}`"
@@ -151,7 +151,7 @@ async def update(call: Call) -> Response:
         if token.follows and (rights.role, rights.stacks) != (old.role, old.stacks):
             raise ConflictError(f"token {token.name} follows a branch: change only its grants")
         check_stack_patterns(view, rights.stacks)
-        return _stored(view, [*others, replace(token, rights=rights)])
+        return _store_tokens(view, [*others, replace(token, rights=rights)])
 
     await call.write(decide)
     return respond.empty()
@@ -161,8 +161,8 @@ async def note_use(call: Call) -> Response:
     """Store that a token was used now (204)."""
 
     def decide(view: View, now: Timestamp) -> Sequence[Change]:
-        token, others = _split(view, call.request.params["id"])
-        return _stored(view, [*others, replace(token, used_at=now)])
+        token, others = _split_off_token(view, call.request.params["id"])
+        return _store_tokens(view, [*others, replace(token, used_at=now)])
 
     await call.write(decide)
     return respond.empty(204)
@@ -170,13 +170,18 @@ async def note_use(call: Call) -> Response:
 
 async def remove(call: Call) -> Response:
     """Revoke a token (204)."""
-    await call.write(lambda view, _now: _stored(view, _split(view, call.request.params["id"])[1]))
+
+    def decide(view: View, _now: Timestamp) -> Sequence[Change]:
+        _, others = _split_off_token(view, call.request.params["id"])
+        return _store_tokens(view, others)
+
+    await call.write(decide)
     return respond.empty(204)
 
 
 async def caller(call: Call) -> Response:
-    """Who the caller is, and its rights."""
-    return respond.json({"Name": call.request.principal, **_of_rights(call.request.rights)})
+    """Respond with the caller's name and rights."""
+    return respond.json({"Name": call.request.principal, **_show_rights(call.request.rights)})
 
 
 HANDLERS: Mapping[str, CallHandler] = {
@@ -189,15 +194,15 @@ HANDLERS: Mapping[str, CallHandler] = {
 }
 
 
-def _split(view: View, name: str) -> tuple[Token, Iterable[Token]]:
-    """The named token, and all others."""
+def _split_off_token(view: View, name: str) -> tuple[Token, Iterable[Token]]:
+    """Return the named token, and all others."""
     tokens = {token.name: token for token in view.cluster.tokens} if view.cluster else {}
     if name not in tokens:
         raise NotFoundError("token", name)
     return tokens.pop(name), tokens.values()
 
 
-def _stored(view: View, tokens: Iterable[Token]) -> Sequence[Change]:
+def _store_tokens(view: View, tokens: Iterable[Token]) -> Sequence[Change]:
     assert view.cluster is not None
     ordered = tuple(sorted(tokens, key=lambda token: token.name))
     return [PutCluster(record=replace(view.cluster, tokens=ordered))]

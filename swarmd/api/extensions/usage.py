@@ -21,7 +21,8 @@ from swarmd.ports.proxy import ANSWER_TIMES_MS
 from swarmd.store.find import find_service
 from swarmd.store.view import View
 
-#: The last class has no end, and is given as twice its start.
+#: The upper bounds of the classes of answer times. The last class has none, and is given as twice
+#: its start.
 _CLASS_ENDS_MS = (*ANSWER_TIMES_MS, 2 * ANSWER_TIMES_MS[-1])
 
 
@@ -29,23 +30,23 @@ class Collecting(Protocol):
     """Asks the nodes for their usage."""
 
     async def current(self, view: View) -> Mapping[NodeID, Current]:
-        """The latest sample of each node that answered."""
+        """Return the latest sample of each node that answered."""
         ...
 
     async def series(self, view: View, service_id: ServiceID) -> tuple[Series, Collection[NodeID]]:
-        """A service's load summed over nodes, and the nodes that answered."""
+        """Return a service's load summed over nodes, and the nodes that answered."""
         ...
 
 
 class UsageHandlers:
-    """The handlers.  Both callables raise NotManagerError on other nodes."""
+    """The handlers of usage.  Both callables raise NotManagerError on other nodes."""
 
     def __init__(self, view: Callable[[], View], collecting: Callable[[], Collecting]) -> None:
         self._view = view
         self._collecting = collecting
 
     def handlers(self) -> Mapping[str, Handler]:
-        """The handlers by route name."""
+        """Return the handlers by route name."""
         return {"usage": self.of_nodes, "service_usage": self.of_service}
 
     async def of_nodes(self, request: Request) -> Response:
@@ -53,8 +54,11 @@ class UsageHandlers:
         view = self._view()
         nodes = await self._collecting().current(view)
         if not request.flag("services"):
-            nodes = {i: msgspec.structs.replace(usage, services={}) for i, usage in nodes.items()}
-        return respond.json({"Nodes": nodes, "Missing": _missing(view, nodes)})
+            nodes = {
+                node_id: msgspec.structs.replace(usage, services={})
+                for node_id, usage in nodes.items()
+            }
+        return respond.json({"Nodes": nodes, "Missing": _list_missing_nodes(view, nodes)})
 
     async def of_service(self, request: Request) -> Response:
         """Respond with a service's load over the last day."""
@@ -71,13 +75,16 @@ class UsageHandlers:
                 "Connections": [round(value, 3) for value in connections],
                 "Requests": [round(value, 3) for value in series.requests],
                 **_describe_counts(series),
-                "Missing": _missing(view, answered),
+                "Missing": _list_missing_nodes(view, answered),
             }
         )
 
 
 def _describe_counts(series: Series) -> dict[str, Sequence[int | None]]:
-    """The counts, for as many steps as the means have.  Answers that nobody counts stay empty."""
+    """Return the counts, padded to the length of the other series.
+
+    The series about answers stay empty if no node counts answers.
+    """
     length = max(len(series.cores), len(series.answers))
 
     def pad(points: Sequence[float]) -> list[int]:
@@ -101,11 +108,15 @@ def _find_percentile(cumulative_counts: Sequence[int], share: float) -> int | No
 
 
 def _counts_connections(spec: ServiceSpec) -> bool:
-    """Nodes count them at the ports of the mesh, and for the autoscaler."""
+    """Return whether nodes count its connections, at the mesh's ports or for the autoscaler."""
     policy = policy_of(spec)
     is_published = any(port.is_ingress for port in spec.ports)
     return is_published or (policy is not None and policy.counts_connections)
 
 
-def _missing(view: View, answered: Collection[NodeID]) -> list[NodeID]:
-    return [i for i, node in view.nodes().items() if i not in answered and not node.status.has_left]
+def _list_missing_nodes(view: View, answered: Collection[NodeID]) -> list[NodeID]:
+    return [
+        node_id
+        for node_id, node in view.nodes().items()
+        if node_id not in answered and not node.status.has_left
+    ]

@@ -19,10 +19,10 @@ from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, PutCluster, level_of
 from swarmd.store.view import View
 
-#: Every change of the cluster's record writes all of them.
+#: The number is limited because every change of the cluster's record writes all users.
 MAX_USERS = 500
-_MOST_PARTS = 100
-_MOST_GRANT_CHARS = 4096
+_MAX_STACKS_AND_GRANTS = 100
+_MAX_GRANT_CHARS = 4096
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.@-]{0,63}")
 _HASH = re.compile(r"scrypt\$[0-9a-f]{32}\$[0-9a-f]{64}")
 
@@ -45,8 +45,8 @@ class _Listed(msgspec.Struct, frozen=True, rename="pascal", omit_defaults=True):
 
 
 async def list_(call: Call) -> Response:
-    """All users, by name."""
-    users = _users(call.view).values()
+    """Respond with all users, sorted by name."""
+    users = _index_users(call.view).values()
     return respond.json(
         [
             _Listed(
@@ -59,21 +59,21 @@ async def list_(call: Call) -> Response:
 
 async def create(call: Call) -> Response:
     """Add a user (201)."""
-    body = _read(call)
+    body = _read_body(call)
     check_name("user", body.name)
     if body.role is None or not (body.password_hash or call.request.flag("no-password")):
         raise BadRequestError("a new user needs a Role and a PasswordHash")
-    user = _changed(User(name=body.name, role=body.role, password_hash=""), body)
+    user = _apply_changes(User(name=body.name, role=body.role, password_hash=""), body)
 
     def decide(view: View, _now: Timestamp) -> Sequence[Change]:
         check_level(view, USERS_LEVEL, "users")
         _check_level(view, user)
-        users = _users(view)
+        users = _index_users(view)
         if user.name in users:
             raise ConflictError(f"user {user.name} already exists")
         if len(users) >= MAX_USERS:
             raise ConflictError(f"a swarm has at most {MAX_USERS} users: remove one first")
-        return _stored(view, [*users.values(), user])
+        return _store_users(view, [*users.values(), user])
 
     await call.write(decide)
     return respond.empty(201)
@@ -81,15 +81,15 @@ async def create(call: Call) -> Response:
 
 async def update(call: Call) -> Response:
     """Change a user's rights, password or both."""
-    body = _read(call)
+    body = _read_body(call)
 
     def decide(view: View, _now: Timestamp) -> Sequence[Change]:
-        old, others = _split(view, call.request.params["id"])
-        new = _changed(old, body)
+        old, others = _split_off_user(view, call.request.params["id"])
+        new = _apply_changes(old, body)
         _check_level(view, new)
         if new != old and level_of(view.cluster) >= USER_VERSIONS_LEVEL:
             new = msgspec.structs.replace(new, version=old.version + 1)
-        return _stored(view, [*others, new])
+        return _store_users(view, [*others, new])
 
     await call.write(decide)
     return respond.empty()
@@ -97,7 +97,12 @@ async def update(call: Call) -> Response:
 
 async def remove(call: Call) -> Response:
     """Remove a user and its tokens (204)."""
-    await call.write(lambda view, _now: _stored(view, _split(view, call.request.params["id"])[1]))
+
+    def decide(view: View, _now: Timestamp) -> Sequence[Change]:
+        _, others = _split_off_user(view, call.request.params["id"])
+        return _store_users(view, others)
+
+    await call.write(decide)
     return respond.empty(204)
 
 
@@ -110,7 +115,7 @@ HANDLERS: Mapping[str, CallHandler] = {
 
 
 def check_name(kind: str, name: str) -> None:
-    """Raises BadRequestError for an invalid name of a user or token."""
+    """Raise BadRequestError for an invalid name of a user or token."""
     if not _NAME.fullmatch(name):
         raise BadRequestError(
             f"a {kind} name has 1 to 64 letters, digits or _.@- and starts with a letter or digit"
@@ -118,10 +123,13 @@ def check_name(kind: str, name: str) -> None:
 
 
 def checked_rights(role: UserRole, stacks: Sequence[str], grants: Sequence[str]) -> Rights:
-    """The rights in normal form.  Raises BadRequestError."""
-    if len(stacks) + len(grants) > _MOST_PARTS or sum(map(len, grants)) > _MOST_GRANT_CHARS:
+    """Return the rights in normal form.  Raises BadRequestError."""
+    if (
+        len(stacks) + len(grants) > _MAX_STACKS_AND_GRANTS
+        or sum(map(len, grants)) > _MAX_GRANT_CHARS
+    ):
         raise BadRequestError(
-            f"name at most {_MOST_PARTS} stacks and grants, with {_MOST_GRANT_CHARS} characters: a "
+            f"name at most {_MAX_STACKS_AND_GRANTS} stacks and grants, with {_MAX_GRANT_CHARS} characters: a "
             "grant may end with *, and a port may be a range"
         )
     for stack in stacks:
@@ -136,7 +144,7 @@ def checked_rights(role: UserRole, stacks: Sequence[str], grants: Sequence[str])
     return Rights(role=role, stacks=tuple(sorted(set(stacks))), grants=tuple(parsed))
 
 
-def _changed(user: User, body: _Body) -> User:
+def _apply_changes(user: User, body: _Body) -> User:
     rights = checked_rights(
         body.role or user.role,
         user.stacks if body.stacks is None else body.stacks,
@@ -149,33 +157,33 @@ def _changed(user: User, body: _Body) -> User:
 
 
 def _check_level(view: View, user: User) -> None:
-    """An older manager cannot read the new roles, and its console would ignore the limits."""
+    """Refuse a user that an older manager cannot read, or whose limits its console would ignore."""
     is_new_role = user.role in (UserRole.DISCOVER, UserRole.DEPLOY)
     if is_new_role or user.stacks or user.grants or not user.password_hash:
         check_level(view, RIGHTS_LEVEL, "such a user")
     check_stack_patterns(view, user.stacks)
 
 
-def _read(call: Call) -> _Body:
+def _read_body(call: Call) -> _Body:
     body = read_json(call.request, lambda data: msgspec.json.decode(data, type=_Body), _Body())
     if body.password_hash and not _HASH.fullmatch(body.password_hash):
         raise BadRequestError("PasswordHash must have the form scrypt$SALT$KEY")
     return body
 
 
-def _users(view: View) -> dict[str, User]:
+def _index_users(view: View) -> dict[str, User]:
     return {} if view.cluster is None else {user.name: user for user in view.cluster.users}
 
 
-def _split(view: View, name: str) -> tuple[User, Iterable[User]]:
-    """The named user, and all others."""
-    users = _users(view)
+def _split_off_user(view: View, name: str) -> tuple[User, Iterable[User]]:
+    """Return the named user, and all others."""
+    users = _index_users(view)
     if name not in users:
         raise NotFoundError("user", name)
     return users.pop(name), users.values()
 
 
-def _stored(view: View, users: Iterable[User]) -> Sequence[Change]:
+def _store_users(view: View, users: Iterable[User]) -> Sequence[Change]:
     assert view.cluster is not None
     ordered = tuple(sorted(users, key=lambda user: user.name))
     names = {"", *(user.name for user in ordered)}

@@ -5,13 +5,13 @@ from collections.abc import Awaitable, Callable, Mapping
 from swarmd.api import respond
 from swarmd.api.message import Handler, Request, Response
 
-#: Takes whether only the engine stops.  Returns how many tasks were asked to stop, and still run;
-#: or why none is asked.
+#: Stops the node's tasks. Its argument says whether only the engine stops. It returns how many
+#: tasks were asked to stop and how many of them still run, or else the reason why none was asked.
 Vacate = Callable[[bool], Awaitable[tuple[int, int] | str]]
 
 
 def vacating(vacate: Vacate, is_stop_pending: Callable[[], bool] = bool) -> Mapping[str, Handler]:
-    """The handler by its route's name.  `is_stop_pending` says whether to wait longer."""
+    """Return the handler by its route's name.  `is_stop_pending` says whether to wait longer."""
 
     async def handle(request: Request) -> Response:
         outcome = await vacate(request.flag("engine"))

@@ -43,7 +43,7 @@ from swarmd.volumes.report import VolumeReports
 from swarmd.volumes.states import NodeVolume, State, node_volumes
 from swarmd.volumes.status import shown_backup
 
-#: This manager may learn of an operation later than its client.
+#: How long to wait for an operation, because this manager may learn of it later than its client.
 _CATCH_UP_TIMEOUT_S = 2.0
 
 
@@ -59,7 +59,7 @@ class _Naming(msgspec.Struct, frozen=True, rename="pascal", forbid_unknown_field
 
 
 class VolumeHandlers:
-    """The handlers.  The callables raise NotManagerError on other nodes."""
+    """The handlers of volumes.  The callables raise NotManagerError on other nodes."""
 
     def __init__(
         self,
@@ -74,7 +74,7 @@ class VolumeHandlers:
         self._now = now
 
     def handlers(self) -> Mapping[str, Handler]:
-        """The handlers by route name."""
+        """Return the handlers by route name."""
         return {
             "swarm_volumes": self.of_nodes,
             "swarm_volume_remove": self.remove,
@@ -284,7 +284,7 @@ class VolumeHandlers:
 
 
 def _show_current_copies(view: View, rights: Rights) -> Iterator[object]:
-    """Where the records have the current copy of each volume to which a slot would return."""
+    """Yield the recorded node of the current copy of each volume to which a slot would return."""
     for record in view.volumes().values():
         node = find_current_node(view, record)
         if node and record.homes and sees_volume(view, rights, record.name):
@@ -292,7 +292,7 @@ def _show_current_copies(view: View, rights: Rights) -> Iterator[object]:
 
 
 def _show_writers(view: View, rights: Rights, writers: Sequence[Writer]) -> Iterator[object]:
-    """A node's foreign writers, with those of their sources that concern the caller."""
+    """Yield a node's foreign writers, with those of their sources that the caller may see."""
     paths = [grant.removeprefix("bind=") for grant in rights.grants if grant.startswith("bind=")]
 
     def is_shown(source: str) -> bool:

@@ -31,11 +31,12 @@ from swarmd.store.view import View
 from swarmd.volumes.failover import list_failover_slots
 from swarmd.volumes.recovery import Method, forecast_recovery
 
-#: The copy has a record for each task.
+#: The number is limited because the forked state has a record for each task.
 _MAX_REPLICAS = 100_000
-_MAX_ADDED = 1_000
-#: A response to `any-down` ends after so many hosts or seconds, long before its request times out.
+_MAX_ADDED_NODES = 1_000
+#: A response to `any-down` covers at most this many hosts.
 _PAGE_HOSTS = 100
+#: It also ends after this time, long before its request times out.
 _PAGE_S = 2.0
 
 
@@ -46,7 +47,7 @@ class Forecasting:
         self._planning = planning
 
     def handlers(self) -> Mapping[str, CallHandler]:
-        """The handlers by route name."""
+        """Return the handlers by route name."""
         return {"whatif": self.whatif}
 
     async def whatif(self, call: Call) -> Response:
@@ -56,9 +57,9 @@ class Forecasting:
         forecast = Forecast(view, now)
         if call.request.method == "POST":
             await self._planning.apply_requests(call, forecast)
-        for changes in _changes(forecast, call.request.query, now):
+        for changes in _read_changes(forecast, call.request.query, now):
             forecast.change(*changes)
-            await asyncio.sleep(0)  # the leader has a cluster to lead
+            await asyncio.sleep(0)  # let the leader do its other work
         shorter, is_exact = fast_forwarded(forecast.view(), HORIZON)
         if shorter:
             forecast.change(*shorter)
@@ -67,9 +68,9 @@ class Forecasting:
         after = forecast.view()
         moves = compared(view, after)
         warnings = [
-            *_lost_data(view, after, now),
-            *_left_volumes(view, moves),
-            *_lost_quorum(after),
+            *_warn_of_lost_data(view, after, now),
+            *_warn_of_left_volumes(view, moves),
+            *_warn_of_lost_quorum(after),
         ]
         found = {"Services": moves, "IsExact": is_exact, "Warnings": warnings}
         if left := list(_list_left_data(view, after)):
@@ -80,7 +81,7 @@ class Forecasting:
 
 
 async def _fail_each(settled: Forecast, after: str, now: Timestamp) -> dict[str, object]:
-    """A page of the hosts' failures, in the order of the nodes' ids."""
+    """Return a page of the hosts' predicted failures, in the order of the nodes' ids."""
     loop = asyncio.get_running_loop()
     nodes = settled.view().nodes()
     end = loop.time() + _PAGE_S
@@ -93,7 +94,7 @@ async def _fail_each(settled: Forecast, after: str, now: Timestamp) -> dict[str,
 
 
 async def _finish(steps: Generator[None, None, HostFailure]) -> HostFailure:
-    """The leader does its other work between the steps."""
+    """Run the generator to its result, and let the leader work between its steps."""
     while True:
         await asyncio.sleep(0)
         try:
@@ -103,11 +104,15 @@ async def _finish(steps: Generator[None, None, HostFailure]) -> HostFailure:
             return result
 
 
-def _lost_data(view: View, after: View, now: Timestamp) -> Iterator[str]:
-    failovers = {} if any(_lost_quorum(after)) else dict(_describe_failovers(after, now))
+def _warn_of_lost_data(view: View, after: View, now: Timestamp) -> Iterator[str]:
+    failovers = {} if any(_warn_of_lost_quorum(after)) else dict(_describe_failovers(after, now))
     for node in view.nodes().values():
         later = after.node(node.id)
-        goes_down = later and node.status.state is not later.status.state is NodeState.DOWN
+        goes_down = (
+            later
+            and later.status.state is NodeState.DOWN
+            and node.status.state is not NodeState.DOWN
+        )
         waiting = []
         if goes_down:
             for slot in list_stranded_slots(view, node):
@@ -134,7 +139,7 @@ def _describe_failovers(view: View, now: Timestamp) -> Iterator[tuple[Slot, str]
             yield (service.name, slot), text
 
 
-def _lost_quorum(view: View) -> Iterator[str]:
+def _warn_of_lost_quorum(view: View) -> Iterator[str]:
     up, voters = count_voters(view)
     if voters and 2 * up <= voters:
         yield (
@@ -143,7 +148,7 @@ def _lost_quorum(view: View) -> Iterator[str]:
         )
 
 
-def _left_volumes(view: View, moves: Sequence[Move]) -> Iterator[str]:
+def _warn_of_left_volumes(view: View, moves: Sequence[Move]) -> Iterator[str]:
     for name in (move.service for move in moves if move.moves):
         mounted = volumes_of(view.spec(find_service(view, name)))
         if paths := [volume.target for volume in mounted if volume.is_local]:
@@ -151,59 +156,61 @@ def _left_volumes(view: View, moves: Sequence[Move]) -> Iterator[str]:
 
 
 def _list_left_data(view: View, after: View) -> Iterator[str]:
-    """The slots that would start without the data of their own that they have now."""
+    """Yield the slots that would start without the data that they have now."""
     for record in after.slot_volumes().values():
         before = view.slot_volumes().get(record.id)
         if before and any(copy.node_id == before.node_id for copy in record.left):
             yield record.subject
 
 
-def _changes(
+def _read_changes(
     forecast: Forecast, query: Mapping[str, str], now: Timestamp
 ) -> Iterator[Sequence[Change]]:
-    """Each builds on those before it, so apply one before reading the next."""
-    for text in _named(query, "add"):
-        yield _added(forecast.view(), text, now)
-    for reference in _named(query, "down"):
+    """Yield the query's changes.  Apply each before reading the next, which builds on it."""
+    for text in _read_list(query, "add"):
+        yield _add_nodes(forecast.view(), text, now)
+    for reference in _read_list(query, "down"):
         yield [mark_down(find_node(forecast.view(), reference), now)]
-    for reference in _named(query, "drain"):
+    for reference in _read_list(query, "drain"):
         node = find_node(forecast.view(), reference)
         spec = msgspec.structs.replace(node.spec, availability=Availability.DRAIN)
         yield [PutNode(record=msgspec.structs.replace(node, spec=spec))]
-    for text in _named(query, "scale"):
-        yield _scaled(forecast.view(), text, now)
+    for text in _read_list(query, "scale"):
+        yield _scale_service(forecast.view(), text, now)
 
 
-def _added(view: View, text: str, now: Timestamp) -> Sequence[Change]:
-    """Empty, active nodes with the resources, labels and role of another.  Raises SwarmError."""
+def _add_nodes(view: View, text: str, now: Timestamp) -> Sequence[Change]:
+    """Add empty, active nodes with the resources, labels and role of another.  Raises SwarmError."""
     found = re.fullmatch(r"([^=]+)(?:=([0-9]{1,9}))?", text)
-    if found is None or not 0 < (count := int(found[2] or 1)) <= _MAX_ADDED:
-        raise BadRequestError(f"add {text}: write NODE or NODE=COUNT, with 1 to {_MAX_ADDED} nodes")
-    like = find_node(view, found[1])
-    if like.description is None:
+    if found is None or not 0 < (count := int(found[2] or 1)) <= _MAX_ADDED_NODES:
+        raise BadRequestError(
+            f"add {text}: write NODE or NODE=COUNT, with 1 to {_MAX_ADDED_NODES} nodes"
+        )
+    template = find_node(view, found[1])
+    if template.description is None:
         raise BadRequestError(f"node {found[1]} has not reported its resources: name another one")
     # A new node has no data, so it is no slot's home.
-    labels = without_data_labels(like.spec.labels)
-    taken = {node.hostname for node in view.nodes().values()}
-    names = (name for n in itertools.count(1) if (name := f"new-{n}") not in taken)
+    labels = without_data_labels(template.spec.labels)
+    used_names = {node.hostname for node in view.nodes().values()}
+    names = (name for number in itertools.count(1) if (name := f"new-{number}") not in used_names)
     return [
         PutNode(
             record=Node(
                 id=NodeID(id_from("added", name)),
                 spec=msgspec.structs.replace(
-                    like.spec, name="", labels=labels, availability=Availability.ACTIVE
+                    template.spec, name="", labels=labels, availability=Availability.ACTIVE
                 ),
-                description=msgspec.structs.replace(like.description, hostname=name, homes={}),
-                status=NodeStatus(state=NodeState.READY, addr=like.status.addr, since=now),
-                role=like.role,
+                description=msgspec.structs.replace(template.description, hostname=name, homes={}),
+                status=NodeStatus(state=NodeState.READY, addr=template.status.addr, since=now),
+                role=template.role,
             )
         )
         for name in itertools.islice(names, count)
     ]
 
 
-def _scaled(view: View, text: str, now: Timestamp) -> Sequence[Change]:
-    """As `service scale`.  Raises SwarmError."""
+def _scale_service(view: View, text: str, now: Timestamp) -> Sequence[Change]:
+    """Return the changes of `service scale`.  Raises SwarmError."""
     name, _, number = text.rpartition("=")
     if not (name and re.fullmatch(r"\d{1,20}", number) and int(number) <= _MAX_REPLICAS):
         raise BadRequestError(
@@ -221,5 +228,5 @@ def _scaled(view: View, text: str, now: Timestamp) -> Sequence[Change]:
     return decide_service.update(service.id, view.index, scaled, "", auth_from="spec")(view, now)
 
 
-def _named(query: Mapping[str, str], key: str) -> list[str]:
+def _read_list(query: Mapping[str, str], key: str) -> list[str]:
     return list(filter(None, query.get(key, "").split(",")))

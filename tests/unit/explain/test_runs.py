@@ -102,7 +102,7 @@ async def test_a_run_whose_events_are_not_all_read_is_unknown(
         await api.cluster.settle()
         await run(api, job)
     await api.cluster.settle()
-    monkeypatch.setattr(history, "_RUN_EVENTS", 5)
+    monkeypatch.setattr(history, "_MAX_RUN_EVENTS", 5)
     found = await states(api, job)
     assert (found[0], found[-1], set(found)) == ("unknown", "complete", {"unknown", "complete"})
     monkeypatch.setattr(history, "MAX_RUNS", 2)
