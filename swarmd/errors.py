@@ -3,8 +3,8 @@
     SwarmError
     ├── InvalidArgumentError      change the request
     │   ├── BadRequestError       it cannot even be read: refused at the edge
-    │   └── UnclassifiedError     the same, but Docker gives it no class and answers 500
-    │       └── UnknownCodeError  likewise, said by its control API
+    │   └── UnclassifiedError     change the request; Docker gives it no class and answers 500
+    │       └── UnknownCodeError  the same, from Docker's control API
     ├── NotFoundError             name another object
     ├── AmbiguousError            give more of the id
     ├── ConflictError             something else is in the way
@@ -26,9 +26,9 @@
     ├── ProgramError              rsync, restic or a command in a task failed; says what to do
     └── StateError                this daemon's own files or environment: mend them, then start again
 
-Errors carry parts; `str()` makes the sentence, in Docker's words where Docker has them.  Programs
-decide by an error's class or `code`, which reach other nodes and clients, and never by its sentence.
-An error's next steps reach them too, and `str()` ends with them.
+Errors carry parts, and `str()` makes the sentence, in Docker's words where Docker has them.
+Programs decide by an error's class or `code`, never by its sentence. The class, the code and the
+next steps all reach other nodes and clients. `str()` ends with the steps.
 """
 
 from enum import StrEnum
@@ -36,7 +36,8 @@ from typing import Self
 
 from swarmd.lib.advice import Advice, NextStep
 
-#: Ends the managers' refusal of a removed node.  Before 0.4, nodes recognise it by these words.
+#: The end of the message with which managers refuse a removed node. Nodes before 0.4 recognise the
+#: refusal by these words.
 WAS_REMOVED = "was removed from the swarm"
 
 
@@ -63,7 +64,7 @@ class ErrorCode(StrEnum):
     OUTCOME_UNKNOWN = "outcome-unknown"
     ENGINE = "engine"
 
-    # Single causes, on which a caller acts.
+    # The codes of specific causes, on which a caller acts.
     ADDRESS_NEEDED = "address-needed"
     INVALID_JOIN_TOKEN = "invalid-join-token"  # noqa: S105 - no secret
     NODE_DEMOTED = "node-demoted"
@@ -103,7 +104,10 @@ class SwarmError(Exception):
 
     @property
     def advice(self) -> Advice:
-        """The message as a cause and steps.  Those of a wrapped error count if the message ends with it."""
+        """The message, split into a cause and steps.
+
+        The steps of a wrapped error count if this error's message ends with the wrapped one's.
+        """
         message = str(self)
         seen: list[BaseException] = []  # `raise error from error` makes a cycle
         error: BaseException | None = self
@@ -176,7 +180,7 @@ class NameInUseError(OnlyOneError):
     """Another object of this kind has the name.  Names are compared in lower case."""
 
     def __init__(self, kind: str, name: str) -> None:
-        # Docker's front end puts this before what it hears of services.
+        # Docker's API adds this prefix for services only.
         prefix = "name conflicts with an existing object: " if kind == "service" else ""
         super().__init__(f"{prefix}{kind} {name} already exists")
         self.kind = kind
@@ -203,7 +207,8 @@ class NotPermittedError(SwarmError):
 
     code = ErrorCode.NOT_PERMITTED
 
-    #: the grants that would allow it, one on each line.  Only texts and numbers reach other nodes
+    #: The grants that would allow the request, one on each line. This is a string because only
+    #: strings and numbers reach other nodes.
     missing_grants = ""
 
 
@@ -289,8 +294,8 @@ class EngineError(SwarmError):
 
     @classmethod
     def unreachable(cls, socket_path: str, cause: Exception) -> "EngineError":
-        """The error for an engine that cannot be reached; `cause` is the system's error."""
-        # An HTTP client wraps the system's few words in many of its own.
+        """Return the error for an engine that cannot be reached.  `cause` is the system's error."""
+        # Prefer the system's short reason to the long message that an HTTP client wraps it in.
         reason = (cause.strerror if isinstance(cause, OSError) else "") or str(cause)
         return cls(0, f"the engine at unix://{socket_path} cannot be reached: {reason}")
 

@@ -28,10 +28,10 @@ Function = TypeVar("Function", bound=Callable[..., Any])
 
 #: The environment variable by which a shell requests completions.
 COMPLETION_VARIABLE = "_SWARMD_COMPLETE"
-#: The key of a context's `meta` with the arguments of the command as they were typed.
+#: The key under which a context's `meta` holds the command's arguments as they were typed.
 TYPED = "swarmd.typed"
 
-#: Their errors are Docker's, word for word, since scripts match them.
+#: The errors of these groups are Docker's, word for word, because scripts match them.
 _DOCKER_GROUPS = frozenset({"config", "network", "node", "secret", "service", "stack", "swarm"})
 
 _TRUE = ("1", "t", "T", "true", "TRUE", "True")
@@ -56,19 +56,19 @@ class SeveralError(SwarmError):
     def __init__(self, problems: Sequence[object]) -> None:
         super().__init__("\n".join(map(str, problems)))
         if problems and isinstance(last := problems[-1], SwarmError):
-            self.__cause__ = last  # the message ends with it, so its steps count
+            self.__cause__ = last  # the message ends with this error, so its steps count
 
 
 class Session:
     """The context of every command: the daemon's address, and a client for it."""
 
     def __init__(self, host: str, client: "Client | None" = None) -> None:
-        #: where the daemon serves, as `--host` has it
+        #: The daemon's address, in the form of `--host`.
         self.host = host
-        #: the name of its swarm; empty if a host was named instead
+        #: The name of the swarm, or an empty string if a host was named instead.
         self.swarm = ""
         self._given = client
-        #: those of Compose's flags that were given before the verb, by their parameters' names
+        #: Compose's flags that were given before the verb, by their parameters' names.
         self.project_flags: Mapping[str, Any] = {}
 
     @cached_property
@@ -81,19 +81,23 @@ class Session:
         return Client(self.host)
 
     def pin_host(self) -> None:
-        """Let no other manager stand in, because the command acts on the host itself."""
+        """Forbid falling back to another manager, because the command acts on the host itself."""
 
     def keep_swarm(self) -> None:
-        """Let a pin refuse this swarm, but not choose another: the user has not seen the files."""
+        """Let a project's pin refuse this swarm, but not choose another.
+
+        This is for commands whose user has not seen the project's files.
+        """
 
     def follow_pin(self, pin: "Pin | None") -> None:
-        """Turn to the project's swarm; a `client` from before is of the former.  Raises SwarmError.
+        """Switch to the swarm that the project is pinned to.  Raises SwarmError.
 
-        Only a command line's session does: a program that makes its own has chosen the host.
+        A `client` that was taken earlier still talks to the former swarm. Only the command line's
+        session switches, because a program that makes its own session has chosen the host.
         """
 
     def split(self, pin: "Pin | None") -> list["Session"]:
-        """As `follow_pin`, but with a session for each swarm if there are several."""
+        """Like `follow_pin`, but return a session for each swarm if the pin names several."""
         del pin
         return [self]
 
@@ -123,18 +127,22 @@ class Command(click.Command):
         try:
             rest = super().parse_args(ctx, args)
         except UsageError as failure:
-            raise UsageError(f"{failure}\n\n{self._hint(ctx)}", failure.exit_code) from failure
+            raise UsageError(
+                f"{failure}\n\n{self._format_usage_hint(ctx)}", failure.exit_code
+            ) from failure
         except click.BadParameter as error:
-            raise UsageError(f"{_explained(error)}\n\n{self._hint(ctx)}", 125) from error
+            raise UsageError(
+                f"{_describe_bad_parameter(error)}\n\n{self._format_usage_hint(ctx)}", 125
+            ) from error
         self._check_count(ctx, rest)
         return rest
 
     def make_parser(self, ctx: click.Context) -> "_Parser":  # type: ignore[override]  # all that click calls is there
-        """A parser that follows the rules of Go's pflag instead of click's."""
+        """Return a parser that follows the rules of Go's pflag instead of click's."""
         return _Parser(self.get_params(ctx), is_interspersed=self.is_interspersed)
 
     def collect_usage_pieces(self, ctx: click.Context) -> list[str]:
-        """For help: options and arguments."""
+        """Return the options and arguments for the usage line."""
         pieces = ["[OPTIONS]"] if len(self.get_params(ctx)) > 1 else []
         return [*pieces, self.usage] if self.usage else pieces
 
@@ -143,13 +151,18 @@ class Command(click.Command):
         _write_help(ctx, formatter, {})
 
     def invoke(self, ctx: click.Context) -> Any:
-        """Run the command: session, arguments, then the flags by name."""
+        """Call the command's function with the session, the arguments, and the flags by name."""
         assert self.callback is not None
-        if "project_directory" in ctx.params:  # it takes the project's flags after the verb too
+        # the command also takes the project's flags after the verb
+        if "project_directory" in ctx.params:
             for name in ctx.obj.project_flags.keys() & ctx.params.keys():
-                early = ctx.obj.project_flags[name]
-                late = ctx.params[name]
-                ctx.params[name] = early + late if isinstance(early, tuple) else late or early
+                before_verb = ctx.obj.project_flags[name]
+                after_verb = ctx.params[name]
+                ctx.params[name] = (
+                    before_verb + after_verb
+                    if isinstance(before_verb, tuple)
+                    else after_verb or before_verb
+                )
         try:
             return ctx.invoke(self.callback, ctx.obj, ctx.args, **ctx.params)
         except SwarmError as error:
@@ -170,15 +183,15 @@ class Command(click.Command):
             wanted = f"requires {exactly}{least} argument{'' if least == 1 else 's'}"
         else:
             wanted = f"requires at least {least} and at most {most} arguments"
-        hint = self._hint(ctx)
+        hint = self._format_usage_hint(ctx)
         if most is None:
-            hint = hint.replace("\nRun '", "\nSee '")  # docker is not of one mind here
+            hint = hint.replace("\nRun '", "\nSee '")  # the docker CLI words this case differently
         program = ctx.find_root().info_name
         raise UsageError(f"{program}: '{ctx.command_path}' {wanted}\n\n{hint}", 1)
 
-    def _hint(self, ctx: click.Context) -> str:
+    def _format_usage_hint(self, ctx: click.Context) -> str:
         pieces = " ".join([ctx.command_path, *self.collect_usage_pieces(ctx)])
-        return f"Usage:  {pieces}\n\n{_see_help(ctx)}"
+        return f"Usage:  {pieces}\n\n{_format_help_hint(ctx)}"
 
 
 def _write_help(
@@ -189,12 +202,12 @@ def _write_help(
     write_sections(ctx, formatter, summaries)
 
 
-def _see_help(ctx: click.Context) -> str:
+def _format_help_hint(ctx: click.Context) -> str:
     return f"Run '{ctx.command_path} --help' for more information"
 
 
 class _Parser:
-    """Arguments to flags and the rest, by the rules of Go's pflag."""
+    """Splits arguments into flags and the rest, by the rules of Go's pflag."""
 
     #: click asks each parser for the characters that options begin with.
     _opt_prefixes = frozenset(("-", "--"))
@@ -211,7 +224,10 @@ class _Parser:
     def parse_args(
         self, args: list[str]
     ) -> tuple[dict[str, object], list[str], list[click.Parameter]]:
-        """Values by parameter name (a list where an option may be repeated), the rest, the order."""
+        """Return the values by parameter name, the other arguments, and the options in their order.
+
+        The value of an option that may be repeated is a list.
+        """
         values: dict[str, object] = {}
         rest: list[str] = []
         remaining = iter(args)
@@ -219,9 +235,9 @@ class _Parser:
             if arg == "--":
                 rest.extend(remaining)
             elif arg.startswith("--"):
-                self._long(arg, remaining, values)
+                self._parse_long_flag(arg, remaining, values)
             elif arg.startswith("-") and len(arg) > 1:
-                self._short(arg, remaining, values)
+                self._parse_short_flags(arg, remaining, values)
             else:
                 rest.append(arg)
                 if not self._is_interspersed:
@@ -229,21 +245,25 @@ class _Parser:
         options = {option.name: option for option in self._options.values()}
         return values, rest, [options[name] for name in values]
 
-    def _long(self, arg: str, remaining: Iterator[str], values: dict[str, object]) -> None:
+    def _parse_long_flag(
+        self, arg: str, remaining: Iterator[str], values: dict[str, object]
+    ) -> None:
         name, equals, value = arg.partition("=")
         option = self._options.get(name)
         if option is None and name == "--swarm":
             raise UsageError("--swarm comes before the command: swarmd --swarm NAME COMMAND", 125)
         if option is None:
-            raise UsageError(f"unknown flag: {name}{self._question(name[2:])}", 125)
+            raise UsageError(f"unknown flag: {name}{self._suggest(name[2:])}", 125)
         if option.is_flag:
-            _set(values, option, _truth(option, value) if equals else True)
+            _store_value(values, option, _parse_bool(option, value) if equals else True)
         elif equals:
-            _set(values, option, value)
+            _store_value(values, option, value)
         else:
-            _set(values, option, _next(remaining, name))
+            _store_value(values, option, _take_value(remaining, name))
 
-    def _short(self, arg: str, remaining: Iterator[str], values: dict[str, object]) -> None:
+    def _parse_short_flags(
+        self, arg: str, remaining: Iterator[str], values: dict[str, object]
+    ) -> None:
         letters = arg[1:]
         while letters:
             where = f"in -{letters}"
@@ -251,19 +271,21 @@ class _Parser:
             letters = letters[1:]
             option = self._options.get(f"-{letter}")
             if option is None:
-                # Many write -advertise-addr for --advertise-addr.
-                question = self._question(arg[1:].partition("=")[0]) or self._question(letter)
+                # Many users write -advertise-addr for --advertise-addr.
+                question = self._suggest(arg[1:].partition("=")[0]) or self._suggest(letter)
                 raise UsageError(f"unknown shorthand flag: {letter!r} {where}{question}", 125)
             if option.is_flag and not letters.startswith("="):
-                _set(values, option, True)
+                _store_value(values, option, True)
                 continue
             value = (
-                letters.removeprefix("=") if letters else _next(remaining, f"{letter!r} {where}")
+                letters.removeprefix("=")
+                if letters
+                else _take_value(remaining, f"{letter!r} {where}")
             )
-            _set(values, option, _truth(option, value) if option.is_flag else value)
+            _store_value(values, option, _parse_bool(option, value) if option.is_flag else value)
             return
 
-    def _question(self, typed: str) -> str:
+    def _suggest(self, typed: str) -> str:
         from swarmd.cli import suggestions  # noqa: PLC0415 - only mistakes need it
 
         known = [name[2:] for name in self._options if name.startswith("--")]
@@ -271,7 +293,7 @@ class _Parser:
         return suggestions.question([f"--{name}" for name in meant])
 
 
-def _set(values: dict[str, object], option: click.Option, value: object) -> None:
+def _store_value(values: dict[str, object], option: click.Option, value: object) -> None:
     assert option.name is not None
     if option.multiple:
         repeated = values.setdefault(option.name, [])
@@ -281,28 +303,30 @@ def _set(values: dict[str, object], option: click.Option, value: object) -> None
         values[option.name] = value
 
 
-def _next(remaining: Iterator[str], name: str) -> str:
+def _take_value(remaining: Iterator[str], name: str) -> str:
     value = next(remaining, None)
     if value is None:
         raise UsageError(f"flag needs an argument: {name}", 125)
     return value
 
 
-def _truth(option: click.Option, value: str) -> bool:
+def _parse_bool(option: click.Option, value: str) -> bool:
     if value in _TRUE or value in _FALSE:
         return value in _TRUE
     problem = f'strconv.ParseBool: parsing "{value}": invalid syntax'
-    raise UsageError(f'invalid argument "{value}" for "{_names(option)}" flag: {problem}', 125)
+    raise UsageError(
+        f'invalid argument "{value}" for "{_format_names(option)}" flag: {problem}', 125
+    )
 
 
-def _names(option: click.Parameter) -> str:
+def _format_names(option: click.Parameter) -> str:
     return ", ".join(sorted(option.opts, key=len))
 
 
-def _explained(error: click.BadParameter) -> str:
+def _describe_bad_parameter(error: click.BadParameter) -> str:
     if error.param is None:
         return error.format_message()
-    return f'invalid argument for "{_names(error.param)}" flag: {error.message}'
+    return f'invalid argument for "{_format_names(error.param)}" flag: {error.message}'
 
 
 class Parsed(click.ParamType):  # type: ignore[type-arg]  # generic in newer versions of click only
@@ -322,7 +346,7 @@ class Parsed(click.ParamType):  # type: ignore[type-arg]  # generic in newer ver
         try:
             return self._parse(value)
         except InvalidArgumentError as error:
-            names = "" if param is None else _names(param)
+            names = "" if param is None else _format_names(param)
             message = f'invalid argument "{value}" for "{names}" flag: {error}'
             raise UsageError(message, 125) from error
 
@@ -349,16 +373,16 @@ class LazyGroup(click.Group):
         self._table = table
 
     def list_commands(self, ctx: click.Context) -> list[str]:
-        """The names, sorted, without aliases."""
+        """Return the sorted names of the commands, without aliases."""
         del ctx
         return list(self.summaries())
 
     def summaries(self) -> dict[str, str]:
-        """The one-line description of each command, without aliases."""
+        """Return the one-line description of each command, without aliases."""
         return {name: text for name, (_, text) in sorted(self._table.items()) if text}
 
     def aliases_of(self, name: str) -> list[str]:
-        """The other names of a command."""
+        """Return the other names of a command."""
         place = self._table[name][0]
         return [other for other, entry in self._table.items() if entry == (place, "")]
 
@@ -387,16 +411,18 @@ class LazyGroup(click.Group):
             return super().parse_args(ctx, args)
         except UsageError as failure:
             usage = ctx.command_path if ctx.parent else f"{ctx.command_path} {self.usage}"
-            raise UsageError(f"{failure}\n\nUsage:  {usage}\n\n{_see_help(ctx)}", 125) from failure
+            raise UsageError(
+                f"{failure}\n\nUsage:  {usage}\n\n{_format_help_hint(ctx)}", 125
+            ) from failure
 
     def make_parser(self, ctx: click.Context) -> "_Parser":  # type: ignore[override]  # all that click calls is there
-        """A parser that follows Go's pflag and stops at the subcommand's name."""
+        """Return a parser that follows Go's pflag and stops at the subcommand's name."""
         return _Parser(self.get_params(ctx), is_interspersed=False)
 
     def resolve_command(
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
-        """The command named.  `help COMMAND` is `COMMAND --help`, as in Docker.
+        """Return the named command.  `help COMMAND` means `COMMAND --help`, as in Docker.
 
         Raises:
             UsageError: there is no such command.
@@ -405,7 +431,8 @@ class LazyGroup(click.Group):
             if not args[1:]:
                 click.echo(ctx.get_help())
                 ctx.exit(0)
-            # No command is deeper, and behind an argument the flag would be the container's.
+            # No command has more than two words. After an argument, `--help` would go to the
+            # container.
             is_group = isinstance(self.get_command(ctx, args[1]), LazyGroup)
             args = [*args[1 : 3 if is_group else 2], "--help"]
         found = self.get_command(ctx, args[0])
@@ -415,22 +442,22 @@ class LazyGroup(click.Group):
         program = ctx.find_root().info_name
         usage = f"Usage:  {path}\n\n" if ctx.parent else ""
         raise UsageError(
-            f"{program}: unknown command: {path} {args[0]}{self._question(ctx, args[0])}\n\n"
-            f"{usage}{_see_help(ctx)}",
+            f"{program}: unknown command: {path} {args[0]}{self._suggest(ctx, args[0])}\n\n"
+            f"{usage}{_format_help_hint(ctx)}",
             1,
         )
 
-    def _question(self, ctx: click.Context, typed: str) -> str:
+    def _suggest(self, ctx: click.Context, typed: str) -> str:
         from swarmd.cli import suggestions  # noqa: PLC0415 - only mistakes need it
 
-        meant = self._groups_with(ctx, typed)
+        meant = self._find_in_groups(ctx, typed)
         if not (meant or ctx.parent) and suggestions.is_of_engines(typed):
             return suggestions.question([f"docker -H {ctx.params['host']} {typed}"])
         meant = meant or suggestions.commands_meant(typed, self.summaries())
         return suggestions.question([f"{ctx.command_path} {words}" for words in meant[:3]])
 
-    def _groups_with(self, ctx: click.Context, typed: str) -> list[str]:
-        """For who left out the first word: `deploy` is a command of `stack`."""
+    def _find_in_groups(self, ctx: click.Context, typed: str) -> list[str]:
+        """Find the word in the groups, for a user who typed `deploy` instead of `stack deploy`."""
         groups = [] if ctx.parent else [(name, self.get_command(ctx, name)) for name in self._table]
         return [
             f"{name} {typed}"
@@ -463,19 +490,19 @@ def command(
 
 
 def given_names(ctx: click.Context) -> list[str]:
-    """The parameters that the user gave on the command line."""
+    """Return the names of the parameters that the user gave on the command line."""
     return [
         name for name in ctx.params if ctx.get_parameter_source(name) is ParameterSource.COMMANDLINE
     ]
 
 
 def switch(*names: str, text: str, default: bool | None = False) -> Callable[[Function], Function]:
-    """A flag that also takes a value: --detach, --detach=false."""
+    """Declare a flag that also takes a value, as in --detach and --detach=false."""
     return click.option(*names, is_flag=True, default=default, help=text)
 
 
 def repeated(*names: str, text: str, **settings: Any) -> Callable[[Function], Function]:
-    """An option that may be given several times; a tuple of its values."""
+    """Declare an option that may be given several times.  Its value is a tuple."""
     return click.option(*names, multiple=True, help=text, **settings)
 
 

@@ -1,5 +1,7 @@
 """Records that a slot has lost its home, ends that record, and finds its backup and mirror.
 
+What becomes of the slot depends on how the home was lost:
+
     the home is removed, and there is a copy      the slot awaits its restore
     the home is lost in any other way             it starts empty, on a node without an old copy
 
@@ -33,19 +35,22 @@ _MAX_SLOT_DIGITS = 9
 
 
 def find_last_backup(view: View, slot: Slot) -> Backup | None:
-    """The slot's last good backup, at any location: a rebuilt swarm may read a copy of it."""
+    """Return the slot's last good backup.
+
+    Its location is not checked, because a rebuilt swarm may read a copy of the repository.
+    """
     operation = view.operations().get(operation_id(*slot, Action.BACKUP))
     return operation.backup if operation else None
 
 
 def find_mirror_node(view: View, mirror: Mirror) -> Node | None:
-    """The node with the mirror's copy, if it is in the swarm: leaving deletes its snapshots."""
+    """Return the node with the mirror's copy, unless it has left, which deletes its snapshots."""
     node = view.node(mirror.copy.node_id) if mirror.copy else None
     return None if node is None or node.status.has_left else node
 
 
 def find_mirror_copy(view: View, slot: Slot) -> Backup | None:
-    """The copy that the slot's mirror has on a node of the swarm, as a backup without an id."""
+    """Return the mirror's copy on a node of the swarm, as a backup without an id."""
     mirror = view.mirrors().get(home_label(*slot))
     if mirror is None or mirror.copy is None or find_mirror_node(view, mirror) is None:
         return None
@@ -55,7 +60,10 @@ def find_mirror_copy(view: View, slot: Slot) -> Backup | None:
 
 
 def describe_unreachable_mirror(view: View, slot: Slot) -> str:
-    """Say where the mirror's copy is, if it cannot be read now: "h2, which is down"; else empty."""
+    """Say where the mirror's copy is if it cannot be read now, as in "h2, which is down".
+
+    Return an empty string if it can be read, or if there is none.
+    """
     mirror = view.mirrors().get(home_label(*slot))
     node = find_mirror_node(view, mirror) if mirror else None
     if node is None:
@@ -85,10 +93,12 @@ def find_newest_copy(view: View, slot: Slot) -> Backup | None:
 
 
 def find_saved_slot(view: View, record: VolumeRecord) -> Slot | None:
-    """Of the slots that have used a volume, the one whose backup of it is the newest."""
+    """Return the slot that has the newest backup of the volume, among those that have used it."""
     backups = {slot: find_last_backup(view, slot) for slot in parse_slots(record.homes)}
     times = {
-        s: backup.at for s, backup in backups.items() if backup and record.name in backup.filled
+        slot: backup.at
+        for slot, backup in backups.items()
+        if backup and record.name in backup.filled
     }
     return max(times, key=times.__getitem__, default=None)
 
@@ -108,7 +118,7 @@ def _list_sole_slots(view: View, node: Node) -> list[Slot]:
 
 
 def list_stranded_slots(view: View, node: Node) -> list[Slot]:
-    """The slots of existing services whose data only this node has."""
+    """Return the slots of existing services whose data only this node has."""
     return [
         slot
         for slot in _list_sole_slots(view, node)
@@ -118,7 +128,7 @@ def list_stranded_slots(view: View, node: Node) -> list[Slot]:
 
 
 def keeps_data(view: View, slot: Slot) -> bool:
-    """Whether a service exists that writes to the disk of this slot's home."""
+    """Return whether a service exists that writes to the disk of this slot's home."""
     if (found := find_sticky_slot(view, home_label(*slot))) is None:
         return False
     spec, _ = found
@@ -128,7 +138,7 @@ def keeps_data(view: View, slot: Slot) -> bool:
 def record_relabelling(
     view: View, node: Node, labels: Mapping[str, str], now: Timestamp
 ) -> Iterator[Change]:
-    """The changes of losses when a user gives the node these home labels."""
+    """Yield the changes to losses when a user gives the node these home labels."""
     for slot in _list_sole_slots(view, node):
         if home_label(*slot) not in labels:
             yield from record_loss(view, node, slot, now)
@@ -142,13 +152,16 @@ def record_relabelling(
 
 
 def list_switched_homes(view: View, node: Node, labels: Mapping[str, str]) -> list[str]:
-    """The home labels of lost slots that the node gives up with these labels, and another node has."""
+    """Return the home labels of lost slots that the node gives up while another node has them.
+
+    `labels` are the node's new home labels.
+    """
     removed = (node.homes.keys() - labels.keys()) & view.losses().keys()
     return [label for label in sorted(removed) if len(homes_of(view, label)) > 1]
 
 
 def record_removal(view: View, node: Node, now: Timestamp) -> Iterator[Change]:
-    """The changes of losses when the node is removed from the swarm."""
+    """Yield the changes to losses when the node is removed from the swarm."""
     for slot in _list_sole_slots(view, node):
         yield from record_loss(view, node, slot, now, is_removed=True)
     # A user has given these slots up.  Without a record, an earlier home would pass for the last.
@@ -169,7 +182,7 @@ def record_removal(view: View, node: Node, now: Timestamp) -> Iterator[Change]:
 def record_loss(
     view: View, node: Node, slot: Slot, now: Timestamp, *, is_removed: bool = False
 ) -> list[Change]:
-    """The changes for a slot whose last home loses its label, or `is_removed` from the swarm."""
+    """Return the changes for a slot whose last home loses its label, or is removed."""
     label = home_label(*slot)
     may_return = is_removed and view.service_named(slot[0]) is None
     if level_of(view.cluster) < LOSSES_LEVEL or not (may_return or keeps_data(view, slot)):
@@ -202,9 +215,10 @@ def _find_fence_time(view: View, node: Node, label: str) -> Timestamp:
 
 
 def record_new_home(view: View, node: Node, label: str, *, is_named: bool = False) -> list[Change]:
-    """The changes for a lost slot that is about to get this home, without a restore.
+    """Return the changes for a lost slot that is about to get this home without a restore.
 
-    A user who names a node may have put the data there.  Still, nothing replaces a backup unasked.
+    `is_named` says that a user has named the node, and so may have put the data there. That ends
+    the loss, unless there is a backup or a mirror's copy that the user could still restore.
     """
     loss = view.losses().get(label)
     location = whereabouts(view, label)
@@ -220,12 +234,12 @@ def record_new_home(view: View, node: Node, label: str, *, is_named: bool = Fals
 
 
 def accept_loss(view: View, loss: Loss) -> list[Change]:
-    """The changes that let the slot go on without its data."""
+    """Return the changes that let the slot go on without its data."""
     if homes_of(view, loss.id):
         return end_loss(view, loss.id)
     return [PutLoss(record=replace(loss, awaits_restore=False, is_accepted=True))]
 
 
 def end_loss(view: View, label: str) -> list[Change]:
-    """The changes that delete the loss of the slot with this home label, if it has one."""
+    """Return the changes that delete the loss of the slot with this home label, if it has one."""
     return [Delete(kind=Kind.LOSS, id=label)] if label in view.losses() else []

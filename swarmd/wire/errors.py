@@ -85,7 +85,8 @@ NOT_LOST = (
     'fewer managers use "swarmd node demote NODE"'
 )
 
-#: class → (HTTP status, gRPC code named in the message; empty: the message is plain)
+#: Maps a class to its HTTP status and the gRPC code that the message names. With an empty code, the
+#: message has no prefix.
 _TABLE: dict[type[SwarmError], tuple[int, str]] = {
     InvalidArgumentError: (400, "InvalidArgument"),
     BadRequestError: (400, ""),
@@ -110,18 +111,18 @@ _TABLE: dict[type[SwarmError], tuple[int, str]] = {
 
 
 def status_of(error: SwarmError) -> int:
-    """The HTTP status for an error.  Engine errors keep theirs; an unreachable engine is 503."""
+    """Return the error's HTTP status.  Engine errors keep theirs, or get 503 without an answer."""
     if isinstance(error, EngineError):
         return error.status or 503
-    return _row(error)[0]
+    return _find_row(error)[0]
 
 
 def message_of(error: SwarmError) -> str:
-    """The sentence for `{"message": ...}`."""
-    code = "" if isinstance(error, EngineError) else _row(error)[1]
+    """Return the sentence for `{"message": ...}`."""
+    code = "" if isinstance(error, EngineError) else _find_row(error)[1]
     return f"rpc error: code = {code} desc = {error}" if code else str(error)
 
 
-def _row(error: SwarmError) -> tuple[int, str]:
-    """Of the nearest class that has one."""
+def _find_row(error: SwarmError) -> tuple[int, str]:
+    """Return the table's row for the error's nearest class that has one."""
     return next(_TABLE[kind] for kind in type(error).__mro__ if kind in _TABLE)

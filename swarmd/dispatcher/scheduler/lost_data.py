@@ -1,6 +1,7 @@
 """The advice for slots whose host is down or gone, or has only an old copy.  Pure.
 
-It is safe to follow in its order: the restore comes first, and no later command undoes it.
+The steps are safe to follow in their order: the restore comes first, and no later command undoes
+it.
 """
 
 import shlex
@@ -54,10 +55,11 @@ def advise_restoring(
     condition: str = "",
     hides_names: bool = False,
 ) -> Advice:
-    """The restores of slots that have lost their home.  The cause names the copies that they lack.
+    """Advise restoring slots that have lost their home.  The cause names the copies they lack.
 
-    Without `now` it gives a time instead of an age, for a text that is stored.  `hides_names` is for
-    a text that the users of all stacks see; it leaves out the slots that need a command of their own.
+    Without `now`, the advice gives times instead of ages, for a text that is stored. `hides_names`
+    is for a text that the users of all stacks see. It counts the slots instead of naming them, and
+    leaves out those that need a command of their own.
     """
     copies = {slot: copy for slot in slots if (copy := find_newest_copy(view, slot))}
     by_command: dict[str, dict[Slot, Backup]] = {RESTORE_LOST: {}}
@@ -89,20 +91,20 @@ def advise_restoring(
 def advise_restore(
     view: View, slots: Sequence[Slot], now: Timestamp | None, *, hides_names: bool = False
 ) -> str:
-    """`advise_restoring` as a text."""
+    """Return the result of `advise_restoring` as text."""
     return str(advise_restoring(view, slots, now, hides_names=hides_names))
 
 
 def advise_if_lost(
     view: View, slots: Sequence[Slot], now: Timestamp | None, *, hides_names: bool = False
 ) -> str:
-    """`advise_restoring` as a text on a host that may still return; empty without advice."""
+    """Return the advice to restore as text, for a host that may still return.  It may be empty."""
     condition = ", if the host is lost for good"
     return str(advise_restoring(view, slots, now, condition=condition, hides_names=hides_names))
 
 
 def advise_restoring_copy(slot: Slot, copy: Backup, now: Timestamp | None) -> NextStep:
-    """The restore of a slot whose home is up."""
+    """Return the step that restores a slot whose home is up."""
     flags = ("--mirror",) if copy.is_mirror else ()
     return NextStep(
         _describe_restore({slot: copy}, now, hides_names=False),
@@ -151,14 +153,14 @@ def format_slots(slots: Sequence[Slot], *, hides_names: bool = False) -> str:
 
 
 def format_age(at: Timestamp, now: Timestamp | None) -> str:
-    """`2h ago`; without `now` the time itself, for a text that is stored."""
+    """Return an age such as `2h ago`.  Without `now`, return the time, for a text that is stored."""
     if now is None:
         return f"{rfc3339(at)[:19]}Z"
     return f"{duration_text(max(now - at, SECOND) // SECOND * SECOND)} ago"
 
 
 def choose_restore_command(view: View, slot: Slot) -> str:
-    """The command that restores this slot.
+    """Return the command that restores this slot.
 
     `--lost` skips slots that are scaled away, and those that have new writes to lose.
     """
@@ -174,7 +176,7 @@ def choose_restore_command(view: View, slot: Slot) -> str:
 
 
 def list_last_mirrors(view: View, node: Node) -> list[Mirror]:
-    """The mirrors whose copy the node has, while their slot's home is down or gone."""
+    """Return the mirrors whose copy is on the node, and whose slot's home is down or gone."""
     return [
         mirror
         for mirror in view.mirrors().values()
@@ -184,7 +186,7 @@ def list_last_mirrors(view: View, node: Node) -> list[Mirror]:
 
 
 def summarize_loss(view: View, loss: Loss) -> str:
-    """What has become of the slot, in a few words."""
+    """Say in a few words what has become of the slot."""
     if loss.awaits_restore:
         return f"{loss.subject} waits for its restore, because its node was removed"
     if homes_of(view, loss.id):
@@ -193,7 +195,7 @@ def summarize_loss(view: View, loss: Loss) -> str:
 
 
 def advise_recovering(view: View, loss: Loss, now: Timestamp | None) -> Advice:
-    """How to recover the data, or accept its loss.  Accepting undoes no recovery."""
+    """Advise how to recover the data, or accept its loss.  Accepting undoes no recovery."""
     cause, steps = _advise_on_newest_data(view, loss, now)
     if loss.is_accepted:
         return Advice(cause, steps)
@@ -201,7 +203,7 @@ def advise_recovering(view: View, loss: Loss, now: Timestamp | None) -> Advice:
 
 
 def _advise_on_newest_data(view: View, loss: Loss, now: Timestamp | None) -> Advice:
-    """How to get the newest data that is left: the returned host's, a backup, or an old copy."""
+    """Advise how to get the newest data left: on the returned host, in a backup or an old copy."""
     slot = (loss.service, loss.slot)
     homes = " and ".join(home.hostname for home in homes_of(view, loss.id))
     cost = f"what it has written since stays on {homes}" if homes else _LOSES_LATER_WRITES
@@ -237,7 +239,7 @@ def _prepare_restore(view: View, loss: Loss) -> Iterator[NextStep]:
 
 
 def advise_on_loss(view: View, loss: Loss, now: Timestamp | None) -> str:
-    """`advise_recovering` as a text."""
+    """Return the result of `advise_recovering` as text."""
     return str(advise_recovering(view, loss, now))
 
 
@@ -248,12 +250,12 @@ def explain_loss(view: View, loss: Loss, now: Timestamp | None) -> Advice:
 
 
 def describe_loss(view: View, loss: Loss, now: Timestamp | None) -> str:
-    """`explain_loss` as a text."""
+    """Return the result of `explain_loss` as text."""
     return f"{summarize_loss(view, loss)}. {advise_on_loss(view, loss, now)}"
 
 
 def advise_on_old_home(view: View, spec: ServiceSpec, slot: int) -> Advice | None:
-    """Why a sticky slot must not start, if its home has only an old copy.
+    """Say why a sticky slot must not start if its home has only an old copy, and what to do.
 
     The volumes may have moved while they belonged to a service of another name.
     """
@@ -274,13 +276,13 @@ def advise_on_old_home(view: View, spec: ServiceSpec, slot: int) -> Advice | Non
 
 
 def format_unmarking(volumes: Sequence[str], node: Node) -> str:
-    """The command that lets tasks write to these old copies."""
+    """Return the command that lets tasks write to these old copies."""
     flags = " ".join(f"--label-rm {old_copy_label(name)}" for name in volumes)
     return f"swarmd node update {flags} {node.id}"
 
 
 def _find_last_target(view: View, volume: str, slot: int) -> Node | None:
-    """The node to which an operation last brought the volume, unless that copy is old too."""
+    """Return the node to which an operation last brought the volume, unless that copy is old."""
     switches = [
         operation
         for operation in view.operations().values()

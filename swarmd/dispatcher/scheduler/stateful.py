@@ -43,16 +43,16 @@ from swarmd.store.volume_records import (
     with_labels,
 )
 
-_IN_USE = "waiting for the previous task to stop"
+_WAITING_FOR_PREVIOUS = "waiting for the previous task to stop"
 
 
 def label_of(view: View, service: Service, slot: int) -> str:
-    """The node label of the home of a sticky service's slot."""
+    """Return the node label that marks the home of a sticky service's slot."""
     return make_home_label(view.spec(service), slot)
 
 
 def homes(view: View, task: Task) -> list[Node]:
-    """The nodes that the task's slot is bound to; several only if the operator added one."""
+    """Return the nodes that the task's slot is bound to.  Only an operator can add a second."""
     service = view.service(task.service_id)
     if service is None or not is_sticky(view.spec(service).labels):
         return []
@@ -60,7 +60,10 @@ def homes(view: View, task: Task) -> list[Node]:
 
 
 def find_project_homes(view: View, service: Service) -> set[NodeID]:
-    """The nodes with the project's data, which a new home prefers: losing any stops it."""
+    """Return the nodes that have the project's data.
+
+    A new home prefers them, because losing any node with its data stops the whole project.
+    """
     labels = view.spec(service).labels
     is_one_unit = is_compose(view.spec(service)) or PROTECTED in labels
     if not (is_one_unit and labels.get(SHARED_HOME)):
@@ -70,24 +73,24 @@ def find_project_homes(view: View, service: Service) -> set[NodeID]:
 
 
 def old_copies(view: View, task: Task) -> list[Node]:
-    """The nodes that the task must avoid: its slot has no home, and may find old data there."""
+    """Return the nodes that a task without a home must avoid, because they may have old data."""
     service = view.service(task.service_id)
     return find_old_copies(view, view.spec(service), task.slot) if service else []
 
 
 def is_placed_by_slot(view: View, task: Task) -> bool:
-    """Whether other nodes may fit the task than fit the service's other slots."""
+    """Return whether the nodes that fit the task may differ from those of other slots."""
     return bool(homes(view, task) or old_copies(view, task) or find_old_mounts(view, task))
 
 
 def slot_of(view: View, task: Task) -> Slot:
-    """The slot whose home the task of an existing service has."""
+    """Return the slot whose home the task uses.  The task's service must exist."""
     service = view.services()[task.service_id]
     return home_slot(view.spec(service).labels, service.name, task.slot)
 
 
 def is_restorable(view: View, task: Task) -> bool:
-    """Whether the task's slot has lost its host, and has a backup or a mirror's copy."""
+    """Return whether the task's slot has lost its host, and has a backup or a mirror's copy."""
     slot = slot_of(view, task)
     return keeps_data(view, slot) and is_lost(view, slot) and bool(find_newest_copy(view, slot))
 
@@ -95,12 +98,12 @@ def is_restorable(view: View, task: Task) -> bool:
 def held_back(
     view: View, service: Service, pending: Sequence[Task], now: Timestamp = 0
 ) -> dict[TaskID, str]:
-    """The pending tasks that must not be placed yet, each with what it waits for."""
+    """Return the pending tasks that must not be placed yet, each with what it waits for."""
     labels = view.spec(service).labels
     reasons = {}
     if pending and is_ordered(labels):
         wanted = [task for task in view.tasks_of(service.id).values() if task.is_wanted]
-        starting = {task.slot for task in wanted} - {t.slot for t in wanted if t.is_ready}
+        starting = {task.slot for task in wanted} - {task.slot for task in wanted if task.is_ready}
         first = min(starting, default=None)
         for task in pending:
             # Replacements do not wait: a lower slot may need them to become healthy.
@@ -114,7 +117,7 @@ def held_back(
             if (reason := _explain_home_wait(view, service, task))
         }
         # A slot without a home must not take the room of one that is about to return to its own.
-        if _IN_USE in reasons.values():
+        if _WAITING_FOR_PREVIOUS in reasons.values():
             for task in pending:
                 if not homes(view, task):
                     reasons.setdefault(
@@ -131,7 +134,9 @@ def held_back(
             if _needs_former_home(view.spec_of(task), view.spec(service))
         }
     reasons = explain_volume_waits(view, service, pending, now or view.time) | reasons
-    reasons |= {task.id: _IN_USE for task in pending if _is_obsolete_successor(view, task)}
+    reasons |= {
+        task.id: _WAITING_FOR_PREVIOUS for task in pending if _is_obsolete_successor(view, task)
+    }
     if view.open_operations():
         reasons |= {
             task.id: reason
@@ -151,8 +156,21 @@ def _needs_former_home(old: ServiceSpec, current: ServiceSpec) -> bool:
 
 def _explain_writer_waits(view: View, pending: Sequence[Task]) -> Iterator[tuple[TaskID, str]]:
     """Yield the tasks whose data a task of its former service still writes to, as after a rename."""
-    gone = [i for i in view.services_with_tasks() if view.service(i) is None] if pending else []
-    removed = [task for i in gone for task in view.tasks_of(i).values() if may_run(view, task)]
+    removed_ids = (
+        [
+            service_id
+            for service_id in view.services_with_tasks()
+            if view.service(service_id) is None
+        ]
+        if pending
+        else []
+    )
+    removed = [
+        task
+        for service_id in removed_ids
+        for task in view.tasks_of(service_id).values()
+        if may_run(view, task)
+    ]
     for task in pending:
         nodes = homes(view, task)
         at_home = (other for node in nodes for other in view.tasks_on(node.id).values())
@@ -166,7 +184,10 @@ def _explain_writer_waits(view: View, pending: Sequence[Task]) -> Iterator[tuple
 
 
 def _find_handed_over_data(view: View, old: Task, new: Task) -> str:
-    """What both write to, if `old` is stopping and its service has given that up; else empty."""
+    """Return the data that both tasks write to, if `old` is stopping and its service gave it up.
+
+    Otherwise return an empty string.
+    """
     service = view.service(old.service_id)
     if old.service_id == new.service_id or (service and old.is_wanted) or not may_run(view, old):
         return ""
@@ -179,25 +200,29 @@ def _find_handed_over_data(view: View, old: Task, new: Task) -> str:
 
 
 def find_other_server(view: View, task: Task, node_id: NodeID) -> str:
-    """The task that runs a database's server on the files on which this one would; else empty."""
+    """Name the task on the node that runs a database server on the files that `task` would use.
+
+    Return an empty string if there is none.
+    """
     for other in view.tasks_on(node_id).values():
         if other.id != task.id and other.takes_room:
             spec = view.spec_of(other)
             is_own_slot = (other.service_id, other.slot) == (task.service_id, task.slot)
             if not is_own_slot and share_database_files(view.spec_of(task), spec):
-                stacks = {s.labels.get(NAMESPACE_LABEL) for s in (spec, view.spec_of(task))}
+                specs = (spec, view.spec_of(task))
+                stacks = {other_spec.labels.get(NAMESPACE_LABEL) for other_spec in specs}
                 return other.short_name(spec.name) if len(stacks) == 1 else "another stack's server"
     return ""
 
 
 def _is_obsolete_successor(view: View, task: Task) -> bool:
-    """Whether the task is the successor of one whose node is back; the next round removes it."""
+    """Return whether the task replaces one whose node is back.  The next round removes it."""
     spared = view.task(task.replaces or "")
     return spared is not None and spared.is_wanted and may_run(view, spared)
 
 
 def _explain_operation_wait(view: View, service: Service, task: Task) -> str:
-    """Name the volume operation that blocks the task's slot or its volumes; empty if none does."""
+    """Name the volume operation that blocks the task's slot or volumes, or return ""."""
     labels = view.spec(service).labels
     slots = [home_slot(labels, service.name, task.slot)]
     if is_sticky(labels):
@@ -216,17 +241,20 @@ def _explain_operation_wait(view: View, service: Service, task: Task) -> str:
 
 
 def doubt(view: View, service: Service, slot: int) -> str:
-    """Why the slot's home may have old data, and how to decide; empty if nothing says so."""
+    """Say why the slot's home may have old data and how to decide, or return "" without doubt."""
     return str(advise_on_doubt(view, view.spec(service), slot) or "")
 
 
 def describe_wrong_home(view: View, spec: ServiceSpec, slot: int) -> str:
-    """Why a sticky slot's home lacks current data, unless the slot can follow that; else empty."""
+    """Say why a sticky slot's home lacks the current data.
+
+    Return an empty string if the home has that data, or if the slot can follow it.
+    """
     return str(advise_on_wrong_home(view, spec, slot) or "")
 
 
 def list_eligible_homes(view: View, task: Task) -> list[Node]:
-    """The task's homes.  Of several, those with current copies, as long as one of them is ready."""
+    """Return the task's homes.  Of several, prefer those with current copies if one is ready."""
     nodes = homes(view, task)
     if len(nodes) <= 1:
         return nodes
@@ -245,7 +273,7 @@ def _advise_on_lost_home(view: View, slot: Slot) -> str:
 
 
 def _describe_absent_home(view: View, task: Task, node: Node) -> str:
-    """Why the node with a task's data takes no task, and how the task can start on another."""
+    """Say why the node with a task's data takes no task, and how to start it on another."""
     slot = slot_of(view, task)
     waiting = (
         f"waiting for the node with the data of replica {task.slot}: "
@@ -260,7 +288,7 @@ def _describe_absent_home(view: View, task: Task, node: Node) -> str:
 
 
 def _explain_home_wait(view: View, service: Service, task: Task) -> str:
-    """Why a sticky task cannot start on its home yet; empty if it can."""
+    """Say why a sticky task cannot start on its home yet, or return an empty string if it can."""
     if reason := doubt(view, service, task.slot):
         return f"waiting for a decision: {reason}"
     nodes = homes(view, task)
@@ -270,9 +298,10 @@ def _explain_home_wait(view: View, service: Service, task: Task) -> str:
     if nodes and not any(node.is_ready for node in nodes):
         return _describe_absent_home(view, task, nodes[0])
     # After a restore, only the node knows whether its data is still the newest.
-    if silent := [n for n in nodes if n.is_ready and view.contact.is_silent(n.id)]:
+    if silent := [node for node in nodes if node.is_ready and view.contact.is_silent(node.id)]:
         return f"waiting for {silent[0].hostname} to report: it has the data of replica {task.slot}"
-    # By name, because the previous task may belong to a service that was removed and created again.
+    # Compare names, because the previous task may belong to a service that was removed and created
+    # again.
     is_in_use = any(
         other.slot == task.slot
         and not other.is_wanted
@@ -282,4 +311,4 @@ def _explain_home_wait(view: View, service: Service, task: Task) -> str:
         for other in view.tasks_on(node.id).values()
     )
     spec = with_labels(view.spec_of(task), view.spec(service).labels)
-    return _IN_USE if is_in_use else explain_data_wait(view, spec, task.slot)
+    return _WAITING_FOR_PREVIOUS if is_in_use else explain_data_wait(view, spec, task.slot)
