@@ -62,6 +62,7 @@ from swarmd.store.losses import (
 )
 from swarmd.store.old_copies import list_home_members
 from swarmd.store.view import View
+from swarmd.store.volume_records import list_kept_mounts
 from swarmd.store.volume_requests import accept_copies
 from swarmd.volumes.lookups import absence
 from swarmd.volumes.mirrors.plan import give_up_copy
@@ -107,6 +108,11 @@ async def list_operations(call: Call) -> Response:
     unsaved = [
         {
             "Service": service.name,
+            "Writers": sorted(
+                member.name
+                for member in list_home_members(view, view.spec(service))
+                if list_kept_mounts(member) and is_seen(member.name)
+            ),
             "Stack": stack_of(view.spec(service)),
             "IsProject": is_compose(view.spec(service)),
             "IsProtectable": level_of(view.cluster) >= STACK_PROTECTION_LEVEL,

@@ -107,7 +107,7 @@ def describe_missing_backups(client: Client, stack: str = "") -> str:
     """Return one line on the data without a backup, in one stack or all, or "" if there is none."""
     listed = client.find(OPERATIONS, {"unsaved": "1"}) or {}
     unsaved = [entry for entry in listed.get("Unsaved", ()) if stack in ("", entry["Stack"])]
-    names = [entry["Service"] for entry in unsaved]
+    names = [name for entry in unsaved for name in entry.get("Writers") or [entry["Service"]]]
     if not names:
         return ""
     more = f" and {len(names) - _MAX_UNSAVED} more" if len(names) > _MAX_UNSAVED else ""

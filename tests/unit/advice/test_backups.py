@@ -189,6 +189,11 @@ def test_neither_another_stack_nor_a_reused_name_opens_a_repository(site: Site) 
     assert list_backups(site, "blog_pg") == list_opened(Action.RESTORE) == []
 
 
+def test_all_services_with_data_in_a_home_without_a_backup_are_named(site: Site) -> None:
+    write(db=mount("data"), media=mount("data"), web={})
+    assert "The data of db, media has no backup." in run(site, UP)
+
+
 def test_data_without_a_backup_is_mentioned_and_is_no_problem(site: Site) -> None:
     write(db=mount("data"), media=mount("files"), web={})
     for command in (f"{UP} --verbose", "swarmd status"):
