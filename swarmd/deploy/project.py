@@ -38,6 +38,8 @@ MOST_FILES = 100
 MOST_BYTES = 2 << 20
 _LFS_POINTER = b"version https://git-lfs.github.com/spec/"
 _COPY_ADVICE = "copy it into the image instead"
+#: Linux follows at most this many symbolic links in one path.
+_MAX_LINKS = 40
 
 
 class NoProjectError(InvalidArgumentError):
@@ -118,12 +120,29 @@ class Project:
         return os.path.isfile(path)  # noqa: PTH113 - Path.is_file raises if access is denied
 
     def leads_out(self, folder: str, path: str, /) -> bool:
-        """Return whether `path` is reached through a link that would break in a copy of `folder`."""
-        inner = Path(path)
-        for step in (inner, *inner.parents[: len(inner.parts) - len(Path(folder).parts) - 1]):
-            if os.path.islink(step) and step.readlink().is_absolute():  # noqa: PTH114 - as above
-                return True
-        return not Path(os.path.realpath(path)).is_relative_to(os.path.realpath(folder))
+        """Return whether `path` is reached through a link that would break in a copy of `folder`.
+
+        The copy has another name and place, so a link that leaves the folder and returns breaks too.
+        """
+        pending = list(reversed(Path(path).relative_to(folder).parts))
+        reached: list[str] = []
+        links = 0
+        while pending:
+            name = pending.pop()
+            step = Path(folder, *reached, name)
+            if name == "..":
+                if not reached:
+                    return True
+                reached.pop()
+            elif os.path.islink(step):  # noqa: PTH114 - as above
+                target = step.readlink()
+                links += 1
+                if target.is_absolute() or links > _MAX_LINKS:
+                    return True
+                pending += reversed(target.parts)
+            else:
+                reached.append(name)
+        return False
 
     def read_folder_mode(self, path: str, /) -> int | None:
         """Return the mode that the upload of a folder gets.
