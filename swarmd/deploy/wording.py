@@ -64,6 +64,8 @@ class FileNames:
     paths: Mapping[str, str] = field(default_factory=dict)
     #: the `deploy.labels` that the file gives each service
     labels: Mapping[str, Collection[str]] = field(default_factory=dict)
+    #: the networks, volumes, secrets and configs whose whole name is written in the file
+    explicit: Collection[str] = ()
 
     @classmethod
     def from_plan(cls, plan: "Plan") -> Self:
@@ -75,10 +77,13 @@ class FileNames:
             for name, service in files.loaded.written["services"].items()
         }
         paths = {folder.volume: folder.shown for folder in files.folders}
-        return cls(stack, {*plan.specs.services, *plan.specs.left_out}, paths, labels)
+        services = {*plan.specs.services, *plan.specs.left_out}
+        return cls(stack, services, paths, labels, plan.data.list_explicit_names())
 
     def shorten(self, name: str) -> str:
         """Return the name that the file uses for a service, network, secret or config."""
+        if name in self.explicit and name not in self.services:
+            return name
         return self.find_upload(name) or name.removeprefix(f"{self.stack}_")
 
     def find_upload(self, name: str) -> str:
@@ -91,6 +96,8 @@ class FileNames:
 
         Without the file, only a simple path can be recovered from the volume's name.
         """
+        if name in self.explicit:
+            return name
         short = name.removeprefix(f"{self.stack}_")
         plain = re.fullmatch(rf"{re.escape(DATA_DIRECTORY)}([\w-]+(\.[\w-]+)*)(\.\.file)?", short)
         return self.paths.get(name) or (f"./{plain[1].replace('.', '/')}" if plain else short)

@@ -11,6 +11,7 @@ Modules:
     versions  the next version of such a folder's files
     data     which services stay with which data, and what the leader says of their node
     tasks    the replicas, node and labels of services
+    hosts    warns of services that use their host, but may run on any node
     rollout  the labels that make updates safe
     backups  which services a scheduled backup stops
     protection  keeps what `swarmd protect` has set, and extends it to new data

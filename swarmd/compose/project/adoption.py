@@ -108,8 +108,12 @@ def describe_adoption(stack: str, swarm: Swarm, adoption: Adoption) -> str:
 def describe_empty_volumes(
     specs: StackSpecs, swarm: Swarm, groups: Sequence[Group], filled: Collection[str]
 ) -> Iterator[str]:
-    """A line for each mount of a local volume that has yet to be made, and is not to be `filled`."""
+    """Yield a line for each mount of a local volume that has yet to be made, and is not `filled`.
+
+    The brief plan lists a volume that new services share only once, by its first mount.
+    """
     services = specs.services
+    listed = set()
     homes = {name: group.node_id for group in groups for name in group.services}
     for service, spec in services.items():
         slots = range(1, _count_replicas(spec) + 1)
@@ -132,9 +136,13 @@ def describe_empty_volumes(
                     )
                 else:
                     line = f"{short} starts empty at {volume.target} (volume {new[0]}{more})"
-                    is_new = service not in swarm.services
-                    item = f"{volume.target} of {short}"
-                    yield Remark(line, "starts empty", item) if is_new else line
+                    if service in swarm.services:
+                        yield line
+                    elif new[0] in listed:
+                        yield Remark(line)
+                    else:
+                        yield Remark(line, "starts empty", f"{volume.target} of {short}")
+                    listed.add(new[0])
 
 
 def _find_removed(swarm: Swarm, name: str) -> set[str]:

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping
 from swarmd.compose import api, model
 from swarmd.compose.dialects.relations import name_in
 from swarmd.compose.load import Loaded
-from swarmd.compose.notes import Remark, Risk
+from swarmd.compose.notes import Remark
 from swarmd.compose.project.mounts import DATA_DIRECTORY, UNNAMED
 from swarmd.model.containers.docker_socket import DOCKER_PATH, normalize_path
 from swarmd.model.containers.task_api import is_engine_socket
@@ -16,7 +16,9 @@ from swarmd.model.deployment.project import COMPOSE
 from swarmd.model.routing.routes import ROUTE, option
 
 _EDITS = "edits of mounted files arrive only with `up`"
-_WRITES = "writes to mounted folders stay in their volumes"
+_WRITES = "writes to mounted folders stay in their volumes, and do not reach the project's folder"
+#: The plan shows these departures even without --verbose.
+_ALWAYS_SHOWN = (_EDITS, _WRITES)
 
 
 def describe_departures(
@@ -34,13 +36,11 @@ def describe_departures(
                 names = affected.setdefault(text, [])
                 if applies and not earlier.get(text):
                     names.append(short_name)
-    if writers := affected.pop(_WRITES, None):
-        yield Risk(f"{_WRITES}, and do not reach the project's folder: {', '.join(writers)}")
     if any(affected.values()):
         yield Remark("unlike under Compose:")
     for text, names in affected.items():
         if names:
-            yield Remark(f"  {text}: {', '.join(names)}", text if text == _EDITS else "")
+            yield Remark(f"  {text}: {', '.join(names)}", text if text in _ALWAYS_SHOWN else "")
 
 
 def _check_service(stack: str, written: model.Service, spec: api.ServiceSpec) -> dict[str, bool]:

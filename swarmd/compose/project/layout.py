@@ -214,8 +214,22 @@ class _Decider:
             elif not tree.is_payload or self._may_have_payload(tree, root):
                 parts.append(tree)
             pending += tree.inner[::-1]
-        self._add_volume(root, parts, is_written=True)
+        may_be_upload = root.path not in holders and self._may_be_upload(root, holders)
+        self._add_volume(root, parts, is_written=True, may_be_upload=may_be_upload)
         return apart
+
+    def _may_be_upload(self, root: Tree, holders: set[str]) -> bool:
+        """Return whether `:ro` on the mounts of `root` alone would have the whole tree sent.
+
+        It is false for a mount with `:rw`, whose author has said that the service writes there.
+        """
+        facts = self._facts
+        if root.outer or not root.is_written or root.find_explicit() or facts.has_own_volume(root):
+            return False
+        _, *inner = root.walk()
+        if any(tree.is_written or tree.path in holders for tree in inner):
+            return False
+        return all(map(facts.can_upload_read_only, root.walk()))
 
     def _check_still_tied(self, tree: Tree) -> None:
         if obstacle := self._facts.ties.explain_mobility(tree.uses):
@@ -284,7 +298,9 @@ class _Decider:
             for awaited in (self._list_awaited(use.name) for use in tree.uses)
         )
 
-    def _add_volume(self, root: Tree, parts: Sequence[Tree], *, is_written: bool) -> None:
+    def _add_volume(
+        self, root: Tree, parts: Sequence[Tree], *, is_written: bool, may_be_upload: bool = False
+    ) -> None:
         facts = self._facts
         volume, file_name = facts.locate(root, root)
         folder = Folder(
@@ -294,6 +310,7 @@ class _Decider:
             file_name=file_name,
             is_written=is_written,
             covered=find_hidden([root, *parts], root),
+            may_be_upload=may_be_upload,
         )
         layout = self._layout
         layout.folders.append(folder)

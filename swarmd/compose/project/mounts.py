@@ -64,6 +64,8 @@ class Folder(NamedTuple):
     is_written: bool = True
     #: relative paths that other mounts hide from all its services
     covered: Collection[str] = ()
+    #: it has no volume yet, and would be an upload if its mounts had `:ro`
+    may_be_upload: bool = False
 
     def overlaps(self, inner: str) -> bool:
         """Whether a service sees that other path through this one."""

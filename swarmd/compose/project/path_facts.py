@@ -127,6 +127,14 @@ class PathFacts:
         is_readable = not isinstance(self._look(tree.path), InvalidArgumentError)
         return is_readable and can_upload(self._read(tree), is_written=tree.is_written)
 
+    def can_upload_read_only(self, tree: Tree) -> bool:
+        """Return whether the path has files, and could be uploaded if no service wrote to it."""
+        if tree.is_payload:
+            return self.has_content(tree)
+        is_readable = not isinstance(self._look(tree.path), InvalidArgumentError)
+        fits = is_readable and can_upload(self._read(tree), is_written=False)
+        return fits and self.has_content(tree)
+
     def has_database(self, tree: Tree) -> bool:
         """For a path that can be uploaded."""
         files = self._read(tree)

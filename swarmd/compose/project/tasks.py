@@ -222,16 +222,28 @@ def check_data_nodes(
 
 
 def check_fixed_addresses(loaded: Loaded, names: Collection[str]) -> None:
-    """Raises ComposeError if one of these services asks for an address, which nobody could reach."""
-    for name in sorted(names):
-        networks = loaded.model["services"][name].get("networks") or {}
-        for network, options in networks.items():
-            for key in _ADDRESS_KEYS:
-                if address := (options or {}).get(key):
-                    raise loaded.place("services", name, "networks", network, key).refusal(
-                        f"a task cannot have a fixed address: remove this key, and use the name "
-                        f"{name} or a published port wherever {address} is used"
-                    )
+    """Raise one ComposeError for all fixed addresses of these services, which nobody could reach."""
+    found = [
+        (loaded.place("services", name, "networks", network, key), address)
+        for name in sorted(names)
+        for network, options in (loaded.model["services"][name].get("networks") or {}).items()
+        for key in _ADDRESS_KEYS
+        if (address := (options or {}).get(key))
+    ]
+    if not found:
+        return
+    (first, address), *others = found
+    text = (
+        "a task cannot have a fixed address: remove this key, and use the name "
+        f"{first.service} or a published port wherever {address} is used"
+    )
+    if others:
+        listed = ", ".join(
+            f"{other} of {at.service} ({at.document.name}:{at.document.line(at.path)})"
+            for at, other in others
+        )
+        text += f". Do the same for {listed}"
+    raise first.refusal(text)
 
 
 def warn_of_sockets(services: Mapping[str, api.ServiceSpec], swarm: Swarm) -> Iterator[str]:

@@ -113,9 +113,20 @@ class DataPlan:
             )
             yield Remark(line + ", ".join(group.data), line + ", ".join(mounted))
 
+    def list_explicit_names(self) -> set[str]:
+        """Return the names that the files give by `name`, and from which no prefix may be cut."""
+        model = self.files.loaded.model
+        return {
+            name
+            for section in (model["networks"], model["volumes"], model["secrets"], model["configs"])
+            for key, entry in section.items()
+            if (name := entry.get("name")) and name != name_in(self.stack, key)
+        }
+
     def _name_data(self) -> dict[str, str]:
         """Volumes as the file has them.  One without a name goes by its path in the container."""
-        shown = {folder.volume: folder.shown for folder in self.files.folders}
+        shown = {name: name for name in self.list_explicit_names()}
+        shown |= {folder.volume: folder.shown for folder in self.files.folders}
         for name, service in self.files.loaded.model["services"].items():
             targets = [mount.get("target", "") for mount in service.get("volumes", ())]
             for target in (*targets, *self.kept.get(name_in(self.stack, name), ())):

@@ -124,10 +124,20 @@ def describe_volume(item: FolderPlan) -> str:
     if item.scan.databases:
         more = ", and starts as a copy"
     elif item.scan.has_files:
-        more = ". If it is only read, add :ro, and it ties no service to a node"
+        more = ""
     else:
         more = ", and is new and empty"
     return Remark(line + more, f"{folder.shown} {label}{more}")
+
+
+def advise_read_only(items: Sequence[FolderPlan]) -> Iterator[str]:
+    """Yield one line on all new volumes that `:ro` would turn into uploads."""
+    if shown := [
+        item.folder.shown
+        for item in items
+        if item.is_new and item.folder.may_be_upload and not item.scan.databases
+    ]:
+        yield f"if a path is only read, add :ro, and it ties no service to a node: {', '.join(shown)}"
 
 
 def describe_parts(item: FolderPlan) -> Iterator[str]:

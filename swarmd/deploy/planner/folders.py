@@ -27,6 +27,7 @@ from swarmd.deploy.planner.data import DataPlan
 from swarmd.deploy.planner.facts import Facts
 from swarmd.deploy.planner.folder_plans import (
     FolderPlan,
+    advise_read_only,
     check_complete,
     check_not_stale,
     describe_changes,
@@ -239,6 +240,7 @@ class FolderPlanner:
             yield from describe_parts(item)
             yield from describe_exposure(item, self._map_new_subpaths(item.folder))
             yield from (f"  {line}" for line in describe_changes(item))
+        yield from advise_read_only(self.items)
 
     def _map_new_subpaths(self, folder: Folder) -> dict[str, list[str]]:
         """For each service that does not mount the folder's store yet, what it mounts of the folder."""

@@ -17,6 +17,7 @@ from swarmd.compose.project.backups import describe_backup_stops
 from swarmd.compose.project.binds import Binds
 from swarmd.compose.project.data import Swarm
 from swarmd.compose.project.departures import describe_departures
+from swarmd.compose.project.hosts import warn_of_host_use
 from swarmd.compose.project.image_volumes import Paths
 from swarmd.compose.project.inheritance import inherit
 from swarmd.compose.project.mounts import EMPTY_MOUNT
@@ -141,6 +142,7 @@ class Plan:
             if is_followed and line.endswith(EMPTY_MOUNT):
                 yield f"{line}: commit it, or make it a secret or a config"
         yield from self.tasks.warnings(self.specs)
+        yield from warn_of_host_use(self.specs.services, self.data.groups, self.data.swarm)
         if self.shared:
             yield from self.shared.list_warnings(self.specs)
         if self.volumes:

@@ -43,10 +43,11 @@ volumes: {rows: , certificates: }
 """
 FIRST_PLAN = """\
 Project shop
-  ./Caddyfile takes writes. If it is only read, add :ro, and it ties no service to a node
+  ./Caddyfile takes writes
     sent (1B): ./Caddyfile
-  ./media is a data directory. If it is only read, add :ro, and it ties no service to a node
+  ./media is a data directory
     sent (1B): ./media/logo.png
+  if a path is only read, add :ro, and it ties no service to a node: ./Caddyfile, ./media
   uploaded, and read-only: ./init.sql, ./static
   cache stays on one node, with /data
   db stays on one node, with rows
@@ -54,6 +55,7 @@ Project shop
   web stays on one node, with /app/tmp, ./media
   starts empty: /data of cache, /var/lib/postgresql/data of db, /app/tmp of web, /data of proxy
   edits of mounted files arrive only with `up`
+  writes to mounted folders stay in their volumes, and do not reach the project's folder
 + service cache: redis:7, on h1
 + service db: postgres:17, on h1
 + service proxy: caddy:2, port 443:443, port 80:80, on h1
@@ -120,12 +122,11 @@ def screen(site: Site, monkeypatch: pytest.MonkeyPatch) -> Screen:
 def test_a_first_plan_is_short_and_verbose_has_the_rest(screen: Screen) -> None:
     plan = screen.run("up --dry-run", 2)
     verbose = screen.run("up --dry-run --verbose", 2)
-    unset, writes = list_risks(plan)
+    (unset,) = list_risks(plan)
     assert "SHOP_MAIL" in unset
-    assert "writes to mounted folders stay in their volumes" in writes
     assert plan.endswith(FIRST_PLAN)
     assert len(plan.splitlines()) <= 30
-    assert list_risks(verbose) == [unset, writes]
+    assert list_risks(verbose) == [unset]
     for text in ("swarmd.sticky: yes", "waits up to 30m", "shop_dir.media", "./static/b.js"):
         assert text in verbose
 

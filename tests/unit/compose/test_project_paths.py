@@ -181,14 +181,45 @@ def test_a_refusal_has_both_lines_and_a_remedy_that_works(
         ("./conf/app.ini:/a ./conf/app.ini/b:/b", "which is a file"),
         ("./conf/linked:/a", "a link leads out of that folder"),
         ("./conf/absolute:/a", "a link leads out of that folder"),
+        ("./conf/returning:/a", "a link leads out of that folder"),
+        ("./conf/returning/a:/a:rw", "a link leads out of that folder"),
+        ("./conf/indirect:/a", "a link leads out of that folder"),
         ("./conf/made:/a:ro", "create an empty one"),
     ],
 )
 def test_a_part_that_no_volume_can_show_is_refused(folder: Path, inner: str, problem: str) -> None:
     (folder / "conf/linked").symlink_to("../keys")
     (folder / "conf/absolute").symlink_to(folder / "conf/in")
+    (folder / "conf/returning").symlink_to("../conf/in")
+    (folder / "conf/indirect").symlink_to("absolute")
     with pytest.raises(ComposeError, match=problem):
         plan(folder, a="./conf:/c:rw", b={"volumes": inner.split(), **AFTER_A})
+
+
+def test_a_link_that_stays_in_the_folder_is_a_part(folder: Path) -> None:
+    (folder / "conf/in/up").symlink_to("../in")
+    assert list_places(plan(folder, a="./conf:/c:rw", b="./conf/in/up:/a"), "b") == "conf/in/up"
+
+
+@pytest.mark.parametrize(
+    ("outer", "other", "is_advised"),
+    [
+        ("./conf:/c", "", True),
+        ("./conf:/c", "./conf/in:/in:ro", True),
+        ("./conf:/c:rw", "", False),
+        ("./many:/c", "", False),
+        ("./large:/c", "", False),
+        ("./conf:/c", "./conf/in:/in", False),
+        (".:/app:ro", "./certbot:/etc/letsencrypt", False),
+    ],
+)
+def test_ro_is_advised_only_where_it_ends_the_tie(folder: Path, outer, other, is_advised) -> None:
+    fill(folder, {f"many/{number}": b"x" for number in range(150)} | {"large/a": b"x" * 2**21})
+    (found,) = plan(folder, a=outer, b=other).files.folders
+    assert found.may_be_upload == is_advised
+    if not outer.endswith(":rw"):
+        followed = plan(folder, a=f"{outer.removesuffix(':ro')}:ro", b=other)
+        assert bool(followed.groups) != is_advised
 
 
 def test_folders_below_home_that_one_service_has_apart_stay_so(folder: Path) -> None:

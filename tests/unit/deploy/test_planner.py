@@ -1,8 +1,8 @@
 """The planner decides from facts in memory, without a daemon."""
 
 import base64
-from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from collections.abc import Mapping
+from dataclasses import replace
 from pathlib import Path
 from typing import cast
 
@@ -10,8 +10,7 @@ import msgspec
 import pytest
 
 from swarmd.compose import api
-from swarmd.compose.project.data import Swarm
-from swarmd.deploy.answers import NodeImage, Verdict
+from swarmd.deploy.answers import Verdict
 from swarmd.deploy.messages import Messages
 from swarmd.deploy.planner._sequence import list_steps, plan_commit
 from swarmd.deploy.planner._steps import SetHome, Step
@@ -19,22 +18,14 @@ from swarmd.deploy.planner.facts import Facts
 from swarmd.deploy.planner.plan import Plan, plan_project
 from swarmd.deploy.project import Project
 from swarmd.deploy.request import Request
-from swarmd.deploy.sources import DeployedProject
 from swarmd.deploy.wording import word_plan
 from swarmd.errors import SwarmError
 from swarmd.model.deployment.project import DOMAIN_NAME
 from swarmd.model.settings import DEPENDS_ON, DEPENDS_ON_OPTIONAL
+from tests.unit.deploy.helpers.known import DATA, Known
 
 DB = "db: {image: db, volumes: [data:/data]}"
 WEB = "web: {image: web}"
-DATA: api.Volume = {
-    "Name": "s_data",
-    "NodeID": "n2",
-    "Driver": "local",
-    "State": "orphan",
-    "IsAnonymous": False,
-    "UsedBy": [],
-}
 WRITER: api.Writer = {
     "Name": "old",
     "Project": "s",
@@ -43,63 +34,6 @@ WRITER: api.Writer = {
     "AnonymousTargets": [],
     "Command": "docker stop old",
 }
-
-
-@dataclass(frozen=True)
-class Known:
-    """A swarm of two nodes.  It lacks the queries that these plans must not need."""
-
-    services: Mapping[str, api.ServiceSpec] = field(default_factory=dict)
-    volumes: api.VolumeList = field(default_factory=api.VolumeList)
-    verdicts: Sequence[Verdict] = ()
-    #: what the nodes have under any tag
-    image: NodeImage = field(default_factory=lambda: NodeImage(Hostname="n1"))
-    level: int = 1000
-    #: node → its `Resources`
-    sizes: Mapping[str, dict[str, int]] = field(default_factory=dict)
-
-    def look_at(self, _stack: str, ignored_nodes: Collection[str]) -> Swarm:
-        node: api.Node = {"Spec": {"Labels": {}}, "Status": {"State": "ready"}}
-        return Swarm(
-            services=self.services,
-            nodes={
-                key: {
-                    **node,
-                    "Description": {"Hostname": key, "Resources": self.sizes.get(key, {})},
-                }
-                for key in ("n1", "n2")
-            },
-            volumes=lambda: {"Volumes": [], "Missing": [], **self.volumes},
-            ignored_nodes=ignored_nodes,
-            versions=self.fetch_versions,
-        )
-
-    def fetch_versions(self) -> api.Versions:
-        return {"FeatureLevel": self.level}
-
-    def fetch_project(self, _stack: str) -> DeployedProject:
-        return DeployedProject()
-
-    def list_verdicts(self, _stack: str) -> Sequence[Verdict]:
-        return self.verdicts
-
-    def inspect_image(self, *_: object) -> list[NodeImage]:
-        return [self.image]
-
-    def find_declared_volumes(self, *_: object) -> list[str] | None:
-        return self.image.get("Volumes")
-
-    def look_up_digest(self, image: str) -> str:
-        return image.partition("@")[2]
-
-    def find_installations(self, _stack: str) -> object:
-        return {"Installations": {}, "Missing": {}}
-
-    def find_last_specs(self, *_: object) -> dict[str, api.ServiceSpec]:
-        return {}
-
-    def list_networks(self) -> list[api.Network]:
-        return []
 
 
 def plan(

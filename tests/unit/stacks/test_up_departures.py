@@ -30,6 +30,7 @@ PLAN = """
   unlike under Compose:
     volumes without a name outlast `down`: anonymous
     edits of mounted files arrive only with `up`: reader, writer
+    writes to mounted folders stay in their volumes, and do not reach the project's folder: writer
     a failed task restarts even without `restart`: default
     an unhealthy task gets no connections, and is replaced: checked
     an unhealthy task is replaced, if its image has a HEALTHCHECK: default
@@ -45,7 +46,7 @@ def test_a_difference_is_named_when_it_first_applies(shop: Shop) -> None:
     assert PLAN in up(shop, "--dry-run --verbose", **SERVICES).out
     ran = up(shop, "--verbose", **SERVICES)
     assert (ran.code, PLAN in ran.out, ran.out.count("unlike")) == (0, True, 1)
-    assert "do not reach the project's folder: writer\n" in ran.err
+    assert "mounted folders" not in ran.err
     assert "unlike" not in up(shop, "--verbose", **SERVICES).out
     ran = up(shop, "--dry-run --verbose", **SERVICES | {"default": {"ports": ["8081:80"]}})
     assert "Compose:\n    published ports answer on every node: default\n" in ran.out
