@@ -14,13 +14,16 @@ from swarmd.compose.project.trees import Tree
 def refuse_part(
     loaded: Loaded, tree: Tree, obstacle: Obstacle, *, may_nest: bool = False
 ) -> ComposeError:
-    """For a path that cannot be a subpath.  With `may_nest`, a volume of its own would do too."""
+    """Return the error for a path that cannot be a subpath of the volume around it.
+
+    With `may_nest`, the error also offers a volume of its own as a remedy.
+    """
     text = f"{_describe_nesting(loaded, tree)}, and cannot share its volume, because {obstacle}"
     return tree.uses[0].at.refusal(f"{text}. Or {_advise(loaded, tree)}" if may_nest else text)
 
 
 def refuse_own_volume(loaded: Loaded, tree: Tree) -> ComposeError:
-    """For a path with data of its own, in a folder that would not show that."""
+    """Return the error for a path with its own volume, whose files the outer folder would lack."""
     return _find_use(tree).at.refusal(
         f"{_describe_nesting(loaded, tree)}, but has its data in a volume of its own. So that "
         f"both show the same files, {_advise(loaded, tree)}"
@@ -28,7 +31,7 @@ def refuse_own_volume(loaded: Loaded, tree: Tree) -> ComposeError:
 
 
 def refuse_copy(loaded: Loaded, tree: Tree, root: Tree) -> ComposeError:
-    """For a path that takes writes, in a folder that can only be uploaded."""
+    """Return the error for a writable path inside a folder that can only be uploaded."""
     return _find_use(tree).at.refusal(
         f"{_describe_nesting(loaded, tree)}, and takes writes that the upload of "
         f"{show_path(loaded, root.path)}, outside the project, would lack: {_advise(loaded, tree)}"
@@ -36,14 +39,14 @@ def refuse_copy(loaded: Loaded, tree: Tree, root: Tree) -> ComposeError:
 
 
 def refuse_inside_file(loaded: Loaded, tree: Tree) -> ComposeError:
-    """For a path that no disk can have."""
+    """Return the error for a path that lies below a file."""
     return _find_use(tree).at.refusal(
         f"{_describe_nesting(loaded, tree)}, which is a file: correct one of the paths"
     )
 
 
 def refuse_unknown_kind(loaded: Loaded, tree: Tree) -> ComposeError:
-    """For a missing path that an earlier service may create."""
+    """Return the error for a missing path that an earlier service may create as a file or folder."""
     return tree.uses[0].at.refusal(
         f"{_describe_nesting(loaded, tree)}, and is missing here, so nothing tells whether it is a "
         "file or a folder: create an empty one of that kind"
@@ -51,7 +54,7 @@ def refuse_unknown_kind(loaded: Loaded, tree: Tree) -> ComposeError:
 
 
 def note_own_volume(loaded: Loaded, tree: Tree, root: Tree) -> Note:
-    """For two folders of one service that stay apart."""
+    """Return the note on two nested folders of one service that get separate volumes."""
     inner = tree.name if tree.name.startswith("~") else show_path(loaded, tree.path)
     outer = root.name if root.name.startswith("~") else show_path(loaded, root.path)
     why = f"{inner} is a volume of its own, whose files {outer} does not show"
@@ -59,7 +62,7 @@ def note_own_volume(loaded: Loaded, tree: Tree, root: Tree) -> Note:
 
 
 def note_copy(loaded: Loaded, tree: Tree, reason: Obstacle | str) -> Note:
-    """For a file that is sent, although a service may write to it through a volume."""
+    """Return the note on a file that is uploaded, although a service may write to it in a volume."""
     *_, root = tree.list_outer()
     text = (
         f"{show_path(loaded, tree.path)} is a copy from this machine, without what services write "
@@ -81,7 +84,7 @@ def _describe_path(loaded: Loaded, tree: Tree) -> str:
 
 
 def _name_line(use: Use) -> str:
-    """The line of the mount itself, if its list shows it plainly, or else that of the list."""
+    """Return `FILE:LINE` of the mount, or of its list if the mount cannot be found there."""
     at = use.at
     entries: object = at.document.values
     for key in at.path:
@@ -98,7 +101,10 @@ def _find_use(tree: Tree) -> Use:
 
 
 def _advise(loaded: Loaded, tree: Tree) -> str:
-    """A path that is mounted at its own place in each folder around it needs no common volume."""
+    """Return the advice to mount a path at its own place in each folder around it.
+
+    A path that is mounted like this needs no common volume with those folders.
+    """
     source = tree.name if tree.name.startswith("~") else show_path(loaded, tree.path)
     steps = []
     for outer in tree.list_outer():

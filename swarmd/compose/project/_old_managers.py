@@ -1,4 +1,4 @@
-"""Does on the client what managers before 0.6 do not: it finds the places, and chooses homes.
+"""Finds the places of data and chooses homes on the client, as managers before 0.6 cannot.
 
 No other part of a plan reads the nodes' labels of homes and old copies.
 """

@@ -18,7 +18,7 @@ class Obstacle(NamedTuple):
 
     cause: str
     remedy: str
-    #: a folder could still have a volume of its own
+    #: Whether it concerns only subpaths, so that a folder could still have a volume of its own.
     is_for_subpaths: bool = False
 
     def __str__(self) -> str:
@@ -26,16 +26,16 @@ class Obstacle(NamedTuple):
 
 
 class Ties:
-    """Answers for the services of one project."""
+    """Answers these questions for the services of one project."""
 
     def __init__(self, stack: str, swarm: Swarm) -> None:
         self._stack = stack
         self._swarm = swarm
-        #: by service: see `_name_mobility`
+        #: The cached result of `_name_mobility` for each service.
         self._mobility: dict[str, str] = {}
 
     def explain_mobility(self, uses: Iterable[Use]) -> Obstacle | None:
-        """Why one of these services has no single home."""
+        """Return why one of these services has no single home, or None if each has one."""
         for use in uses:
             if use.name not in self._mobility:
                 self._mobility[use.name] = _name_mobility(use.service)
@@ -44,7 +44,7 @@ class Ties:
         return None
 
     def explain_no_volume(self, uses: Iterable[Use]) -> Obstacle | None:
-        """Why these services cannot have a volume with the project's files."""
+        """Return why these services cannot have a volume with the project's files, or None."""
         if obstacle := self.explain_mobility(uses):
             return obstacle
         if not self._swarm.takes_folders():
@@ -52,7 +52,7 @@ class Ties:
         return None
 
     def explain_no_subpath(self, remedy: str) -> Obstacle | None:
-        """Why a node could not mount a subpath."""
+        """Return why a node could not mount a subpath, or None if all can."""
         cause = f"the engine of {self._old_node} is older than {SUBPATH_ENGINE}"
         return Obstacle(cause, remedy, is_for_subpaths=True) if self._old_node else None
 
@@ -78,14 +78,14 @@ class Ties:
 
 
 def is_spread(service: model.Service) -> bool:
-    """Whether it is meant to run on several nodes."""
+    """Return whether a service is meant to run on several nodes."""
     deploy = service.get("deploy", {})
     labels = deploy.get("labels", {})
     return deploy.get("replicas", 1) > 1 or is_autoscaled(labels) or bool(labels.get(CANARY))
 
 
 def _name_mobility(service: model.Service) -> str:
-    """The key that keeps the service from having one home; empty if there is none."""
+    """Return the key that keeps a service from having one home, or "" if there is none."""
     deploy = service.get("deploy", {})
     labels = deploy.get("labels", {})
     configs = (deploy.get("update_config"), deploy.get("rollback_config"))

@@ -24,7 +24,7 @@ class TaskVolume(NamedTuple):
     task_id: str
     node_id: str
     volume: str
-    #: empty if its node does not say
+    #: the path in the container, or empty if the node does not report it
     path: str
     is_running: bool
 
@@ -34,12 +34,12 @@ class Adoption(NamedTuple):
 
     old: TaskVolume
     name: str
-    #: no new task mounts them: they go to `NAME-before-TIME`
+    #: whether no new task mounts the files, which then go to `NAME-before-TIME`
     is_set_aside: bool
 
 
 def list_task_volumes(swarm: Swarm) -> Iterator[TaskVolume]:
-    """Those of the stack's services, unless a spec names them by their hex digits."""
+    """Yield the anonymous volumes of the stack's tasks, except those that a spec mounts by name."""
     if not swarm.services:
         return
     for volume in swarm.volumes()["Volumes"]:
@@ -61,9 +61,10 @@ def list_task_volumes(swarm: Swarm) -> Iterator[TaskVolume]:
 
 
 def plan_adoptions(specs: StackSpecs, swarm: Swarm, chosen: Collection[str]) -> list[Adoption]:
-    """One for each anonymous volume of the `chosen` services.  `specs` have the new mounts.
+    """Return an adoption for each anonymous volume of the `chosen` services.
 
-    A named volume that exists wins: the anonymous one is then what a rollback has started empty.
+    `specs` have the new mounts.  A named volume that exists already wins, because the anonymous one
+    is then only what a rollback has started empty.
     """
     services = specs.services
     found: dict[tuple[str, str], Adoption] = {}
@@ -81,7 +82,7 @@ def plan_adoptions(specs: StackSpecs, swarm: Swarm, chosen: Collection[str]) -> 
 
 
 def assume_adopted(swarm: Swarm, adoptions: Sequence[Adoption]) -> Swarm:
-    """The swarm as it will be afterwards."""
+    """Return the swarm as it will be after these adoptions."""
     assumptions = [
         Assumption(node_id=old.node_id, adopted=(name,))
         for old, name, is_set_aside in adoptions
@@ -91,7 +92,7 @@ def assume_adopted(swarm: Swarm, adoptions: Sequence[Adoption]) -> Swarm:
 
 
 def describe_adoption(stack: str, swarm: Swarm, adoption: Adoption) -> str:
-    """A line of the plan."""
+    """Return the plan's line on an adoption."""
     old, name, is_set_aside = adoption
     service = old.service.removeprefix(f"{stack}_")
     node = swarm.names({old.node_id})
@@ -146,7 +147,7 @@ def describe_empty_volumes(
 
 
 def _find_removed(swarm: Swarm, name: str) -> set[str]:
-    """The nodes that should have the current copy of a volume which no node has shown."""
+    """Return the nodes that answered, and should have a volume's current copy.  No node has listed it."""
     stamped = (Condition.STAMPED, Condition.CLAIMED, Condition.MISSING)
     silent = {node["NodeID"] for node in swarm.volumes()["Missing"]}
     return {key for key, state in swarm.find_current(name).items() if state in stamped} - silent
@@ -158,7 +159,7 @@ def _count_replicas(spec: api.ServiceSpec) -> int:
 
 
 def _is_missing(swarm: Swarm, name: str, home: str) -> bool:
-    """A task waits for a silent home, so it does not start empty."""
+    """Return whether a task would find no such volume.  If its home is silent, it waits instead."""
     nodes = {copy["NodeID"] for copy in swarm.copies(name)}
     silent = {node["NodeID"] for node in swarm.volumes()["Missing"]}
     if home:

@@ -1,4 +1,4 @@
-"""What the plan of `swarmd up` says about scheduled backups."""
+"""Words what the plan of `swarmd up` says about scheduled backups."""
 
 from collections.abc import Iterator, Mapping
 
@@ -12,7 +12,7 @@ from swarmd.model.storage.volumes import MIRROR, PROTECTED, SHARED_HOME
 def describe_backup_stops(
     specs: StackSpecs, deployed: Mapping[str, api.ServiceSpec]
 ) -> Iterator[str]:
-    """A line for each home of these services whose scheduled backups stop its tasks."""
+    """Yield a line for each home of these services whose scheduled backups stop its tasks."""
     labels = {name: spec["Labels"] for name, spec in {**deployed, **specs.services}.items()}
     owners = {name: own.get(SHARED_HOME) or name for name, own in labels.items()}
     for owner in sorted({owners[name] for name in specs.services} & labels.keys()):

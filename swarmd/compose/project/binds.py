@@ -1,6 +1,6 @@
 """Decides which of a project's paths stay bind mounts, and where those are.
 
-The files have such a path as the client sees it.  Its node and its place there are known from
+The files name such a path as the client sees it.  Its node and its place there are known from
 Compose's container, and later from the deployed service.
 """
 
@@ -37,7 +37,7 @@ from swarmd.compose.project.trees import find_payload_uses
 from swarmd.errors import PreconditionError
 from swarmd.model.storage.writers import is_system_path, is_within
 
-#: No setting.  As JSON: a path's name → its host, and the target of its mount.
+#: This label is no setting.  Its JSON maps a path's name to its host and the target of its mount.
 _BINDS_LABEL = "io.swarmd.project.binds"
 
 
@@ -49,12 +49,12 @@ class Location(NamedTuple):
     is_writable: bool
 
 
-#: by `name_path`; None for a bind mount whose location is no longer known
+#: The locations by `name_path`.  None stands for a bind mount whose location is no longer known.
 Locations = Mapping[str, Location | None]
 
 
 def read_locations(specs: Iterable[api.ServiceSpec]) -> Locations:
-    """What these services remember.
+    """Return the locations that these deployed services remember.
 
     The path and its mode come from the mount, for which its author needed a grant.  By a label alone,
     any deployer could choose what an administrator's next `up` mounts.
@@ -84,7 +84,7 @@ def _read_label(spec: api.ServiceSpec) -> dict[str, tuple[str, str]]:
 
 
 def find_locations(loaded: Loaded, origin: Origin) -> Locations:
-    """Where Compose's containers have the project's paths."""
+    """Return the locations at which Compose's containers mount the project's paths."""
     found = {}
     for uses in find_all_uses(loaded).values():
         mounts = [
@@ -101,7 +101,7 @@ def find_locations(loaded: Loaded, origin: Origin) -> Locations:
 
 
 def list_candidates(loaded: Loaded) -> set[str]:
-    """The names of the paths that may stay bind mounts."""
+    """Return the names of the paths that may stay bind mounts."""
     paths = find_all_uses(loaded)
     return set(choose_binds(loaded, {name_path(loaded, uses) for uses in paths.values()}, ()))
 
@@ -109,9 +109,10 @@ def list_candidates(loaded: Loaded) -> set[str]:
 def choose_binds(
     loaded: Loaded, remembered: Collection[str], taken_over: Collection[str]
 ) -> dict[str, list[Use]]:
-    """The mounts that stay, by their paths' names.  Raises ComposeError.
+    """Return the mounts that stay bind mounts, by their paths' names.  Raises ComposeError.
 
-    A take-over leaves what is written outside the project, because others may use that too.
+    A take-over leaves each writable path outside the project in place, because other programs may
+    use it too.
     """
     paths = find_all_uses(loaded)
     tops = read_bound_paths(loaded)
@@ -139,18 +140,18 @@ class _Bind(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Binds:
-    """The mounts that stay on a known node."""
+    """The mounts that stay bind mounts, on a known node."""
 
     mounts: Sequence[_Bind] = ()
     warnings: Sequence[str] = ()
 
     def find_node(self, swarm: Swarm) -> str | None:
-        """The id of that node."""
+        """Return the id of the node that has these paths, or None if it is unknown."""
         found = (key for bind in self.mounts for key in swarm.find_named(bind.location.host))
         return next(found, None)
 
     def pin_services(self, loaded: Loaded) -> Loaded:
-        """Constrain their services to that node, and let them remember it."""
+        """Constrain the mounts' services to their node, and record the locations in a label."""
         if not self.mounts:
             return loaded
         loaded = replace(loaded, model=copy.deepcopy(loaded.model))
@@ -238,9 +239,10 @@ def keep_binds(
 def note_copies(
     loaded: Loaded, chosen: Mapping[str, Sequence[Use]], locations: Locations
 ) -> Loaded:
-    """Add a note for each secret or config whose file lies in a bind mount, and yet is sent.
+    """Add a note for each secret or config that is uploaded, although it lies in a bind mount.
 
-    Those are the `chosen` mounts, before they get their `locations`, and the written paths of the node.
+    The bind mounts are the writable paths of the node, and the `chosen` mounts, whose sources must
+    not have been replaced by their `locations` yet.
     """
     travelling = find_all_uses(loaded)
     bound: dict[str, Location | None] = {}

@@ -59,7 +59,7 @@ def carry_paths(
 
 
 class _Carrier:
-    """Changes its model in place; lives for one call."""
+    """Rewrites a project's model in place.  It is used for a single call of `carry`."""
 
     def __init__(
         self,
@@ -76,7 +76,7 @@ class _Carrier:
         self._data: dict[str, bytes] = {}
         self._lines: list[str] = []
         self._notes = list(loaded.notes)
-        #: by the name of its volume
+        #: The folders that the services mount, by the names of their volumes.
         self._folders: dict[str, Folder] = {}
 
     def carry(self, layout: Layout) -> Carried:
@@ -175,12 +175,16 @@ class _Carrier:
         self._lines.append(line if advice else Remark(line, "uploaded, and read-only", shown))
         self._lines += [Remark(f"  {shown}/{file.name}") for file in files if file.name]
 
-    def _upload(self, path: str, files: Sequence[LocalFile], use: Use, taken: set[str]) -> None:
-        """`taken` are the targets of the service.  The mount of a single file is left empty."""
+    def _upload(self, path: str, files: Sequence[LocalFile], use: Use, targets: set[str]) -> None:
+        """Replace a mount by the secrets and configs of its files.
+
+        `targets` are all that the service has, and hide the files at or below them.  The mount of a
+        folder becomes a tmpfs.  That of a single file is emptied, for the caller to remove.
+        """
         target = get_target(use.mount)
         for file in files:
             place = posixpath.normpath(posixpath.join(target, file.name))
-            around = (other for other in (place, *list_ancestors(place)) if other in taken)
+            around = (other for other in (place, *list_ancestors(place)) if other in targets)
             if next(around, target) == target:
                 self._add(use.service, posixpath.join(path, file.name).rstrip("/"), file, place)
         is_folder = not files or files[0].name
@@ -209,7 +213,7 @@ class _Carrier:
 
 
 def _list_targets(service: model.Service) -> set[str]:
-    """Where it has mounts, secrets and configs."""
+    """Return the targets of a service's mounts, secrets and configs."""
     payloads = (use for section in SECTIONS.values() for use in service.get(section, ()))
     return {
         *map(get_target, service.get("volumes", ())),

@@ -2,7 +2,7 @@
 
 The services that share a local volume or a directory of the node form a *group*.  Its members get
 one `swarmd.shared-home`.  The leader chooses its node, by `model.storage.home_choice`, and this
-module asks for that, and puts a refusal into words.
+module asks for that choice, and puts a refusal into words.
 """
 
 import posixpath
@@ -57,17 +57,17 @@ _OPT_OUT = f'To let each node have its own, add {STICKY}: "no" to deploy.labels'
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Swarm:
-    """What the swarm has, as its API says it."""
+    """What the planner knows of the swarm, in the forms of its API."""
 
     #: the stack's ServiceSpecs, by name
     services: Mapping[str, api.ServiceSpec]
-    #: by id
+    #: the nodes, by id
     nodes: Mapping[str, api.Node]
     #: `GET /swarmd/volumes`, which asks all nodes, and so is called only if it matters
     volumes: Callable[[], api.VolumeList]
     #: hostnames or ids of the nodes that, by the user's word, have none of the project's data
     ignored_nodes: Collection[str] = ()
-    #: why the list would not show a volume of this name to the caller; empty if it would
+    #: returns why the list would hide a volume of this name from the caller, or "" if it would not
     explain_hidden: Callable[[str], str] = lambda _name: ""
     #: whether all nodes can keep a project's files in volumes
     takes_folders: Callable[[], bool] = lambda: False
@@ -75,7 +75,7 @@ class Swarm:
     former: Mapping[str, api.ServiceSpec] = field(default_factory=dict)
     #: `GET /swarmd/versions`; empty if the manager is too old for that
     versions: Callable[[], api.Versions] = api.Versions
-    #: digests and ids that a tag does not lead to again, unless the user asks for a pull
+    #: the digests and ids of images that were undone, and are deployed again only after a pull
     undone_images: frozenset[str] = frozenset()
     protection: Protection = field(default_factory=dict)
     #: `Places` of `GET /swarmd/stacks/{id}/project`; None if the leader is too old for that
@@ -101,7 +101,7 @@ class Swarm:
         return assume_places(places, self.assumptions)
 
     def assume(self, assumptions: Sequence[Assumption]) -> "Swarm":
-        """The swarm as it will be after a take-over or an adoption."""
+        """Return the swarm as it will be after a take-over or an adoption."""
         listed = assume_volumes(self.volumes(), assumptions)
         return replace(self, volumes=lambda: listed, assumptions=(*self.assumptions, *assumptions))
 
@@ -125,16 +125,16 @@ class Swarm:
         return self.versions().get("FeatureLevel", 0) >= ROLLOUT_LEVEL
 
     def explain_doubt(self, volume: str, node_ids: Collection[str]) -> str:
-        """Why one of these nodes may have a volume that the list lacks; empty if none can."""
+        """Return why one of these nodes may have a volume that the list lacks, or "" if none can."""
         return self.explain_silence(f"volume {volume}", node_ids) or self.explain_hidden(volume)
 
     def classify_doubt(self, node_ids: Collection[str]) -> ErrorCode:
-        """The code of a refusal by `explain_doubt`: a silent node may return."""
+        """Return the error code for `explain_doubt`.  It is temporary if a node did not answer."""
         is_silent = self.explain_silence("it", node_ids)
         return ErrorCode.UNAVAILABLE if is_silent else ErrorCode.NOT_PERMITTED
 
     def explain_silence(self, what: str, node_ids: Collection[str]) -> str:
-        """The refusal for one of these nodes that gave no list; empty if all did."""
+        """Return the refusal if one of these nodes did not list its volumes, or "" if all did."""
         for node in self.volumes()["Missing"]:
             name = node["Hostname"] or node["NodeID"]
             if node["NodeID"] in node_ids and not self.is_ignored(node["NodeID"]):
@@ -162,33 +162,36 @@ class Swarm:
         return namesakes == {node_id}
 
     def advise_if_lost(self, node_ids: Collection[str]) -> str:
-        """The manager's sentences on restoring the data of these silent nodes, each with a space."""
+        """Return the manager's advice on restoring the data of these silent nodes.
+
+        Each sentence ends with a space, so that another can follow.
+        """
         missing = (node for node in self.volumes()["Missing"] if node["NodeID"] in node_ids)
         return "".join(f"{node['Advice']}. " for node in missing if "Advice" in node)
 
     def has_volume(self, name: str) -> bool:
-        """Whether a service of the stack mounts it, or a node has it."""
+        """Return whether a service of the stack mounts the volume, or a node has it."""
         return any(self.users(name)) or bool(self.copies(name))
 
     def users(self, volume: str) -> Iterator[api.ServiceSpec]:
-        """The stack's services that mount the volume."""
+        """Return the stack's services that mount the volume."""
         return iter(self._users.get(volume, ()))
 
     def copies(self, name: str) -> list[api.Volume]:
-        """The volumes of that name."""
+        """Return the volumes of that name, on all nodes."""
         return [copy for copy in self.volumes()["Volumes"] if copy["Name"] == name]
 
     def find_current(self, name: str) -> dict[str, str]:
-        """The nodes with a current copy of this name by the swarm's records, each with its condition."""
+        """Return the condition of each current copy of a volume by node id, from the swarm's records."""
         kept = (copy for copy in self.volumes().get("Kept", ()) if copy["Name"] == name)
         return {copy["NodeID"]: copy["Condition"] for copy in kept}
 
     def homes(self, service: str) -> set[str]:
-        """The homes of the service's first slot."""
+        """Return the ids of the nodes that are the home of the service's first slot."""
         return self.places.find_homes(service)
 
     def may_join(self, spec: api.ServiceSpec, owner: str) -> bool:
-        """Whether the spec's volumes are new, or at that service's home."""
+        """Return whether each of the spec's volumes is new, or is at the home of `owner`."""
         copies = (copy for volume in _list_volumes(spec) for copy in self.copies(volume.name))
         nodes = {copy["NodeID"] for copy in copies if copy["State"] != "old copy"}
         return nodes <= self.homes(owner)
@@ -198,7 +201,7 @@ class Swarm:
         return not self.homes(service) and f"{service}.1" in self.volumes().get("LostSlots", ())
 
     def names(self, node_ids: set[str]) -> str:
-        """For messages."""
+        """Format the hostnames of these nodes for a message."""
         described = {key: self.nodes.get(key, {}).get("Description", {}) for key in node_ids}
         return " and ".join(
             sorted(found.get("Hostname") or key for key, found in described.items())
@@ -223,7 +226,7 @@ class Swarm:
 class Group(NamedTuple):
     """Services that run on one node.  All names are full."""
 
-    #: the one after which the home is named
+    #: the service after which the shared home is named
     owner: str
     services: Sequence[str]
     #: names of volumes, and absolute paths of the node
@@ -239,21 +242,23 @@ class _Store(NamedTuple):
 
     service: str
     name: str
-    #: the service may write to it, or somebody else has filled it
+    #: whether the service may write to it, or somebody else has filled it
     has_data: bool
-    #: the directory of the node that it is, if any
+    #: the node's directory, if this is a bind mount or a volume with a `device`
     path: str = ""
     is_external: bool = False
     is_in_memory: bool = False
 
 
 def groups(specs: StackSpecs, swarm: Swarm, chosen: Collection[str]) -> list[Group]:
-    """The groups of the services that are to be deployed, each with the node of its data.
+    """Return the groups of the `chosen` services, each with the node of its data.
 
     `specs` are those of the whole project.  Raises ComposeError.
     """
     services = specs.services
-    mounted = [store for name, spec in services.items() for store in _stores(name, spec, swarm)]
+    mounted = [
+        store for name, spec in services.items() for store in _list_stores(name, spec, swarm)
+    ]
     stores, links = _link_stores(mounted)
     links += [(name, other) for name, spec in services.items() for other in list_partners(spec)]
     owners = {store.service for store in stores}
@@ -283,7 +288,7 @@ def groups(specs: StackSpecs, swarm: Swarm, chosen: Collection[str]) -> list[Gro
 def tied(
     specs: StackSpecs, found: Sequence[Group], required: Collection[tuple[str, str]] = ()
 ) -> StackSpecs:
-    """The specs with the labels of their groups, and with the pins of all members in each.
+    """Return the specs with their groups' labels, and each member with the pins of all members.
 
     `required` are the service and target of each bind mount whose source has to exist.
     """
@@ -299,7 +304,7 @@ def tied(
                 placement = {**placement, "Constraints": wanted}
             if "Mounts" in container:
                 mounts = [
-                    mount if (name, mount["Target"]) in required else _created(mount)
+                    mount if (name, mount["Target"]) in required else _allow_creation(mount)
                     for mount in container["Mounts"]
                 ]
                 container = {**container, "Mounts": mounts}
@@ -308,39 +313,39 @@ def tied(
     return replace(specs, services=services)
 
 
-def _created(mount: api.Mount) -> api.Mount:
-    """Compose makes a directory that is missing."""
-    if not _data_path(mount) or mount.get("ReadOnly"):
+def _allow_creation(mount: api.Mount) -> api.Mount:
+    """Let the engine create the missing source of a writable bind mount, as Compose does."""
+    if not _get_data_path(mount) or mount.get("ReadOnly"):
         return mount
     return {**mount, "BindOptions": {**mount.get("BindOptions", {}), "CreateMountpoint": True}}
 
 
-def _data_path(mount: api.Mount) -> str:
+def _get_data_path(mount: api.Mount) -> str:
     path = posixpath.normpath(mount.get("Source", ""))
     return "" if mount["Type"] != "bind" or is_system_path(path) else path
 
 
 def has_replicas(spec: api.ServiceSpec) -> bool:
-    """Whether it is meant to run several."""
+    """Return whether a service is meant to run several replicas."""
     replicas = spec["Mode"].get("Replicated", {}).get("Replicas") or 0
     return replicas > 1 or is_autoscaled(spec["Labels"])
 
 
 def _list_volumes(spec: api.ServiceSpec) -> list[Volume]:
-    """The first replica's own volume stands for those of all."""
+    """Return a spec's volumes.  Where each replica has its own, the first one's stands for all."""
     return [
         volume._replace(name=volume.name.removesuffix(REPLICA_SUFFIX)) for volume in volumes(spec)
     ]
 
 
-def _stores(name: str, spec: api.ServiceSpec, swarm: Swarm) -> Iterator[_Store]:
-    """Nothing of a service whose labels say where it runs."""
+def _list_stores(name: str, spec: api.ServiceSpec, swarm: Swarm) -> Iterator[_Store]:
+    """Yield a service's local volumes and node paths, unless its own labels say where it runs."""
     labels = spec["Labels"]
     mounts = spec["TaskTemplate"]["ContainerSpec"].get("Mounts", ())
     if labels.get(STICKY) == "no" or move_after(labels) or labels.get(SHARED_HOME):
         return
     for mount in mounts:
-        if (path := _data_path(mount)) and "{{" not in path:
+        if (path := _get_data_path(mount)) and "{{" not in path:
             yield _Store(name, path, not mount.get("ReadOnly"), path)
     has_own_homes = has_replicas(spec) or any("{{" in volume.name for volume in _list_volumes(spec))
     named = (mount for mount in mounts if mount["Type"] == "volume")
@@ -364,7 +369,7 @@ def _stores(name: str, spec: api.ServiceSpec, swarm: Swarm) -> Iterator[_Store]:
 
 
 def _link_stores(mounted: Sequence[_Store]) -> tuple[list[_Store], list[tuple[str, str]]]:
-    """The stores that overlap one with data, and pairs that link the services of both."""
+    """Return the stores that overlap a store with data, and the pairs of services that this links."""
     at: dict[str, list[_Store]] = {}
     within: dict[str, list[_Store]] = {}
     for store in mounted:
@@ -376,7 +381,7 @@ def _link_stores(mounted: Sequence[_Store]) -> tuple[list[_Store], list[tuple[st
     links = []
     for store in mounted:
         key = store.path.rstrip("/") or store.name
-        # Those at one place are linked to its first, which so stands for them.
+        # All stores at one place are linked to the first one there, so one link to it is enough.
         found = [at[place][0] for place in (key, *list_ancestors(store.path)) if place in at]
         found += within.get(key, ())
         stores += [store] if found else []
@@ -385,14 +390,14 @@ def _link_stores(mounted: Sequence[_Store]) -> tuple[list[_Store], list[tuple[st
 
 
 def list_partners(spec: api.ServiceSpec, kinds: Collection[str] = PARTNER_LABELS) -> list[str]:
-    """The services that these labels of its container name."""
+    """Return the services that a spec's container labels of these `kinds` name as its partners."""
     labels = spec["TaskTemplate"]["ContainerSpec"].get("Labels", {})
     entries = ",".join(labels.get(label, "") for label in kinds).split(",")
     return [entry.partition(":")[0] for entry in entries if entry]
 
 
 def find_connected(links: Sequence[tuple[str, str]]) -> list[frozenset[str]]:
-    """The sets of names that these pairs link, directly or not."""
+    """Return the sets of names that these pairs link, directly or not."""
     sets: dict[str, set[str]] = {}
     for pair in links:
         smaller, larger = sorted((sets.setdefault(name, {name}) for name in pair), key=len)
@@ -457,7 +462,10 @@ class _Placing:
         )
 
     def accept(self, choice: HomeChoice, missing: Sequence[api.MissingNode]) -> Group:
-        """`missing` are the nodes that gave no list for that choice.  Raises SwarmError."""
+        """Return the group with the node that was chosen, or raise SwarmError for a refusal.
+
+        `missing` are the nodes that did not list their volumes for that choice.
+        """
         data = sorted({store.name for store in self._stores})
         for name, spec in self._members.items():
             if "Replicated" not in spec["Mode"] or any(
@@ -479,7 +487,10 @@ class _Placing:
         return Group(self._owner, list(self._members), data, choice.node_id, self._pins)
 
     def _check_hidden(self, choice: HomeChoice) -> None:
-        """The leader looks only at the volumes that the caller sees, so another is not new."""
+        """Refuse a volume that seems new, but may only be hidden from the caller.
+
+        The leader looks only at the volumes that the caller may see.
+        """
         for name, nodes in choice.volumes.items():
             if not nodes and (reason := self._swarm.explain_hidden(name)):
                 error = self._refusal(self._volumes[name].service, reason)
@@ -557,12 +568,12 @@ class _Placing:
         )
 
     def _describe_missing_external(self, volume: str) -> str:
-        """It names those of the whole project, so that one more attempt is enough."""
+        """Name all missing external volumes of the project, so that one more attempt is enough."""
         swarm = self._swarm
         missing = {
             store.name
             for name, spec in self._specs.services.items()
-            for store in _stores(name, spec, swarm)
+            for store in _list_stores(name, spec, swarm)
             if store.is_external and not swarm.copies(store.name)
         }
         others = ", ".join(sorted(missing - {volume}))

@@ -27,7 +27,7 @@ def describe_departures(
     services: Mapping[str, api.ServiceSpec],
     known: Mapping[str, api.ServiceSpec],
 ) -> Iterator[str]:
-    """Lines for the plan.  What already holds for a service's spec in `known` is not repeated."""
+    """Yield the plan's lines.  What already holds for a service's spec in `known` is not repeated."""
     affected: dict[str, list[str]] = {}
     for short_name, written in sorted(loaded.written["services"].items()):
         if (name := name_in(stack, short_name)) in services:
@@ -44,7 +44,7 @@ def describe_departures(
 
 
 def _check_service(stack: str, written: model.Service, spec: api.ServiceSpec) -> dict[str, bool]:
-    """Each departure, and whether it applies."""
+    """Return the text of each departure, with whether it applies to the service."""
     template = spec["TaskTemplate"]
     container = template.get("ContainerSpec", {})
     mounts = container.get("Mounts", ())

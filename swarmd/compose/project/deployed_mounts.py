@@ -1,4 +1,4 @@
-"""Tells how the deployed services have a project's paths, so that a plan can leave them so."""
+"""Tells how the deployed services mount a project's paths, so that a plan can leave that as it is."""
 
 from typing import NamedTuple
 
@@ -10,7 +10,7 @@ from swarmd.compose.project.trees import locate_payload
 
 
 class _Target(NamedTuple):
-    #: the full name
+    #: The service's full name.
     service: str
     path: str
 
@@ -21,10 +21,10 @@ class DeployedMounts:
     def __init__(self, stack: str, swarm: Swarm) -> None:
         self._stack = stack
         self._mounts: dict[_Target, api.Mount] = {}
-        #: each volume with a subpath that is mounted
+        #: The volume and the subpath of each mount that has a subpath.
         self._parts: set[tuple[str, str]] = set()
         self._payloads: set[_Target] = set()
-        #: the targets of those that are written as absolute paths, and the folders around them
+        #: The targets of secrets and configs as their specs write them, and the folders around them.
         self._uploads: set[_Target] = set()
         for name, spec in swarm.services.items():
             self._add(name, spec["TaskTemplate"].get("ContainerSpec", {}))
@@ -45,11 +45,14 @@ class DeployedMounts:
         return _Target(name_in(self._stack, use.name), get_target(use.mount))
 
     def find_mount(self, use: Use) -> api.Mount | None:
-        """The mount that its service has at that target."""
+        """Return the mount that the deployed service has at the target of `use`, if any."""
         return self._mounts.get(self._locate(use))
 
     def has_copy(self, use: Use, *, is_payload: bool) -> bool:
-        """Whether its service has a secret or config there; for a mount also below."""
+        """Return whether the deployed service has a secret or config at the target of `use`.
+
+        Unless `is_payload` is set, a secret or config below that target counts too.
+        """
         return self._locate(use) in (self._payloads if is_payload else self._uploads)
 
     def has_part(self, volume: str, subpath: str) -> bool:

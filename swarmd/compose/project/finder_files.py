@@ -1,6 +1,7 @@
 """Keeps the `.DS_Store` files that earlier versions of swarmd have uploaded.
 
-None is sent any more.  But a spec without one that its tasks have would replace them for nothing.
+Such files are no longer sent.  But dropping one from a deployed spec would replace the service's
+tasks for nothing.
 """
 
 import copy
@@ -19,7 +20,7 @@ from swarmd.model.storage.writers import is_within
 def keep_finder_files(
     loaded: Loaded, stack: str, deployed: Mapping[str, api.ServiceSpec]
 ) -> Loaded:
-    """The project, whose mounts are uploads already, with those that its services have now."""
+    """Add the `.DS_Store` files of deployed services to a project whose mounts are uploads already."""
     loaded = replace(loaded, model=copy.deepcopy(loaded.model))
     for name, service in loaded.model["services"].items():
         spec = deployed.get(name_in(stack, name))
@@ -29,7 +30,9 @@ def keep_finder_files(
             for reference in uses[section]:
                 source = reference.get("SecretName") or reference["ConfigName"]
                 file = reference.get("File") or {}
-                if source.startswith(f"{stack}_file.") and _fits(service, file.get("Name", "")):
+                if source.startswith(f"{stack}_file.") and _is_kept_finder_file(
+                    service, file.get("Name", "")
+                ):
                     loaded.model[section][source] = {"external": True, "name": source}
                     use: model.Reference = {"source": source, "target": file["Name"]}
                     use |= {"uid": file["UID"], "gid": file["GID"], "mode": file["Mode"]}
@@ -37,8 +40,8 @@ def keep_finder_files(
     return loaded
 
 
-def _fits(service: model.Service, target: str) -> bool:
-    """Whether it is such a file, and the nearest mount around it is still an uploaded folder."""
+def _is_kept_finder_file(service: model.Service, target: str) -> bool:
+    """Return whether `target` is a `.DS_Store` whose nearest mount is still an uploaded folder."""
     if posixpath.basename(target) != FINDER_FILE:
         return False
     files = (use.get("target") for section in SECTIONS.values() for use in service.get(section, []))

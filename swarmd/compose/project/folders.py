@@ -41,7 +41,7 @@ def mount_versions(
 
 
 def find_owner(loaded: Loaded, stack: str, folder: Folder) -> tuple[int, int]:
-    """The numeric `user` of the first service that writes to the folder's volume, or else root."""
+    """Return the uid and gid of the volume's first writer with a numeric `user`, or else root's."""
     for service in loaded.model["services"].values():
         written = (mount for mount in service.get("volumes", ()) if not mount.get("read_only"))
         user = re.fullmatch("([0-9]{1,9})(?::([0-9]{1,9})|:.+)?", str(service.get("user", "")))

@@ -19,28 +19,28 @@ from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.settings import CANARY, ONE_SHOT, STICKY
 from swarmd.model.storage.volumes import REPLICA_SUFFIX, volumes
 
-#: a service's full name → paths in its containers
+#: Maps a service's full name to paths in its containers.
 Paths = Mapping[str, Collection[str]]
 
 
 class Naming(NamedTuple):
     """What becomes of the volumes that have no name in the files."""
 
-    #: those that get one
+    #: The paths whose volumes get a name.
     kept: Paths
-    #: a service whose tasks each get empty ones → the warning
+    #: The warning for each service whose tasks will each start with empty volumes.
     warnings: Mapping[str, str]
 
 
 def make_source(stack: str, spec: api.ServiceSpec, path: str) -> str:
-    """The source of the mount that keeps this path."""
+    """Return the name of the volume that keeps this path of the service."""
     name = name_anonymous_volume(spec["Name"].removeprefix(f"{stack}_"), path)
     # Also for one replica: `service scale` must not start a second server on its files.
     return f"{stack}_{name}" + (REPLICA_SUFFIX if "Replicated" in spec["Mode"] else "")
 
 
 def find_kept(stack: str, spec: api.ServiceSpec) -> dict[str, str]:
-    """The sources that `up` has named, by their paths."""
+    """Return the volumes of a spec that `up` has named, by their paths in the container."""
     named = (volume for volume in volumes(spec) if volume.name.startswith(f"{stack}_{UNNAMED}"))
     return {posixpath.normpath(volume.target): volume.name for volume in named}
 
@@ -51,7 +51,10 @@ def plan_names(
     deployed: Mapping[str, api.ServiceSpec],
     completed: Collection[str],
 ) -> Naming:
-    """Decide by the paths that each service's image has `declared`.  Raises ComposeError."""
+    """Decide which unnamed volumes get a name.  Raises ComposeError.
+
+    `declared` has the `VOLUME` paths of each service's image.
+    """
     services = specs.services
     kept = {}
     warnings = {}
@@ -81,9 +84,10 @@ def plan_names(
 def list_lost_paths(
     name: str, services: Mapping[str, api.ServiceSpec], declared: Paths, former: Collection[str]
 ) -> list[str]:
-    """Where a deployed service would lose data if it got a new image without `plan_names`.
+    """Return the paths where a service would lose data if it got a new image without `plan_names`.
 
-    That has warned already of the `former` image's paths which it cannot keep.
+    `former` are the paths of its former image.  `plan_names` has already warned of those among them
+    that it cannot keep.
     """
     paths = _find_unnamed(name, services, declared)
     if _explain_obstacle(name, services) or services[name]["Labels"].get(ONE_SHOT) == "yes":
@@ -92,7 +96,7 @@ def list_lost_paths(
 
 
 def add_mounts(specs: StackSpecs, kept: Paths) -> StackSpecs:
-    """The specs with a named volume at each of these paths, and tied to it."""
+    """Return the specs with a named volume at each `kept` path.  Replicated services become sticky."""
     services = dict(specs.services)
     for name in services.keys() & kept.keys():
         spec = services[name]
@@ -114,7 +118,7 @@ def add_mounts(specs: StackSpecs, kept: Paths) -> StackSpecs:
 
 
 def label_adopted(specs: StackSpecs, adopted: Paths) -> StackSpecs:
-    """The specs with a record of these paths, by which the leader refuses a rollback."""
+    """Record the adopted paths in a label of each spec, by which the leader refuses a rollback."""
     services = dict(specs.services)
     for name, spec in services.items():
         if paths := ":".join(sorted(adopted.get(name, ()))):
@@ -131,7 +135,10 @@ def _get_path(mount: api.Mount) -> str:
 
 
 def _find_unnamed(name: str, services: Mapping[str, api.ServiceSpec], declared: Paths) -> set[str]:
-    """Only a mount at that very path replaces an image's volume: one above it does not."""
+    """Return the paths at which a service would get anonymous volumes.
+
+    Only a mount at the very same path replaces an image's volume.  A mount above it does not.
+    """
     spec = services[name]
     container = spec["TaskTemplate"]["ContainerSpec"]
     files = container.get("Configs", []) + container.get("Secrets", [])
@@ -144,7 +151,7 @@ def _find_unnamed(name: str, services: Mapping[str, api.ServiceSpec], declared: 
 
 
 def _list_lenders(name: str, services: Mapping[str, api.ServiceSpec]) -> Iterator[str]:
-    """The services whose volumes it gets by `volumes_from`, directly or not."""
+    """Yield the services whose volumes a service gets by `volumes_from`, directly or not."""
     found = [name]
     for borrower in found:
         for lender in list_partners(services[borrower], [VOLUMES_FROM]):
@@ -154,7 +161,7 @@ def _list_lenders(name: str, services: Mapping[str, api.ServiceSpec]) -> Iterato
 
 
 def _explain_obstacle(name: str, services: Mapping[str, api.ServiceSpec]) -> str:
-    """Why its tasks cannot hand a volume on; empty if they can."""
+    """Return why a service's task cannot hand a volume to its successor, or "" if it can."""
     if obstacle := _explain_own_obstacle(services[name]):
         return f"it {obstacle}"
     pairs = [{key, other} for key, spec in services.items() for other in list_partners(spec)]

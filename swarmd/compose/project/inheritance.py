@@ -1,4 +1,4 @@
-"""What a service keeps of Compose's container after a take-over, and for how long.
+"""Decides what a service keeps of Compose's container after a take-over, and for how long.
 
 its host name, under which it may have filed its data    while it has one replica
 a preference for the node that has its image             until its image or replicas change
@@ -22,7 +22,7 @@ _HOSTNAME_LABEL = "io.swarmd.project.hostname"
 
 
 def inherit(loaded: Loaded, stack: str, swarm: Swarm, origin: Origin | None) -> Loaded:
-    """The project with what its services inherit now from `origin`, or have inherited earlier."""
+    """Return the project with what its services inherit now from `origin`, or inherited earlier."""
     loaded = replace(loaded, model=copy.deepcopy(loaded.model))
     for name, service in loaded.model["services"].items():
         image = service.get("image", "")

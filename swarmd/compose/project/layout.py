@@ -38,7 +38,7 @@ class InVolume(NamedTuple):
     """Where the services find a path that is kept or shared."""
 
     folder: Folder
-    #: empty for the whole volume
+    #: The path in the volume.  It is empty for the whole volume.
     subpath: str
 
 
@@ -46,15 +46,15 @@ class InVolume(NamedTuple):
 class Layout:
     """What becomes of all paths of a project."""
 
-    #: the volumes
+    #: The paths that become volumes.
     folders: list[Folder] = field(default_factory=list)
-    #: by the name of a volume
+    #: The parts of each volume, by the volume's name.
     parts: dict[str, list[Part]] = field(default_factory=dict)
-    #: by mounted path
+    #: The place of each mounted path that is in a volume.
     mounts: dict[str, InVolume] = field(default_factory=dict)
-    #: by the file of secrets or configs.  The others stay secrets and configs
+    #: The place of each secret's or config's file that is in a volume.  The others stay as they are.
     payloads: dict[str, InVolume] = field(default_factory=dict)
-    #: by mounted path; no files for an empty directory
+    #: The files of each mounted path that is uploaded.  An empty directory has none.
     uploads: dict[str, Sequence[LocalFile]] = field(default_factory=dict, repr=False)
     notes: list[Note] = field(default_factory=list)
 
@@ -70,13 +70,13 @@ def decide_layout(
 
 
 class _Decider:
-    """Fills one layout; lives for one call."""
+    """Fills one layout.  It is used for a single call of `decide`."""
 
     def __init__(self, loaded: Loaded, facts: PathFacts) -> None:
         self._loaded = loaded
         self._facts = facts
         self._layout = Layout()
-        #: a path → the folder around it whose volume has its files already
+        #: For a path, the folder around it whose volume has its files already.
         self._holders: dict[Tree, Tree] = {}
         self._list_awaited = functools.cache(
             lambda name: chosen(loaded, [name], with_dependencies=True) - {name}
@@ -101,7 +101,7 @@ class _Decider:
         return self._layout
 
     def _find_holder(self, tree: Tree, folders: Mapping[str, Tree]) -> Tree | None:
-        """The folder around it whose volume has its files, even if no service mounts that now."""
+        """Return the outer folder whose volume has a path's files, even if nothing mounts it now."""
         facts = self._facts
         names = itertools.takewhile(lambda name: not name.endswith(".."), list_ancestors(tree.name))
         around = [
@@ -121,7 +121,7 @@ class _Decider:
         return None if holder and facts.explain_no_part(tree) else holder
 
     def _decide_tree(self, root: Tree, holders: set[str]) -> list[Tree]:
-        """Decide on it, and return the trees inside that stay apart."""
+        """Decide on a tree, and return the trees inside it that need decisions of their own."""
         members = [tree for tree in root.walk() if not tree.is_payload]
         is_costly = functools.cache(lambda: self._is_costly(members))
         for tree in members:
@@ -138,7 +138,7 @@ class _Decider:
         return []
 
     def _is_settled(self, tree: Tree) -> bool:
-        """A nested path that is deployed as an upload stays one, until it is mounted with `:rw`."""
+        """Return whether a nested path is deployed as an upload, and stays one for lack of `:rw`."""
         facts = self._facts
         is_upload = facts.is_upload(tree) and not facts.has_own_volume(tree)
         return is_upload and not tree.find_explicit() and facts.can_upload(tree)
@@ -170,7 +170,10 @@ class _Decider:
         return is_likely and not (facts.is_upload(tree) or is_costly())
 
     def _honours_rw(self, tree: Tree, use: Use) -> bool:
-        """Whether `:rw` makes it a volume.  If it cannot, only a deployed upload is not refused."""
+        """Return whether `:rw` makes a path a volume.
+
+        If the path cannot be a volume, it is refused, unless it is deployed as an upload.
+        """
         obstacle = self._facts.explain_no_volume(tree)
         if obstacle and self._facts.is_upload(tree):
             return False
@@ -187,7 +190,7 @@ class _Decider:
         return True
 
     def _share(self, root: Tree, holders: set[str]) -> list[Tree]:
-        """Make it a volume with the paths inside as parts, and return those that stay apart."""
+        """Make `root` a volume with its inner paths as parts, and return the paths that stay apart."""
         facts = self._facts
         parts = []
         apart = []
@@ -236,7 +239,7 @@ class _Decider:
             raise _conflicts.refuse_part(self._loaded, tree, obstacle)
 
     def _explain_obstacle(self, tree: Tree, root: Tree) -> Obstacle | None:
-        """Why it cannot be a part of that volume."""
+        """Return why a path cannot be a part of the volume of `root`, or None if it can."""
         facts = self._facts
         if facts.leads_out(root, tree):
             return Obstacle("a link leads out of that folder", "name the link's target instead")
@@ -273,7 +276,7 @@ class _Decider:
         return False
 
     def _explain_copy(self, tree: Tree, root: Tree, obstacle: Obstacle | None) -> Obstacle | str:
-        """Why a file that could be sent is not shared; empty if it is."""
+        """Return why a file that could be uploaded is not shared, or "" if it is shared."""
         facts = self._facts
         if facts.is_private(tree):
             return "it has the given variables"
@@ -287,12 +290,15 @@ class _Decider:
         return obstacle or ""
 
     def _may_have_payload(self, tree: Tree, root: Tree) -> bool:
-        """Whether the volume gets a secret or config that is missing here.  If not, it is refused."""
+        """Return whether the volume has, or will get, the file of a secret or config that is missing.
+
+        If not, the missing file is refused later.
+        """
         is_expected = self._facts.has_folder_volume(root) or self._awaits_writer(tree)
         return tree.path != root.path and is_expected
 
     def _awaits_writer(self, tree: Tree) -> bool:
-        """Whether each of its services starts after one that writes to a folder around it."""
+        """Return whether each service of a path starts after one that writes to a folder around it."""
         return all(
             any(not outer.writers.isdisjoint(awaited) for outer in tree.list_outer())
             for awaited in (self._list_awaited(use.name) for use in tree.uses)
@@ -323,9 +329,11 @@ class _Decider:
             layout.parts[volume] = list({part.subpath: part for part in described}.values())
 
     def _describe_part(self, tree: Tree, root: Tree) -> Part:
-        """Compose makes a directory of what is still missing when its service starts.
+        """Return the part for a path, and decide whether a service will generate it as a file.
 
-        Here that is made before any service starts, and would be in the way of a generated file.
+        Compose makes a directory of a path that is still missing when its service starts.  swarmd
+        makes that directory before any service starts, where it would be in the way of a generated
+        file.
         """
         if self._is_ambiguous(tree, root):
             raise _conflicts.refuse_unknown_kind(self._loaded, tree)
@@ -347,5 +355,5 @@ class _Decider:
 
 
 def _has_extension(tree: Tree) -> bool:
-    """Whether its name is that of a file."""
+    """Return whether a path's name looks like that of a file."""
     return posixpath.splitext(tree.path)[1] not in ("", ".d")

@@ -21,23 +21,23 @@ from swarmd.model.storage import folders as folder_names
 from swarmd.model.storage import volumes
 from swarmd.model.storage.writers import is_within
 
-#: How the volumes of data directories begin, after the stack's name.
+#: The prefix of the volumes of data directories, after the stack's name.
 DATA_DIRECTORY = folder_names.DATA_DIRECTORY
-#: And those of anonymous volumes.
+#: The prefix of the names that anonymous volumes get, after the stack's name.
 UNNAMED = volumes.UNNAMED
-#: At the top of a file: the paths that stay bind mounts.
+#: The top-level key of a file that lists the paths which stay bind mounts.
 BIND_KEY = "x-swarmd-bind"
 _NAME_CHARS = 64
 #: The remedy for a path that cannot take writes.
 FOR_DATA = "If the service keeps data there, mount a named volume"
-#: How a line of the plan ends that is a warning where nobody reads the plan.
+#: The end of the plan's line on an empty upload.  For a followed branch, that line is a warning.
 EMPTY_MOUNT = "has no files, and is mounted as an empty directory"
 
 
 class LocalFile(NamedTuple):
     """A file of the client."""
 
-    #: from the mounted path; empty if that is the file itself
+    #: The path relative to the mounted one.  It is empty if the file itself is mounted.
     name: str
     data: bytes
     mode: int = 0o644
@@ -45,26 +45,26 @@ class LocalFile(NamedTuple):
     gid: int = 0
 
 
-#: An absolute path → the files at or below it; None if it does not exist.
-#: Raises InvalidArgumentError, with the remedy, if they cannot travel.
+#: Returns the files at or below an absolute path, or None if the path does not exist.
+#: Raises InvalidArgumentError, with the remedy, if they cannot be uploaded.
 Look = Callable[[str], Sequence[LocalFile] | None]
 
 
 class Folder(NamedTuple):
     """A mounted folder or file of the project that is a volume in the swarm."""
 
-    #: absolute
+    #: The absolute path on the client.
     path: str
-    #: for people
+    #: The path as messages show it.
     shown: str = ""
-    #: the full name
+    #: The volume's full name.
     volume: str = ""
-    #: of a single file, which lies in the volume's root
+    #: If a single file is mounted, its name in the volume's root.
     file_name: str = ""
     is_written: bool = True
-    #: relative paths that other mounts hide from all its services
+    #: The relative paths that other mounts hide from all its services.
     covered: Collection[str] = ()
-    #: it has no volume yet, and would be an upload if its mounts had `:ro`
+    #: Whether it has no volume yet, and would be an upload if its mounts had `:ro`.
     may_be_upload: bool = False
 
     def overlaps(self, inner: str) -> bool:
@@ -76,24 +76,24 @@ class Folder(NamedTuple):
 class Part(NamedTuple):
     """A path inside the volume of a folder around it."""
 
-    #: from the volume's root
+    #: The path from the volume's root.
     subpath: str
-    #: the client lacks it, and a service that runs first is to create it
+    #: Whether the client lacks it, and a service that runs earlier is to create it.
     is_generated: bool = False
 
 
 @dataclass(frozen=True, slots=True)
 class Carried:
-    """A project that mounts nothing of the client's machine."""
+    """A project whose mounts were rewritten, so that none needs the client's machine."""
 
     loaded: Loaded
-    #: the `file` of a new config or secret → its data
+    #: The data of each new config or secret, by its `file`.
     data: Mapping[str, bytes] = field(repr=False)
-    #: for the plan
+    #: The lines for the plan.
     lines: Sequence[str]
-    #: those that its services mount
+    #: The folders and files that its services mount as volumes.
     folders: Sequence[Folder] = ()
-    #: by the name of such a volume: the paths in it that are mounted by themselves
+    #: By the name of such a volume, the paths in it that have mounts of their own.
     parts: Mapping[str, Sequence[Part]] = field(default_factory=dict)
 
 
@@ -103,12 +103,12 @@ class Use(NamedTuple):
     service: model.Service
     mount: model.Mount
     at: Place
-    #: the service's
+    #: The service's short name.
     name: str
 
 
 def list_uses(loaded: Loaded) -> list[Use]:
-    """All mounts of all services."""
+    """Return all mounts of all services."""
     return [
         Use(service, mount, loaded.place("services", name, "volumes"), name)
         for name, service in loaded.model["services"].items()
@@ -117,7 +117,7 @@ def list_uses(loaded: Loaded) -> list[Use]:
 
 
 def read_bound_paths(loaded: Loaded) -> list[str]:
-    """The absolute paths of `BIND_KEY`.  Raises ComposeError."""
+    """Return the absolute paths that the files list in `BIND_KEY`.  Raises ComposeError."""
     paths = cast("Mapping[str, object]", loaded.model).get(BIND_KEY) or []
     if not isinstance(paths, list) or not all(path and isinstance(path, str) for path in paths):
         raise loaded.place(BIND_KEY).refusal("write a list, such as [./consume, ./export]")
@@ -148,7 +148,7 @@ def check_bound_paths(loaded: Loaded) -> None:
 
 
 def find_uses(loaded: Loaded) -> dict[str, list[Use]]:
-    """The mounts of each path of the client's machine."""
+    """Return the mounts of each path of the client's machine, except those in `BIND_KEY`."""
     bound = read_bound_paths(loaded)
     return {
         path: uses
@@ -158,7 +158,7 @@ def find_uses(loaded: Loaded) -> dict[str, list[Use]]:
 
 
 def find_all_uses(loaded: Loaded) -> dict[str, list[Use]]:
-    """As `find_uses`, with the paths of `BIND_KEY` that are not located yet."""
+    """Return what `find_uses` does, and the paths in `BIND_KEY` that have no location yet."""
     paths: dict[str, list[Use]] = {}
     folder = posixpath.normpath(loaded.folder)
     for use in list_uses(loaded):
@@ -170,12 +170,12 @@ def find_all_uses(loaded: Loaded) -> dict[str, list[Use]]:
 
 
 def find_covered(uses: Sequence[Use]) -> frozenset[str]:
-    """The relative paths in a mounted folder at which each of its services has another mount."""
+    """Return the relative paths in a folder at which each of its services has another mount."""
     return find_covered_by_path({"": uses})[""]
 
 
 def find_covered_by_path(paths: Mapping[str, Sequence[Use]]) -> dict[str, frozenset[str]]:
-    """`find_covered` for each path."""
+    """Return the result of `find_covered` for each path."""
     services = {use.name: use.service for uses in paths.values() for use in uses}
     below: dict[tuple[str, str], set[str]] = {}
     for name, service in services.items():
@@ -191,12 +191,12 @@ def find_covered_by_path(paths: Mapping[str, Sequence[Use]]) -> dict[str, frozen
 
 
 def get_target(mount: model.Mount) -> str:
-    """Its normal path in the container."""
+    """Return a mount's normalized path in the container."""
     return posixpath.normpath(mount.get("target", ""))
 
 
 def list_ancestors(path: str) -> list[str]:
-    """The folders around a normal path, from the nearest one up."""
+    """Return the folders around a normalized path, from the nearest one up."""
     found = []
     while (parent := posixpath.dirname(path)) not in ("", path):
         found.append(parent)
@@ -205,7 +205,7 @@ def list_ancestors(path: str) -> list[str]:
 
 
 def show_path(loaded: Loaded, path: str) -> str:
-    """From the project's folder, or from `~` if that is shorter for a path outside."""
+    """Format a path relative to the project, or to `~` if it lies outside and that is shorter."""
     relative = posixpath.relpath(path, loaded.folder)
     home = loaded.environment.get("HOME")
     if relative.startswith("../") and home and home != "/" and is_within(path, home):
@@ -215,7 +215,11 @@ def show_path(loaded: Loaded, path: str) -> str:
 
 
 def name_path(loaded: Loaded, uses: Sequence[Use]) -> str:
-    """A mounted path as it is on any client: from `~` if it is written so, else from the project."""
+    """Return the name of a mounted path that is the same on every client.
+
+    A path outside the project that is written with `~` keeps that form.  Any other path is relative
+    to the project's folder.
+    """
     relative = posixpath.relpath(uses[0].mount["source"], loaded.folder)
     if relative.partition("/")[0] != "..":
         return relative if relative == "." else f"./{relative}"
@@ -223,25 +227,25 @@ def name_path(loaded: Loaded, uses: Sequence[Use]) -> str:
 
 
 def name_data_directory(folder: str, path: str) -> str:
-    """The name within the project of the volume for a path in the project's `folder`."""
-    return DATA_DIRECTORY + _slug(posixpath.relpath(path, folder))
+    """Return the volume's name, without the stack's, for a path in the project's `folder`."""
+    return DATA_DIRECTORY + _make_slug(posixpath.relpath(path, folder))
 
 
 def name_folder_volume(name: str) -> str:
-    """As `name_data_directory`, for a path by its `name_path`."""
-    return DATA_DIRECTORY + _slug(name.removeprefix("./"))
+    """Return the volume's name, without the stack's, for a result of `name_path`."""
+    return DATA_DIRECTORY + _make_slug(name.removeprefix("./"))
 
 
 def name_upload(stack: str, folder: str, path: str) -> str:
-    """The name within the project of the secret or config for a file in the project's `folder`."""
+    """Return the name, without the stack's, of the secret or config that holds an uploaded file."""
     room = max(_NAME_CHARS - len(f"{stack}_file..12345678"), 1)
-    digest = _digest(posixpath.relpath(path, folder))
-    return f"file.{_plain(posixpath.basename(path))[-room:]}.{digest}"
+    digest = _hash_path(posixpath.relpath(path, folder))
+    return f"file.{_sanitize(posixpath.basename(path))[-room:]}.{digest}"
 
 
 def name_anonymous_volume(service: str, target: str) -> str:
-    """Its name within the project."""
-    return UNNAMED + _slug(posixpath.normpath(f"{service}/{target}"))
+    """Return the name, without the stack's, that an anonymous volume gets."""
+    return UNNAMED + _make_slug(posixpath.normpath(f"{service}/{target}"))
 
 
 def can_upload(files: Sequence[LocalFile], *, is_written: bool) -> bool:
@@ -250,7 +254,7 @@ def can_upload(files: Sequence[LocalFile], *, is_written: bool) -> bool:
 
 
 def explain_no_upload(shown: str, files: Sequence[LocalFile], *, is_written: bool) -> str:
-    """The refusal of a path whose files cannot be uploaded; empty if they can."""
+    """Return why the files of a path cannot be uploaded, or "" if they can."""
     for file in files:
         name = f"{shown}/{file.name}".rstrip("/")
         if len(file.data) >= (most := PAYLOAD_BYTES[classify_upload(file)]):
@@ -265,20 +269,20 @@ def explain_no_upload(shown: str, files: Sequence[LocalFile], *, is_written: boo
 
 
 def classify_upload(file: LocalFile) -> Kind:
-    """A file that not everybody may read is a secret."""
+    """Return the kind of a file's upload: a secret, unless everybody may read the file."""
     return "config" if file.mode & 0o004 else "secret"
 
 
-def _plain(text: str) -> str:
+def _sanitize(text: str) -> str:
     return re.sub(r"[^A-Za-z0-9_.-]", "-", text)
 
 
-def _digest(text: str) -> str:
+def _hash_path(text: str) -> str:
     return hashlib.sha256(text.encode(errors="surrogateescape")).hexdigest()[:8]
 
 
-def _slug(path: str) -> str:
-    """A part of a volume's name that no other path has.  Changing it would lose users' data."""
+def _make_slug(path: str) -> str:
+    """Encode a path for a volume's name, uniquely.  A change of this encoding would lose users' data."""
     if re.fullmatch(r"[A-Za-z0-9_/-]{1,100}", path):
         return path.replace("/", ".")
-    return f"{_plain(path)[-100:]}..{_digest(path)}"
+    return f"{_sanitize(path)[-100:]}..{_hash_path(path)}"

@@ -1,4 +1,4 @@
-"""Tells `layout` what the client and the swarm have of a single path.  It knows no other path."""
+"""Tells `layout` what the client and the swarm have at a single path, regardless of other paths."""
 
 import functools
 import posixpath
@@ -41,9 +41,10 @@ class Disk:
 
     look: Look
     is_file: Callable[[str], bool]
-    #: a private file gets no new volume.  One that it has may hold the service's writes, and so stays
+    #: Whether a file is private.  Such a file gets no new volume, but keeps one that it has, because
+    #: that may hold the service's writes.
     is_private: Callable[[str], bool] = lambda _path: False
-    #: whether a link takes the second path out of the first
+    #: Whether a symbolic link takes the second path out of the first.
     leads_out: Callable[[str, str], bool] = lambda _folder, _path: False
 
 
@@ -68,13 +69,13 @@ class PathFacts:
         self._mounted = find_uses(loaded)
         self._look = functools.cache(self._try_look)
         self._list_data_mounts = functools.cache(self._find_data_mounts)
-        #: whether the client has a file there, or else the swarm has one
+        #: Returns whether a path is a single file, on the client or else in the swarm.
         self.is_file = functools.cache(self._check_file)
-        #: why it cannot be a volume with the project's files; None if it can
+        #: Returns why a path cannot be a volume with the project's files, or None if it can.
         self.explain_no_volume = functools.cache(self._find_obstacle)
 
     def is_inside(self, tree: Tree) -> bool:
-        """Whether it lies in the project's folder."""
+        """Return whether a path lies in the project's folder."""
         return is_within(tree.path, posixpath.normpath(self._loaded.folder))
 
     def is_private(self, tree: Tree) -> bool:
@@ -136,13 +137,13 @@ class PathFacts:
         return fits and self.has_content(tree)
 
     def has_database(self, tree: Tree) -> bool:
-        """For a path that can be uploaded."""
+        """Return whether a path holds a database.  The path must be small enough for an upload."""
         files = self._read(tree)
         names = [posixpath.basename(file.name) for file in files]
         return is_database_directory(names) or any(is_database_file(f.name, f.data) for f in files)
 
     def is_public_text(self, tree: Tree) -> bool:
-        """Whether it is a single text file that everybody may read; for a path with content."""
+        """Return whether a path with content is a single text file that everybody may read."""
         file = self._read(tree)[0]
         return self.is_file(tree) and bool(file.mode & 0o004) and b"\0" not in file.data
 
@@ -150,7 +151,7 @@ class PathFacts:
         return f"{self._stack}_{name_folder_volume(tree.name)}"
 
     def locate(self, tree: Tree, root: Tree) -> tuple[str, str]:
-        """The full name of the volume for `root`, and the subpath of `tree` in it."""
+        """Return the full name of the volume for `root`, and the subpath of `tree` in it."""
         if self.is_file(root):
             return self._name_volume(root) + FILE_SUFFIX, posixpath.basename(root.path)
         subpath = "" if tree.path == root.path else posixpath.relpath(tree.path, root.path)
@@ -161,13 +162,17 @@ class PathFacts:
         return self._swarm.has_volume(self._name_volume(tree))
 
     def has_own_volume(self, tree: Tree) -> bool:
-        """A file that was missing at an earlier deployment has left one that does not count."""
+        """Return whether a path has a volume of its own.
+
+        A file that was missing at an earlier deployment has left a folder's volume, which does not
+        count.
+        """
         if tree.is_payload or (self.is_file(tree) and not self.is_inside(tree)):
             return False
         return self._has_volume(self.locate(tree, tree)[0])
 
     def is_deployed(self, tree: Tree) -> bool:
-        """Whether a service has anything at one of its targets."""
+        """Return whether a deployed service has anything at one of the path's targets."""
         return any(map(self._deployed.find_mount, tree.uses)) or self.is_upload(tree)
 
     def is_upload(self, tree: Tree) -> bool:
@@ -190,7 +195,7 @@ class PathFacts:
         return self.ties.explain_no_subpath("mount its folder")
 
     def explain_no_part(self, tree: Tree) -> Obstacle | None:
-        """Why its services cannot mount it as a subpath; None if they can."""
+        """Return why a path's services cannot mount it as a subpath, or None if they can."""
         if tree.is_payload and (use := next(filter(self._has_template, tree.uses), None)):
             return Obstacle(f"a template of {use.name} may need it", "remove that")
         return self.ties.explain_no_volume(tree.uses) or self.ties.explain_no_subpath("upgrade it")
@@ -203,11 +208,15 @@ class PathFacts:
         )
 
     def can_be_volume(self, tree: Tree) -> bool:
-        """Others may use a folder outside the project, so a new volume stands only for an empty one."""
+        """Return whether a volume may stand for a path.
+
+        Other programs may use a folder outside the project, so it gets a new volume only if it is
+        empty.
+        """
         return self.is_inside(tree) or self.has_own_volume(tree) or not self.has_content(tree)
 
     def needs_volume(self, tree: Tree) -> bool:
-        """Whether a volume takes the place of an upload that is impossible, or has taken it."""
+        """Return whether a path cannot be uploaded, and so becomes a volume or is one already."""
         if not self.is_inside(tree) or (self.has_content(tree) and self.can_upload(tree)):
             return False
         if any(self._swarm.users(self.locate(tree, tree)[0] + STORE_SUFFIX)):
@@ -217,7 +226,7 @@ class PathFacts:
         )
 
     def has_other_data(self, tree: Tree) -> bool:
-        """Whether it has one service, which stays on a node because of another mount."""
+        """Return whether a path has only one service, which another mount ties to a node anyway."""
         first, *others = tree.uses
         is_alone = all(use.name == first.name for use in others)
         return is_alone and any(m is not first.mount for m in self._list_data_mounts(first.name))
@@ -245,7 +254,7 @@ class PathFacts:
                 )
 
     def read_upload(self, tree: Tree) -> Sequence[LocalFile]:
-        """The files to upload.  Raises ComposeError if no upload can stand for the path."""
+        """Return the files to upload.  Raises ComposeError if no upload can stand for the path."""
         shown = show_path(self._loaded, tree.path)
         writer = next((use for use in tree.uses if not use.mount.get("read_only")), None)
         at = (writer or tree.uses[0]).at

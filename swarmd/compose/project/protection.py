@@ -28,8 +28,9 @@ def link_protected(
     protection: Protection,
     may_join: Callable[[api.ServiceSpec, str], bool],
 ) -> Iterator[tuple[str, str]]:
-    """Yield pairs of services whose groups are one: they were so, or one is new and fits the other.
+    """Yield pairs of services whose groups are merged, so that they are protected as one unit.
 
+    Groups are merged if they were one unit before, or if one is new and fits the largest unit.
     `may_join` says whether a spec's data could be at the home of a service.
     """
     homes = {name: old[SHARED_HOME] for name, old in protection.items() if SHARED_HOME in old}
@@ -40,15 +41,15 @@ def link_protected(
     for names in groups:
         specs = [services[name] for name in sorted(names) if name in services]
         owner = min((homes[name] for name in names if name in homes), default="")
-        if not owner and all(_fits(spec, unit) and may_join(spec, largest) for spec in specs):
+        if not owner and all(_fits_unit(spec, unit) and may_join(spec, largest) for spec in specs):
             owner = largest
         is_apart = owner not in names and any(has_own_settings(spec["Labels"]) for spec in specs)
         if owner and not is_apart:
             yield specs[0]["Name"], first_members.setdefault(owner, specs[0]["Name"])
 
 
-def _fits(spec: api.ServiceSpec, unit: Sequence[api.ServiceSpec]) -> bool:
-    """Whether it surely runs wherever the unit does.  `swarmd protect` decides the other cases."""
+def _fits_unit(spec: api.ServiceSpec, unit: Sequence[api.ServiceSpec]) -> bool:
+    """Return whether a spec surely runs wherever the unit does.  `swarmd protect` decides the rest."""
     template = spec["TaskTemplate"]
     container = template["ContainerSpec"]
     binds = (mount for mount in container.get("Mounts", ()) if mount["Type"] == "bind")

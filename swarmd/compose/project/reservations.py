@@ -19,9 +19,9 @@ from swarmd.lib.golang import nano_cpus, size_text
 
 
 class _Resource(NamedTuple):
-    #: in `deploy.resources.reservations`
+    #: The key in `deploy.resources.reservations`.
     key: Literal["cpus", "memory"]
-    #: in a node's `Resources`
+    #: The field in a node's `Resources`.
     field: str
     parse: Callable[[str], int]
     describe: Callable[[int], str]
@@ -35,7 +35,7 @@ _RESOURCES = (
 
 
 def fit_reservations(loaded: Loaded, stack: str, swarm: Swarm, groups: Sequence[Group]) -> Loaded:
-    """The project without those reservations, and with a note on each."""
+    """Return the project without the reservations that fit no node, and with a note on each."""
     homes = {name: group.node_id for group in groups for name in group.services}
     services = dict(loaded.model["services"])
     notes = list(loaded.notes)
@@ -46,12 +46,15 @@ def fit_reservations(loaded: Loaded, stack: str, swarm: Swarm, groups: Sequence[
         sizes = _list_sizes(swarm, deploy, homes.get(name_in(stack, name), ""))
         if excess := dict(_find_excess(reservations, sizes)):
             services[name] = _remove_reservations(service, excess)
-            notes += (_note(loaded, name, resource, most) for resource, most in excess.items())
+            notes += (_make_note(loaded, name, resource, most) for resource, most in excess.items())
     return replace(loaded, model={**loaded.model, "services": services}, notes=tuple(notes))
 
 
 def _list_sizes(swarm: Swarm, deploy: model.Deploy, home: str) -> list[Mapping[str, int]]:
-    """The resources of the nodes to which the service is tied, or of all.  One that is down counts."""
+    """Return the resources of the nodes to which a service is tied, or else of all nodes.
+
+    Nodes that are down count too.
+    """
     node_ids = {home} if home else set(swarm.nodes)
     constraints = deploy.get("placement", {}).get("constraints", [])
     for key, value in pins({"TaskTemplate": {"Placement": {"Constraints": constraints}}}):
@@ -65,7 +68,10 @@ def _list_sizes(swarm: Swarm, deploy: model.Deploy, home: str) -> list[Mapping[s
 def _find_excess(
     reservations: model.Reservations, sizes: Sequence[Mapping[str, int]]
 ) -> Iterator[tuple[_Resource, int]]:
-    """Yield each resource that fits no node beside those before it, with the most that would."""
+    """Yield each reservation that fits no node, with the largest amount that would fit.
+
+    Only the nodes that fit the earlier resources are considered for a later one.
+    """
     if not sizes or not all(size.get(resource.field) for size in sizes for resource in _RESOURCES):
         return  # an unknown node may be large enough
     for resource in _RESOURCES:
@@ -77,7 +83,7 @@ def _find_excess(
 
 
 def _remove_reservations(service: model.Service, excess: Mapping[_Resource, int]) -> model.Service:
-    """The result is that of a file without these keys, so that removing them replaces no task."""
+    """Return the service as if its file lacked these keys, so that deleting them replaces no task."""
     service = copy.deepcopy(service)
     resources = service["deploy"]["resources"]
     for resource in excess:
@@ -87,7 +93,7 @@ def _remove_reservations(service: model.Service, excess: Mapping[_Resource, int]
     return service
 
 
-def _note(loaded: Loaded, name: str, resource: _Resource, most: int) -> Note:
+def _make_note(loaded: Loaded, name: str, resource: _Resource, most: int) -> Note:
     at = loaded.place("services", name, "deploy", "resources", "reservations", resource.key)
     if resource.key == "memory" and at.document.depth(at.path) < len(at.path):
         at = loaded.place("services", name, "mem_reservation")

@@ -1,4 +1,4 @@
-"""The data that a deployment leaves behind, and the protections that go with a removed service."""
+"""Describes the data that a deployment leaves behind, and the protections that it drops."""
 
 import re
 from collections.abc import Iterable, Iterator, Mapping
@@ -26,7 +26,7 @@ def _list_data(spec: api.ServiceSpec) -> set[str]:
 def describe_unmounted(
     before: Mapping[str, api.ServiceSpec], after: Iterable[api.ServiceSpec]
 ) -> Iterator[str]:
-    """A sentence for each service of a stack with data that no service mounts afterwards."""
+    """Yield a sentence for each service with data that no service mounts afterwards."""
     mounted = {volume.name for spec in after for volume in volumes(spec)}
     for name, spec in sorted(before.items()):
         if left := sorted(v.removesuffix(REPLICA_SUFFIX) for v in _list_data(spec) - mounted):
@@ -36,7 +36,7 @@ def describe_unmounted(
 def describe_unprotected(
     removed: Mapping[str, api.ServiceSpec], after: Mapping[str, api.ServiceSpec]
 ) -> Iterator[str]:
-    """A sentence for each removed service whose data goes on without its backups or its mirror."""
+    """Yield a sentence for each removed service whose data goes on without backups or a mirror."""
     for name, spec in sorted(removed.items()):
         heirs = [new for new in after.values() if _list_data(new) & _list_data(spec)]
         labels = (key for key in (BACKUP, MIRROR, FAILOVER_MAX_LOSS) if spec["Labels"].get(key))
@@ -54,7 +54,7 @@ def describe_unprotected(
 def describe_unguarded(
     removed: Mapping[str, api.ServiceSpec], new: Mapping[str, api.ServiceSpec]
 ) -> Iterator[str]:
-    """A sentence for each new service that may get a removed one's pages without their guard."""
+    """Yield a sentence for each new service that may get a removed one's routes without their guard."""
     for name, spec in sorted(removed.items()):
         for heir in (heir for heir in new.values() if _list_hosts(heir) & _list_hosts(spec)):
             guards = _list_guards(heir)
@@ -66,7 +66,7 @@ def describe_unguarded(
 
 
 def _list_labels(spec: api.ServiceSpec) -> dict[str, str]:
-    """Traefik's labels may be the container's."""
+    """Return the labels of a service and of its container, since Traefik's may be either."""
     return {**spec["TaskTemplate"]["ContainerSpec"].get("Labels", {}), **spec["Labels"]}
 
 
@@ -78,7 +78,7 @@ def _list_hosts(spec: api.ServiceSpec) -> set[str]:
 
 
 def _list_guards(spec: api.ServiceSpec) -> dict[str, str]:
-    """By kind, the labels that guard a route.  Any of Traefik's middlewares may."""
+    """Return the labels that guard a service's routes, by kind.  Any Traefik middleware counts."""
     labels = _list_labels(spec)
     guards = {label: label for label in (ALLOW, AUTH, FORWARD_AUTH) if labels.get(label)}
     chain = next(filter(_TRAEFIK_CHAIN.fullmatch, labels), "")

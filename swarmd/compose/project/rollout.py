@@ -1,4 +1,4 @@
-"""The labels with which `swarmd up` makes a project's updates safe.  They replace no task."""
+"""Adds the labels with which `swarmd up` makes a project's updates safe.  They replace no task."""
 
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
@@ -32,7 +32,7 @@ _PLAN_TEXTS = {
 
 
 def add_safeguards(specs: StackSpecs, policies: Mapping[str, PullPolicy]) -> StackSpecs:
-    """The specs with those of the labels that the files do not set."""
+    """Return the specs with each safeguard's label, unless the files set that label themselves."""
     services = specs.services
     # The server behind such a service's port may be a partner that waits for it.
     shared = {_get_container_labels(spec).get(NETWORK_OF) for spec in services.values()}
@@ -58,7 +58,10 @@ def _get_container_labels(spec: api.ServiceSpec) -> Mapping[str, str]:
 
 
 def _has_unchecked_port(spec: api.ServiceSpec) -> bool:
-    """Only a node knows whether the image has a check."""
+    """Return whether a server has a route or a TCP port, but no check in its spec.
+
+    Its image may still have a health check, but only a node knows that.
+    """
     test = spec["TaskTemplate"]["ContainerSpec"].get("Healthcheck", {}).get("Test") or ["NONE"]
     if (
         test[0] != "NONE"
@@ -73,7 +76,7 @@ def _has_unchecked_port(spec: api.ServiceSpec) -> bool:
 def describe_safeguards(
     specs: StackSpecs, deployed: Mapping[str, api.ServiceSpec]
 ) -> Iterator[str]:
-    """A line of the plan for each of these labels that is new to some services."""
+    """Yield a line of the plan for each safeguard that is new to some services."""
     services = specs.services
     names: dict[str, list[str]] = {}
     for label, text in _PLAN_TEXTS.items():

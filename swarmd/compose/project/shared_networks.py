@@ -28,7 +28,7 @@ class Extension(NamedTuple):
 
     name: str
     bridge: HostBridge
-    #: the request that creates it; None if it exists
+    #: The request that creates the overlay, or None if it exists.
     body: api.Network | None = None
 
 
@@ -45,7 +45,7 @@ class SharedNetworks:
     origin: Origin | None = None
 
     def assume_created(self, specs: StackSpecs) -> StackSpecs:
-        """The specs without the demand that the new overlays exist already."""
+        """Return the specs without the demand that the new overlays exist already."""
         new = {extension.name for extension in self.extensions.values() if extension.body}
         external = {name: at for name, at in specs.external_networks.items() if name not in new}
         return replace(specs, external_networks=external)
@@ -62,7 +62,7 @@ class SharedNetworks:
                     yield name, extension.bridge
 
     def choose_node(self) -> str | None:
-        """The default of `--node` for a new project that must stay with a proxy, or is one."""
+        """Return the default of `--node` for a new project that is a proxy, or must stay with one."""
         deploys = [service.get("deploy", {}) for service in self.loaded.model["services"].values()]
         if self.swarm.services or any(deploy.get("placement") for deploy in deploys):
             return None
@@ -90,9 +90,8 @@ class SharedNetworks:
             if spec is None or "Global" in spec["Mode"] or len(self.swarm.nodes) == 1:
                 continue
             host = self.swarm.names({bridge.node_id})
-            if {("node.id", bridge.node_id), ("node.hostname", host.lower())}.isdisjoint(
-                pins(spec)
-            ):
+            host_pins = {("node.id", bridge.node_id), ("node.hostname", host.lower())}
+            if host_pins.isdisjoint(pins(spec)):
                 yield one_line(
                     f"{name} may leave {host}, and a proxy that reads the engine's socket works "
                     f"only there in network {bridge.name}: if you use one, add --node {host}"
@@ -107,7 +106,10 @@ def plan_shared_networks(
     origin: Origin | None,
     find_last_specs: Callable[[], Iterable[api.ServiceSpec]],
 ) -> SharedNetworks:
-    """Only a take-over, from `origin`, extends a bridge.  Raises ComposeError."""
+    """Find or plan the overlay for each bridge that the project shares.  Raises ComposeError.
+
+    Only a take-over, which has an `origin`, creates a new one.
+    """
     extensions = {}
     for key in used_networks(loaded.model):
         declared = loaded.model["networks"].get(key, {})

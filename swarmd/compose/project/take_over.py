@@ -46,7 +46,7 @@ def has_handovers(swarm: Swarm) -> bool:
 
 
 def _list_live_copies(swarm: Swarm, volume: str) -> set[str]:
-    """The nodes whose copy is not known to be old."""
+    """Return the nodes whose copy of the volume is not known to be old."""
     listed = {copy["NodeID"] for copy in swarm.copies(volume) if copy["State"] != "old copy"}
     return {*listed, *swarm.find_current(volume)} - swarm.places.find_old_copies(volume)
 
@@ -66,7 +66,7 @@ class Use(NamedTuple):
 
     @property
     def title(self) -> str:
-        """For messages."""
+        """The mount's data as messages name it."""
         if self.mount.is_in_container:
             return f"the data at {self.mount.target} in container {self.container.name}"
         if self.mount.is_anonymous:
@@ -76,34 +76,34 @@ class Use(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Origin:
-    """An installation, and its node.  The checks raise PreconditionError."""
+    """A project's installation under Compose, and its node.  The checks raise PreconditionError."""
 
     stack: str
     node_id: str
     host: str
     installation: Installation
-    #: the word for the node in a command
+    #: How a printed command names the node.
     reference: str = ""
 
     def list_replicas(self, service: str) -> list[ComposeContainer]:
-        """A service's containers, in the order of their slots."""
+        """Return a service's containers, in the order of their slots."""
         own = (c for c in self.installation.containers if c.service == service and not c.is_one_off)
         return sorted(own, key=lambda container: container.number)
 
     def list_uses(self, services: Collection[str]) -> Iterator[Use]:
-        """The mounts of these services."""
+        """Yield the mounts of these services' containers."""
         for service in sorted(services):
             for slot, container in enumerate(self.list_replicas(service), 1):
                 yield from (Use(container, slot, mount) for mount in container.mounts)
 
     def refuse(self, text: str) -> PreconditionError:
-        """The error for what stands in the way."""
+        """Return the error that refuses the take-over for this reason."""
         return PreconditionError(one_line(f"{self.stack} on {self.host} is not taken over: {text}"))
 
     def name_volume(self, loaded: Loaded, use: Use, roots: Mapping[str, str] | None = None) -> str:
-        """The volume that `up` will mount in its place, as far as the files tell; empty for none.
+        """Return the volume that the files put in the place of a container's mount, or "" if none.
 
-        `roots` saves the call of `find_roots`.
+        A caller that has the result of `find_roots` can pass it as `roots`, to save time.
         """
         written = _find_written(loaded, use)
         source = written.get("source", "")
@@ -119,15 +119,17 @@ class Origin:
         return ""
 
     def name_volumes(self, loaded: Loaded) -> set[str]:
-        """`name_volume` of all writable mounts."""
+        """Return the volumes that take the place of all writable mounts."""
         uses = self.list_uses(loaded.model["services"])
         roots = find_roots(loaded)
-        return {self.name_volume(loaded, use, roots) for use in uses if use.mount.is_writable} - {
-            ""
-        }
+        names = {self.name_volume(loaded, use, roots) for use in uses if use.mount.is_writable}
+        return names - {""}
 
     def apply_read_only(self, loaded: Loaded) -> "Origin":
-        """With `:ro`, the files say that a path holds nothing that the container wrote."""
+        """Return the installation with those mounts read-only that have `:ro` in the files.
+
+        With `:ro`, the files say that a path holds nothing that the container wrote.
+        """
         read_only = {
             (use.name, posixpath.normpath(use.mount.get("target", "")))
             for uses in find_uses(loaded).values()
@@ -148,7 +150,7 @@ class Origin:
         )
 
     def find_left_behind(self, loaded: Loaded, swarm: Swarm, names: Collection[str]) -> list[str]:
-        """The data that these services would start without, unless they are taken over."""
+        """Return the data that these services would start without, unless they are taken over."""
         uses = (use for use in self.list_uses(names) if use.has_data)
         roots = find_roots(loaded)
         pairs = ((use, self.name_volume(loaded, use, roots)) for use in uses)
@@ -162,14 +164,14 @@ class Origin:
         return not (swarm.has_volume(volume) and _list_live_copies(swarm, volume))
 
     def find_rivals(self, use: Use, volume: str, swarm: Swarm) -> set[str]:
-        """The nodes on which the swarm has gone on with another copy of a mount's data."""
+        """Return the nodes on which the swarm has gone on with another copy of a mount's data."""
         if volume != use.mount.source:
             return _list_live_copies(swarm, volume)
         current = swarm.find_current(volume)
         return set() if self.node_id in current else set(current)
 
     def find_diverged(self, loaded: Loaded, swarm: Swarm, names: Collection[str]) -> list[str]:
-        """The data of these services of which the swarm has a copy of its own."""
+        """Return the data of these services of which the swarm has a copy of its own."""
         uses = (use for use in self.list_uses(names) if use.has_data)
         roots = find_roots(loaded)
         return sorted(
@@ -181,7 +183,7 @@ class Origin:
         )
 
     def advise_swarm_data(self) -> str:
-        """How to give up what Compose has written."""
+        """Return the advice on how to give up what Compose has written."""
         return (
             f"To go on with the swarm's data, stop Compose for good, and deploy with "
             f"--ignore-node {self.reference or self.host} and without --take-over"
@@ -229,7 +231,7 @@ class Origin:
                 )
 
     def assume_taken_over(self, loaded: Loaded, swarm: Swarm) -> Swarm:
-        """The swarm to plan with: this node has the volumes and the homes, and Compose has stopped."""
+        """Return the swarm as it will be once Compose has stopped, and this node has the data."""
         uses = list(self.list_uses(loaded.model["services"]))
         names = self.name_volumes(loaded)
         homes = {home_label(name_in(self.stack, use.container.service), use.slot) for use in uses}
@@ -241,10 +243,13 @@ class Origin:
         )
         assumed = swarm.assume([assumption])
         listed = assumed.volumes().copy()
-        listed["Writers"] = {**listed.get("Writers", {}), self.node_id: self._list_strangers(swarm)}
+        listed["Writers"] = {
+            **listed.get("Writers", {}),
+            self.node_id: self._list_foreign_writers(swarm),
+        }
         return replace(assumed, volumes=lambda: listed)
 
-    def _list_strangers(self, swarm: Swarm) -> list[api.Writer]:
+    def _list_foreign_writers(self, swarm: Swarm) -> list[api.Writer]:
         own = {container.name for container in self.installation.containers}
         writers = swarm.volumes().get("Writers", {}).get(self.node_id, ())
         return [writer for writer in writers if writer["Name"] not in own]
@@ -252,7 +257,7 @@ class Origin:
     def _pair_mounts(
         self, services: Mapping[str, api.ServiceSpec]
     ) -> Iterator[tuple[Use, api.ServiceSpec, api.Mount]]:
-        """Each use with its service's spec, and the mount that takes its place, if any."""
+        """Yield each container's mount, its service's spec, and the mount that replaces it, if any."""
         for name, spec in services.items():
             mounts = spec["TaskTemplate"]["ContainerSpec"].get("Mounts", ())
             by_target = {posixpath.normpath(mount["Target"]): mount for mount in mounts}
@@ -260,7 +265,7 @@ class Origin:
                 yield use, spec, by_target.get(use.mount.target, {})
 
     def plan_homes(self, services: Mapping[str, api.ServiceSpec]) -> dict[tuple[str, int], str]:
-        """The slots whose home this node becomes."""
+        """Return the slots that get this node as their home, each with the node's id."""
         homes = {}
         here = {"node.id": self.node_id, "node.hostname": self.host.lower()}
         for use, spec, _ in self._pair_mounts(services):
@@ -278,7 +283,7 @@ class Origin:
     def plan_copies(
         self, services: Mapping[str, api.ServiceSpec], swarm: Swarm
     ) -> list[tuple[Use, Copy]]:
-        """One copy for each volume that gets data.  No data may be left without a place."""
+        """Return one copy for each volume that gets data.  Refuse data that would have no place."""
         pairs = list(self._pair_mounts(services))
         copies: dict[str, tuple[Use, Copy]] = {}
         placed = {
@@ -312,7 +317,10 @@ class Origin:
         return list(copies.values())
 
     def _check_outermost(self, use: Use, copy: Copy, subpath: str) -> None:
-        """A volume is copied from a writable mount of the whole folder."""
+        """Refuse a part of a folder's volume, unless a container can write to the whole folder.
+
+        The volume is copied from such a mount.
+        """
         if subpath and is_folder_volume(copy.volume) and not copy.volume.endswith(FILE_SUFFIX):
             target = use.mount.target
             raise self.refuse(
@@ -321,7 +329,11 @@ class Origin:
             )
 
     def _check_readable(self, mount: ComposeMount, new: api.Mount) -> None:
-        """A container keeps a folder that has been moved, while its engine tells the former path."""
+        """Refuse a writable path that the node cannot read, if a volume is to replace it.
+
+        A container keeps a folder that has been moved, while its engine still reports the former
+        path.
+        """
         is_unseen = mount.content == "other" and mount.source.startswith("/")
         if is_unseen and mount.is_writable and new.get("Type") == "volume":
             raise self.refuse(
@@ -357,7 +369,7 @@ class Origin:
                 f"volume {copy.volume} exists already, and may have newer data than {use.title}. "
                 f"{self.advise_swarm_data()}. To go on with Compose's, first upgrade all managers"
             )
-        for writer in self._list_strangers(swarm):
+        for writer in self._list_foreign_writers(swarm):
             is_shared = any(is_within(source, use.mount.source) for source in writer["Sources"])
             if is_shared and writer["IsRunning"]:
                 raise self.refuse(
@@ -366,7 +378,7 @@ class Origin:
                 )
 
     def plan_networks(self, needed: Collection[str]) -> list[str]:
-        """Compose's networks that have to go, because the stack needs their names."""
+        """Return Compose's networks that have to go, because the stack needs their names."""
         names = sorted(self.installation.networks.keys() & needed)
         for name in names:
             for member in self.installation.networks[name]:

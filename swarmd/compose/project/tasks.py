@@ -36,13 +36,13 @@ _UPGRADE = "upgrade swarmd on all managers, then run `swarmd up` again"
 _SCALE = re.compile(r"(.+)=([0-9]{1,9})")
 
 
-def _copy(loaded: Loaded) -> Loaded:
+def _copy_model(loaded: Loaded) -> Loaded:
     return replace(loaded, model=copy.deepcopy(loaded.model))
 
 
 def scale_services(loaded: Loaded, stack: str, scales: Sequence[str]) -> Loaded:
     """Apply each `SERVICE=NUM`.  Raises InvalidArgumentError."""
-    loaded = _copy(loaded)
+    loaded = _copy_model(loaded)
     for scale in scales:
         if not (match := _SCALE.fullmatch(scale)):
             raise InvalidArgumentError(f'invalid --scale "{scale}": write SERVICE=NUM, as in web=3')
@@ -58,7 +58,7 @@ def scale_services(loaded: Loaded, stack: str, scales: Sequence[str]) -> Loaded:
 
 def add_compose_labels(loaded: Loaded) -> Loaded:
     """Make tasks behave like containers, unless the file's own labels say otherwise."""
-    loaded = _copy(loaded)
+    loaded = _copy_model(loaded)
     for service in loaded.model["services"].values():
         deploy = service.setdefault("deploy", {})
         labels = deploy["labels"] = {COMPOSE: "yes", **deploy.get("labels", {})}
@@ -71,8 +71,8 @@ def add_compose_labels(loaded: Loaded) -> Loaded:
 
 
 def drop_optional_waits(loaded: Loaded) -> Loaded:
-    """The project for managers that would refuse its optional dependencies, with a note on each."""
-    loaded = _copy(loaded)
+    """Drop the optional dependencies, with a note on each, for managers that would refuse them."""
+    loaded = _copy_model(loaded)
     notes = list(loaded.notes)
     for name, service in loaded.model["services"].items():
         if optional := service.pop("optional", None):
@@ -85,7 +85,7 @@ def drop_optional_waits(loaded: Loaded) -> Loaded:
 
 def add_domain_names(loaded: Loaded, level: int) -> Loaded:
     """Turn each `domainname` into its label, or into a note if managers of that level would refuse it."""
-    loaded = _copy(loaded)
+    loaded = _copy_model(loaded)
     notes = list(loaded.notes)
     for name, service in loaded.model["services"].items():
         if not (domain := service.get("domainname")):
@@ -103,7 +103,7 @@ def add_domain_names(loaded: Loaded, level: int) -> Loaded:
 
 
 def choose_nodes(loaded: Loaded, stack: str, swarm: Swarm, node: str | None) -> dict[str, str]:
-    """The hostname to which each service is pinned: `node`, or if that is None, the earlier one.
+    """Return the hostname to which each service is pinned: `node`, or by default its earlier one.
 
     Raises InvalidArgumentError unless exactly one node has that name.
     """
@@ -117,10 +117,10 @@ def choose_nodes(loaded: Loaded, stack: str, swarm: Swarm, node: str | None) -> 
 
 
 def choose_proxy_node(loaded: Loaded, stack: str, swarm: Swarm, origin: str | None) -> str | None:
-    """The node for a new project whose proxy finds its containers by the engine's socket.
+    """Return the node for a new project whose proxy finds its containers by the engine's socket.
 
-    `origin` is the node from which it is taken over, or that of its bind mounts.  None if the project
-    has no such proxy, or if its files or its data have a say in the placement.
+    `origin` is the node from which the project is taken over, or that of its bind mounts.  Return
+    None if the project has no such proxy, or if its files or its data have a say in the placement.
     """
     services = loaded.model["services"].values()
     deploys = [service.get("deploy", {}) for service in services]
@@ -141,7 +141,7 @@ def choose_proxy_node(loaded: Loaded, stack: str, swarm: Swarm, origin: str | No
     }
 
     def rank(node_id: str) -> tuple[int, str]:
-        """Its services may need what only some nodes allow."""
+        """Prefer the node with the most grants, since the services may need one of them."""
         grants = swarm.nodes[node_id].get("Description", {}).get("Grants") or ()
         return -len(grants), swarm.names({node_id})
 
@@ -149,7 +149,7 @@ def choose_proxy_node(loaded: Loaded, stack: str, swarm: Swarm, origin: str | No
 
 
 def _find_data_nodes(loaded: Loaded, stack: str, swarm: Swarm) -> set[str]:
-    """The nodes that may have current data in one of the project's volumes."""
+    """Return the nodes that may have current data in one of the project's volumes."""
     names = {volume_name(stack, name, volume) for name, volume in loaded.model["volumes"].items()}
     prefixes = f"{stack}_{DATA_DIRECTORY}", f"{stack}_{UNNAMED}"
     listed = {copy["Name"] for copy in swarm.volumes()["Volumes"]}
@@ -165,12 +165,12 @@ def _find_data_nodes(loaded: Loaded, stack: str, swarm: Swarm) -> set[str]:
 
 
 def mounts_socket(service: model.Service) -> bool:
-    """Whether it mounts the engine's socket."""
+    """Return whether a service mounts the engine's socket."""
     return any(is_engine_socket(m.get("source", "")) for m in service.get("volumes", ()))
 
 
 def is_discovered(service: model.Service) -> bool:
-    """Whether it has the settings by which Traefik, Caddy or nginx-proxy finds a container."""
+    """Return whether a service has the settings by which Traefik, Caddy or nginx-proxy finds it."""
     has_label = any(map(_DISCOVERY_LABEL.match, service.get("labels", {})))
     return has_label or "VIRTUAL_HOST" in service.get("environment", {})
 
@@ -192,7 +192,7 @@ def _find_hostname(swarm: Swarm, node: str) -> str:
 
 def pin_services(loaded: Loaded, swarm: Swarm, hostnames: Mapping[str, str]) -> Loaded:
     """Constrain services to their nodes.  Raises ComposeError if the file names another node."""
-    loaded = _copy(loaded)
+    loaded = _copy_model(loaded)
     for name, hostname in hostnames.items():
         deploy = loaded.model["services"][name].setdefault("deploy", {})
         constraints = deploy.setdefault("placement", {}).setdefault("constraints", [])
@@ -247,8 +247,8 @@ def check_fixed_addresses(loaded: Loaded, names: Collection[str]) -> None:
 
 
 def warn_of_sockets(services: Mapping[str, api.ServiceSpec], swarm: Swarm) -> Iterator[str]:
-    """A warning for each service that may watch another engine than the project's."""
-    if not (len(swarm.nodes) > 1):
+    """Yield a warning for each service that may watch another engine than the project's."""
+    if len(swarm.nodes) <= 1:
         return
     for name, spec in services.items():
         mounts = spec["TaskTemplate"]["ContainerSpec"].get("Mounts", ())

@@ -33,15 +33,15 @@ _PAYLOAD_FOLDERS: Mapping[Section, str] = {"secrets": "/run/secrets", "configs":
 class Tree:
     """A path with its uses, and the paths that are seen through it."""
 
-    #: absolute
+    #: The absolute path on the client.
     path: str
-    #: see `name_path`
+    #: The result of `name_path`.
     name: str
-    #: empty for a folder that no service mounts any more
+    #: The mounts of the path.  There are none for a folder that no service mounts any more.
     uses: Sequence[Use] = ()
-    #: relative paths that other mounts hide from all of `uses`
+    #: The relative paths that other mounts hide from all of `uses`.
     covered: frozenset[str] = frozenset()
-    #: the file of secrets or configs.  Each of `uses` has the mount that Compose would make
+    #: Whether it is the file of a secret or config.  `uses` then has the mounts that Compose makes.
     is_payload: bool = False
     outer: "Tree | None" = field(default=None, repr=False)
     inner: list["Tree"] = field(default_factory=list)
@@ -53,15 +53,15 @@ class Tree:
 
     @property
     def is_written(self) -> bool:
-        """Whether there is one."""
+        """Whether a service has a writable mount of this very path."""
         return bool(self.writers)
 
     def find_explicit(self) -> Use | None:
-        """A use with `:rw`."""
+        """Return a mount of this path that is written with `:rw`, if there is one."""
         return next((use for use in self.uses if use.mount.get("read_only") is False), None)
 
     def walk(self) -> Iterator["Tree"]:
-        """Yield itself and all that is inside, each before what is inside that."""
+        """Yield this tree and all trees inside it, each before its own inner ones."""
         pending = [self]
         while pending:
             tree = pending.pop()
@@ -84,7 +84,7 @@ class Tree:
 
 
 def gather_paths(loaded: Loaded) -> list[Tree]:
-    """Each mounted path, and then each file of secrets and configs.  They are not grouped yet."""
+    """Return an ungrouped tree for each mounted path, and then for each secret's or config's file."""
     mounted = find_uses(loaded)
     covered = find_covered_by_path(mounted)
     paths = [
@@ -117,13 +117,13 @@ def group_paths(paths: Sequence[Tree], holders: Mapping[Tree, Tree]) -> list[Tre
 
 
 def find_roots(loaded: Loaded) -> dict[str, str]:
-    """Each mounted path → the outermost one that shows it, as far as the files tell."""
+    """Map each mounted path to the outermost one that shows it, as far as the files tell."""
     roots = group_paths(gather_paths(loaded), {})
     return {tree.path: root.path for root in roots for tree in root.walk() if not tree.is_payload}
 
 
 def find_hidden(members: Iterable[Tree], root: Tree) -> frozenset[str]:
-    """The paths, relative to `root`, that a member of its volume hides and no other one shows."""
+    """Return the paths, relative to `root`, that a member of its volume hides and no other shows."""
     folders = {tree.path: tree for tree in members if not tree.is_payload}
     hidden = {f"{tree.path}/{name}" for tree in folders.values() for name in tree.covered}
     if not root.uses:
@@ -140,7 +140,7 @@ def find_hidden(members: Iterable[Tree], root: Tree) -> frozenset[str]:
 
 
 def find_payload_uses(loaded: Loaded) -> dict[str, list[Use]]:
-    """The uses of each file of secrets and configs."""
+    """Return the uses of each file that a secret or config is made from."""
     paths: dict[str, list[Use]] = {}
     for name, service in loaded.model["services"].items():
         for section in SECTIONS.values():
@@ -152,7 +152,7 @@ def find_payload_uses(loaded: Loaded) -> dict[str, list[Use]]:
 
 
 def mount_payload(loaded: Loaded, section: Section, reference: model.Reference) -> model.Mount:
-    """The mount that Compose makes of a secret or config; empty unless its data is a plain file."""
+    """Return the mount that Compose makes of a secret or config, or {} unless it is a plain file."""
     source = reference.get("source", "")
     entry = loaded.model[section].get(source, {})
     if "file" not in entry or entry.get("template_driver") or GENERATE in entry:
@@ -166,7 +166,7 @@ def mount_payload(loaded: Loaded, section: Section, reference: model.Reference) 
 
 
 def locate_payload(section: Section, target: str) -> str:
-    """The absolute path in a container of a secret's or config's target."""
+    """Return the absolute path in a container of a secret's or config's target."""
     return posixpath.normpath(posixpath.join(_PAYLOAD_FOLDERS[section], target))
 
 

@@ -25,9 +25,9 @@ from swarmd.ports import Timestamp
 from swarmd.ports.trees import ROOT, Entry, EntryKind
 
 replace = msgspec.structs.replace
-#: The usual umasks differ in it, so it does not make a change.
+#: The usual umasks differ in this bit, so a difference in it does not count as a change.
 _GROUP_WRITE = 0o020
-#: Begins the origin of a volume's root, before the name of the checkout that a take-over has copied.
+#: After a take-over, the origin of a volume's root is this prefix and the copied checkout's name.
 _COPY_OF = "copy-of-"
 
 
@@ -38,22 +38,22 @@ class Scan:
     #: tells this checkout of the project from others
     origin: str = ""
     entries: dict[str, Entry] = field(default_factory=dict)
-    #: when each entry was last written, or came here
+    #: When each entry was last written, or arrived on this machine.
     changed_at: dict[str, Timestamp] = field(default_factory=dict)
     databases: list[str] = field(default_factory=list)
-    #: path → why it cannot be sent
+    #: For each path that cannot be sent, the reason.
     problems: dict[str, str] = field(default_factory=dict)
     #: other mounts hide these paths
     covered: Collection[str] = ()
-    #: otherwise root only stands in for them, and the volume's owners stay
+    #: Whether the entries have real owners.  If not, root stands in, and the volume's owners stay.
     has_owners: bool = True
-    #: the directories that tasks mount as subpaths, and so must find, with those above them.  Each is
-    #: as it is made if the volume has nothing there
+    #: The directories that tasks mount as subpaths, and their parents.  Each entry describes the
+    #: directory that is created if the volume has nothing there.
     mount_points: Entries = field(default_factory=dict)
 
     @property
     def has_files(self) -> bool:
-        """Whether more than directories can be merged."""
+        """Whether there is any entry other than a directory."""
         return not all(map(is_directory, self.entries.values()))
 
 
@@ -77,35 +77,37 @@ class Update:
 
 
 def add_mount_points(scan: Scan, parts: Collection[Part], owner: tuple[int, int] | None) -> Scan:
-    """Note the directories that these parts need.  Compose makes a missing one for root."""
+    """Add the directories that these parts need.  As in Compose, root is the default owner."""
     uid, gid = owner or (0, 0)
-    made = Entry(
-        EntryKind.DIRECTORY, mode=0o755, uid=uid, gid=gid
-    )  # of no checkout, so none deletes it
+    # It has no origin, so that no checkout deletes it.
+    made = Entry(EntryKind.DIRECTORY, mode=0o755, uid=uid, gid=gid)
     unlisted = {*scan.databases, *scan.problems}
     points: dict[str, Entry] = {}
     for part in parts:
-        way = [part.subpath, *list_parents(part.subpath), ROOT]
-        entries = {path: scan.entries.get(path, made) for path in way}
-        is_plain = all(map(is_directory, entries.values())) and unlisted.isdisjoint(way)
+        chain = [part.subpath, *list_parents(part.subpath), ROOT]
+        entries = {path: scan.entries.get(path, made) for path in chain}
+        is_plain = all(map(is_directory, entries.values())) and unlisted.isdisjoint(chain)
         if is_plain and not part.is_generated:
             points |= entries
     return dataclasses.replace(scan, mount_points=points)
 
 
 def select_within(paths: Collection[str], tops: Collection[str]) -> set[str]:
-    """The paths at or below one of `tops`."""
+    """Return the paths that are at or below one of `tops`."""
     found = set(tops)
     return {path for path in paths if found and found & {ROOT, path, *list_parents(path)}}
 
 
 def name_checkout(host: str, path: str) -> str:
-    """The `origin` of a scan of that folder."""
+    """Return the `origin` that a scan of this folder on this host has."""
     return hashlib.sha256(f"{host}:{path}".encode(errors="surrogateescape")).hexdigest()[:8]
 
 
 def plan_adoption(scan: Scan, state: FolderState, copied_checkout: str = "") -> Update:
-    """For a volume that is filled otherwise: the project's files are only the base of later edits."""
+    """Plan the version of a volume that an import or a take-over fills.
+
+    The project's files are not written to it.  They only become the base for later edits.
+    """
     entries = {path: replace(entry, origin="") for path, entry in scan.entries.items()}
     if copied_checkout and ROOT in entries:
         entries[ROOT] = replace(entries[ROOT], origin=_COPY_OF + copied_checkout)
@@ -124,7 +126,11 @@ def plan_update(
     keep: Collection[str] = (),
     overwrite: Collection[str] = (),
 ) -> Update:
-    """`inspect` looks at the volume.  It wins within `keep`, and the project within `overwrite`."""
+    """Plan the version that brings the project's edits to the volume.
+
+    `inspect` returns what the volume has at some paths.  The volume's files win at and below the
+    paths in `keep`, and the project's files at and below those in `overwrite`.
+    """
     base = state.entries
     wanted = {
         path: _carry_over(base.get(path), entry, scan) for path, entry in scan.entries.items()
@@ -188,7 +194,10 @@ def plan_update(
 
 
 def _find_finder_files(base: Entries, scan: Scan) -> set[str]:
-    """No scan has them.  Those that were sent earlier stay for as long as their directories."""
+    """Return the `.DS_Store` files that were sent earlier, and whose directories still exist.
+
+    They stay in the volume, although no scan lists them.
+    """
     return {
         path
         for path in base.keys() - scan.entries.keys()
@@ -198,7 +207,7 @@ def _find_finder_files(base: Entries, scan: Scan) -> set[str]:
 
 
 def _carry_over(old: Entry | None, new: Entry, scan: Scan) -> Entry:
-    """Another checkout has other times and owners, and that changes nothing."""
+    """Return the new entry without the times and owners in which checkouts merely differ."""
     if old is None or old.kind is not new.kind:
         return new
     owner = new if old.origin == new.origin and scan.has_owners else old
@@ -210,7 +219,10 @@ def _carry_over(old: Entry | None, new: Entry, scan: Scan) -> Entry:
 def _find_stale(
     changed_at: Mapping[str, Timestamp], state: FolderState, differing: set[str], forced: set[str]
 ) -> set[str]:
-    """A folder that was once copied into the volume must not bring back what was deleted since."""
+    """Return the paths that were never sent, and are older than the volume's adoption.
+
+    A folder that was once copied into the volume must not bring back what was deleted there since.
+    """
     # A take-over lists the folder while the application still writes to it.
     sent = {path for path, entry in state.entries.items() if entry.origin}
     unknown = differing & changed_at.keys() - sent - forced
