@@ -15,7 +15,10 @@ from swarmd.model.storage.take_over import Installation
 def plan_binds(
     facts: Facts, stack: str, loaded: compose.Loaded, swarm: Swarm, origin: Origin | None = None
 ) -> tuple[compose.Loaded, binds.Binds]:
-    """The project with those paths as their node has them.  `origin` is that of a take-over."""
+    """Return the project with the node's paths as the sources of the bind mounts that stay.
+
+    `origin` is the installation that is taken over, if any.
+    """
     check_bound_paths(loaded)
     is_take_over = origin is not None
     remembered = binds.read_locations(swarm.services.values())
@@ -33,7 +36,10 @@ def plan_binds(
 
 
 def _find_only_origin(facts: Facts, stack: str, swarm: Swarm) -> Origin | None:
-    """Compose's stopped containers still tell the paths after a take-over."""
+    """Return the project's installation under Compose, if exactly one node has one.
+
+    Its stopped containers still tell the paths after a take-over.
+    """
     answer = facts.find_installations(stack)
     if not answer or len(node_ids := answer["Installations"].keys() & swarm.nodes.keys()) != 1:
         return None

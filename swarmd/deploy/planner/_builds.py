@@ -19,7 +19,7 @@ def skip_builds(
     deployed: Mapping[str, api.ServiceSpec],
     wanted: Collection[str],
 ) -> compose.Loaded:
-    """The project with the last build of each service, or else its `image`.  Raises ComposeError."""
+    """Replace each `build` by the deployed build, or else by `image`.  Raises ComposeError."""
     images = {}
     for name, service in _find_builds(loaded).items():
         running = _get_deployed_image(deployed, stack, name)
@@ -38,7 +38,7 @@ def prefer_pulls(
     deployed: Mapping[str, api.ServiceSpec],
     is_published: Callable[[str], object],
 ) -> compose.Loaded:
-    """The project without the builds of published images whose `pull_policy` asks for a pull."""
+    """Drop the builds of published images whose `pull_policy` asks for a pull."""
     images = {}
     for name, service in _find_builds(loaded).items():
         image = service.get("image")
@@ -63,7 +63,7 @@ def _get_deployed_image(deployed: Mapping[str, api.ServiceSpec], stack: str, nam
 
 
 def replace_builds(loaded: compose.Loaded, images: Mapping[str, str]) -> compose.Loaded:
-    """The project in which these services run these images, and build nothing."""
+    """Return the project in which these services run these images, and build nothing."""
     services = dict(loaded.written["services"])
     secrets: list[str] = []
     for name in images:

@@ -50,7 +50,10 @@ def _describe_busy(origin: Origin) -> str:
 def find_origin(
     facts: Facts, stack: str, swarm: Swarm, node: str | None, warn: Callable[[str], None]
 ) -> Origin:
-    """The installation to take over, once an earlier attempt has ended.  Raises PreconditionError."""
+    """Wait until an earlier attempt has ended, and return the installation to take over.
+
+    Raises PreconditionError.
+    """
     for attempt, response in enumerate(facts.watch_installations(stack)):
         origins, missing = _read_installations(response, stack, swarm)
         if not origins:
@@ -173,7 +176,11 @@ def _check_returned(facts: Facts, stack: str, origins: Collection[Origin], swarm
 
 
 def _has_run_again(facts: Facts, origin: Origin, names: Collection[str]) -> bool:
-    """A node before 0.5 forgets a take-over when Compose replaces its containers."""
+    """Return whether the project has run under Compose since its take-over.
+
+    The revisions are asked too, because a node before 0.5 forgets a take-over when Compose replaces
+    its containers.
+    """
     if origin.installation.has_run_again:
         return True
     specs = facts.find_last_specs(origin.stack, {name_in(origin.stack, name) for name in names})

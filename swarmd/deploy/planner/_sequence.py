@@ -72,7 +72,7 @@ def list_preparations(plan: Plan) -> Iterator[Preparation]:
 
 
 def list_overlays(shared: SharedNetworks) -> Iterator[CreateOverlay]:
-    """Yield those that are missing."""
+    """Yield a step for each shared overlay that does not exist yet."""
     for name, _, body in shared.extensions.values():
         if body:
             yield CreateOverlay(name=name, request=body)
@@ -88,7 +88,10 @@ def list_overlay_waits(shared: SharedNetworks) -> Iterator[AwaitOverlay]:
 
 
 def list_pulls(images: ImagePlanner) -> Iterator[PullImage]:
-    """The leader's pre-pull covers other nodes, but comes after other services have changed."""
+    """Yield a step for each image that is pulled before anything changes.
+
+    The leader's pre-pull covers the other nodes, but comes after other services have changed.
+    """
     for name, image in images.list_needed():
         yield PullImage(
             service=name,
@@ -114,7 +117,10 @@ def list_adoptions(volumes: VolumePlanner, forecast: Forecast | None) -> Iterato
 def list_uploads(
     folders: FolderPlanner, data: DataPlan, forecast: Forecast | None
 ) -> Iterator[SendFolder]:
-    """A first home is where the forecast starts the tasks."""
+    """Yield a step for each version of a folder that has to be sent.
+
+    A folder without a home goes to the node on which the forecast starts its tasks.
+    """
     for item in folders.items:
         versions = [""] if item.is_seeded else []
         if item.needs_sending:
@@ -144,14 +150,14 @@ def _find_host(forecast: answers.Outcome, group: Group) -> str:
 
 
 def find_ready_node(swarm: Swarm, hostname: str) -> str:
-    """The id of the host's ready node.  It is empty if the name does not tell which that is."""
+    """Return the id of the ready node with this hostname, or "" unless there is exactly one."""
     named = swarm.find_named(hostname)
     ready = [key for key in named if swarm.nodes[key]["Status"]["State"] == "ready"]
     return ready[0] if len(ready) == 1 else ""
 
 
 def list_migrations(deployed: Mapping[str, api.ServiceSpec]) -> list[AwaitMigration]:
-    """A migration is a service whose completion another one awaits."""
+    """Return a step for each migration, which is a service whose completion another one awaits."""
     awaited = {
         name
         for spec in deployed.values()
@@ -213,7 +219,7 @@ def plan_specs(plan: Plan) -> WriteSpecs:
 
 
 def _compute_digest(specs: compose.StackSpecs) -> str:
-    """A digest of a secret's data would let its reader guess a password."""
+    """Hash the specs without the data of secrets, since a reader could guess a password from that."""
     secrets = {name: {**spec, "Data": ""} for name, spec in specs.secrets.specs.items()}
     text = json.dumps(
         [specs.services, specs.networks, secrets, specs.configs.specs], sort_keys=True

@@ -14,7 +14,7 @@ from swarmd.model.deployment.rollout import PullPolicy
 
 
 class _Step(msgspec.Struct, frozen=True, tag=True, tag_field="step"):
-    """Encodes the name of its class."""
+    """The base of all steps.  An encoded step has its class's name in the field `step`."""
 
 
 class CreateOverlay(_Step, frozen=True, kw_only=True):
@@ -48,7 +48,7 @@ class PullImage(_Step, frozen=True, kw_only=True):
     """Bring a service's image to the nodes that meet the constraints."""
 
     service: str
-    #: as the files have it
+    #: the image's reference as the files have it
     tag: str
     image: str
     policy: PullPolicy
@@ -63,7 +63,7 @@ class AdoptVolume(_Step, frozen=True, kw_only=True):
     name: str
     #: see `Adoption`
     is_set_aside: bool
-    #: for people
+    #: how messages name the volume
     subject: str
 
 
@@ -92,7 +92,7 @@ class SetHome(_Step, frozen=True, kw_only=True):
     slot: int
     node_id: str
     hostname: str
-    #: its homes now
+    #: the nodes that are the slot's home now
     former_ids: tuple[str, ...]
     #: the plan is outdated if the node's copy of one of these has become an old one
     volumes: tuple[str, ...]
@@ -102,9 +102,9 @@ class WriteSpecs(_Step, frozen=True, kw_only=True):
     """Create or update the services, and their networks, secrets and configs."""
 
     services: tuple[str, ...]
-    #: of all these specs, without the data of secrets
+    #: a hash of all these specs, without the data of secrets
     digest: str
-    #: see `Options` for the rest
+    #: `Options` explains this field and the following ones
     prune: bool
     resolve_image: str
     lookups: Mapping[str, str]
@@ -112,7 +112,7 @@ class WriteSpecs(_Step, frozen=True, kw_only=True):
 
 
 class UpdateStores(_Step, frozen=True, kw_only=True):
-    """Give new versions of folders to a service that is left out, or it would bring the former back."""
+    """Give new versions of folders to a service that is left out, lest it restore the former ones."""
 
     service: str
     #: by the store's name
@@ -150,6 +150,6 @@ class CheckArrival(_Step, frozen=True, kw_only=True):
 
 #: These come first, and end with the images on their nodes.
 Preparation: TypeAlias = CreateOverlay | AwaitOverlay | ReleaseCopies | BuildImages | PullImage
-#: These depend on what the images declare, and so are planned again when those are there.
+#: These depend on what the images declare, and so are planned again once the images are there.
 Change: TypeAlias = AdoptVolume | SendFolder | AwaitMigration | CommitWrites | CheckArrival
 Step: TypeAlias = Preparation | Change

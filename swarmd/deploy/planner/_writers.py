@@ -138,7 +138,7 @@ def _find_users(volume: str, users: list[str], host: str) -> Iterator[_Obstacle]
 
 
 def _list_sources(spec: api.ServiceSpec) -> Iterator[str]:
-    """The volumes and paths that the spec's tasks can write to."""
+    """Yield the volumes and paths that the spec's tasks can write to."""
     for volume in volumes(spec):
         if volume.keeps_data:
             yield volume.name
@@ -150,7 +150,7 @@ def _list_sources(spec: api.ServiceSpec) -> Iterator[str]:
 
 
 def _list_nodes(plan: DataPlan, spec: api.ServiceSpec) -> list[str]:
-    """The node of the spec's data, or else all that its pins allow."""
+    """Return the node of the spec's data, or else all nodes that its pins allow."""
     for group in plan.groups:
         if group.node_id and spec["Name"] in group.services:
             return [group.node_id]
@@ -165,7 +165,7 @@ def _list_nodes(plan: DataPlan, spec: api.ServiceSpec) -> list[str]:
 
 
 def _find_networks(facts: Facts, specs: StackSpecs) -> Iterator[_Obstacle]:
-    """Compose's networks on the manager, which would stop the next attempt."""
+    """Yield an obstacle for each network of Compose on the manager that would stop the next attempt."""
     for network in facts.list_networks():
         name = network["Name"]
         project = (network.get("Labels") or {}).get(COMPOSE_PROJECT_LABEL)

@@ -39,7 +39,7 @@ from swarmd.deploy.ship.steps import with_images
 from swarmd.errors import PreconditionError
 from swarmd.model.names import BUILT, NOT_BUILT, built_name
 
-#: Of a folder that Compose makes.
+#: The mode of a folder that Compose creates.
 _FOLDER_MODE = 0o755
 
 
@@ -63,7 +63,7 @@ class DataPlan:
     root: Path | None = None
     #: what reads the files; None for this machine's disk
     project: Project | None = None
-    #: each mounted path of the whole project → its files, unless it is a volume
+    #: the files of each mounted path of the whole project; a path that is a volume has none
     mounted: Mapping[str, Sequence[LocalFile]] = field(default_factory=dict, repr=False)
 
     @property
@@ -72,7 +72,10 @@ class DataPlan:
         return any("build" in service for service in self.files.loaded.written["services"].values())
 
     def specs(self, loaded: compose.Loaded) -> compose.StackSpecs:
-        """The specs of `files.loaded`, or of that with other images.  Raises ComposeError."""
+        """Return the specs of `loaded`, which is `files.loaded` or that with other images.
+
+        Raises ComposeError.
+        """
 
         def read(file: str, kind: str) -> bytes:
             own = (
@@ -87,7 +90,11 @@ class DataPlan:
         return keep_protection(specs, self.swarm.protection)
 
     def _list_required(self, loaded: compose.Loaded) -> set[tuple[str, str]]:
-        """The mounts with `create_host_path: false`.  One that is deployed otherwise stays so."""
+        """Return the service and target of each mount with `create_host_path: false`.
+
+        A mount that is already deployed to create its source is left out, so that it stays as it
+        is.
+        """
         deployed = DeployedMounts(self.stack, self.swarm)
         return {
             (name_in(self.stack, use.name), use.mount.get("target", ""))
@@ -124,7 +131,7 @@ class DataPlan:
         }
 
     def _name_data(self) -> dict[str, str]:
-        """Volumes as the file has them.  One without a name goes by its path in the container."""
+        """Map volumes to their names in the file.  An anonymous one goes by its path in the container."""
         shown = {name: name for name in self.list_explicit_names()}
         shown |= {folder.volume: folder.shown for folder in self.files.folders}
         for name, service in self.files.loaded.model["services"].items():
@@ -219,7 +226,7 @@ def plan_data(
 
 
 def resolve_devices(stack: str, loaded: compose.Loaded, swarm: Swarm) -> compose.Loaded:
-    """See `mount_devices`.  A volume that exists stays, unless a data directory has taken its place."""
+    """Apply `mount_devices`.  A volume that exists stays, unless a data directory has replaced it."""
 
     def stays(key: str) -> bool:
         volume = loaded.model["volumes"][key]
@@ -232,7 +239,7 @@ def resolve_devices(stack: str, loaded: compose.Loaded, swarm: Swarm) -> compose
 
 
 def _choose_mode(project: Project, deployed: DeployedMounts, path: str, use: Use) -> int | None:
-    """The mode of an uploaded folder.  One that is deployed without gets none, to avoid a restart."""
+    """Return the mode of an uploaded folder.  One deployed without a mode gets none, or it restarts."""
     mount = deployed.find_mount(use)
     if not mount or mount["Type"] != "tmpfs":
         return project.read_folder_mode(path) or _FOLDER_MODE

@@ -1,4 +1,4 @@
-"""What is planned for one mounted folder, and how the plan and its refusals say that."""
+"""Holds the plan for one mounted folder, and words its lines and refusals."""
 
 import re
 import shlex
@@ -16,7 +16,7 @@ from swarmd.model.storage.merge import FolderState, is_directory
 from swarmd.ports.trees import ROOT
 
 _MAX_NAMED_PATHS = 10
-#: Sending is routine, and loses nothing.
+#: Fewer of the sent files are named, because sending is routine and loses nothing.
 _MAX_NAMED_SENT = 3
 #: The usual names of folders that people or programs on the host fill or read.
 _FOR_EXCHANGE = re.compile(
@@ -39,7 +39,7 @@ class FolderPlan:
     update: Update = field(default_factory=Update)
     #: the version that the specs name; empty for a folder without files
     version: str = ""
-    #: the folder is imported as a whole before its first version
+    #: whether the folder is imported as a whole before its first version
     is_seeded: bool = False
     #: why nothing is sent
     obstacle: str = ""
@@ -102,7 +102,7 @@ def check_complete(item: FolderPlan) -> None:
 
 
 def describe_lacking(item: FolderPlan, parts: Collection[str]) -> str:
-    """The refusal of parts with a database, or with files that cannot be sent."""
+    """Return the refusal of parts that hold a database, or files that cannot be sent."""
     return one_line(
         f"volume {item.folder.volume} lacks {item.join(parts)}, which is a database or cannot be "
         "read, and so is not sent: mount a named volume in its place, and fill that with `swarmd "
@@ -111,7 +111,7 @@ def describe_lacking(item: FolderPlan, parts: Collection[str]) -> str:
 
 
 def describe_volume(item: FolderPlan) -> str:
-    """The plan's line on the folder."""
+    """Return the plan's line on the folder."""
     folder = item.folder
     has_changes = any(describe_changes(item))
     if not folder.is_written:
@@ -186,7 +186,7 @@ def describe_exchange(folders: Collection[Folder]) -> Iterator[str]:
 
 
 def describe_changes(item: FolderPlan) -> Iterator[str]:
-    """Yield the plan's lines on its files."""
+    """Yield the plan's lines on the folder's files."""
     update = item.update
     found = item.update.found
     files = {

@@ -53,8 +53,8 @@ class FolderPlanner:
     """Gives each mounted folder of a plan its version.
 
     Attributes:
-        plan: with the mounts of the stores.
-        items: one for each folder.
+        plan: the given plan, with the mounts of the folders' stores added.
+        items: the plan for each folder.
     """
 
     def __init__(  # noqa: PLR0913 - all that the outcome depends on
@@ -68,10 +68,11 @@ class FolderPlanner:
         adopted: Collection[str] = (),
         checkouts: Mapping[str, str] | None = None,
     ) -> None:
-        """Scan and plan.  `levels` is `GET /swarmd/versions`; a take-over fills `adopted`.
+        """Scan the folders, and plan their versions.  Raises SwarmError.
 
-        `checkouts` names the folder from which it fills each of those.
-        `keep` and `overwrite` are paths from the project's folder.  Raises SwarmError.
+        `levels` is the answer of `GET /swarmd/versions`.  `keep` and `overwrite` are paths relative
+        to the project's folder.  `adopted` are the volumes that a take-over fills, and `checkouts`
+        names the folder from which it fills each.
         """
         self.facts = facts
         self._swarm = plan.swarm
@@ -192,7 +193,7 @@ class FolderPlanner:
         )
 
     def _find_former_volume(self, item: FolderPlan, stack: str) -> str:
-        """The volume that a deployed service writes to in the folder's place."""
+        """Return the volume that a deployed service writes to in the folder's place, or ""."""
         volume = item.folder.volume
         targets = ((name_in(stack, u.name), get_target(u.mount)) for u in self._uses[volume])
         formers = (self._former_volumes.get(target, volume) for target in targets)
@@ -214,7 +215,7 @@ class FolderPlanner:
         return "" if state == "ready" else reason
 
     def _keeps_owner(self, item: FolderPlan) -> bool:
-        """Whether to set NoCopy, or an empty volume gets the image's owner, whatever `user` is."""
+        """Return whether to set NoCopy.  Without it, an empty volume gets the image's owner."""
         volume = item.folder.volume
         if deployed := self._deployed_mounts.get(volume):
             return all(mount.get("VolumeOptions", {}).get("NoCopy") for mount in deployed)
@@ -243,7 +244,7 @@ class FolderPlanner:
         yield from advise_read_only(self.items)
 
     def _map_new_subpaths(self, folder: Folder) -> dict[str, list[str]]:
-        """For each service that does not mount the folder's store yet, what it mounts of the folder."""
+        """Return the mounted subpaths of each service that does not have the folder's store yet."""
         deployed = self._deployed_versions.get(folder.volume, {})
         subpaths: dict[str, list[str]] = {}
         for use in self._uses[folder.volume]:
@@ -265,11 +266,11 @@ class FolderPlanner:
         )
 
     def list_changed(self) -> list[str]:
-        """The folders that have a volume already, and get a new version."""
+        """Return the folders that have a volume already, and get a new version."""
         return [item.folder.shown for item in self.items if item.needs_sending and not item.is_new]
 
     def list_contents(self) -> dict[str, object]:
-        """By volume, what the project's folders have now, or why that is not sent."""
+        """Return, by volume, what the project's folder has now, or why that is not sent."""
         return {
             item.folder.volume: item.obstacle
             or {name: (e.content, e.mode, e.uid) for name, e in item.scan.entries.items()}
@@ -277,7 +278,7 @@ class FolderPlanner:
         }
 
     def find_outdated(self, specs: compose.StackSpecs) -> dict[str, dict[str, api.Mount]]:
-        """For each deployed service that is left out, the new mounts of its stores by their names."""
+        """Return the new store mounts of each deployed service that is left out, by the stores' names."""
         services = specs.services
         planned = _index_mounts(services.values())
         outdated: dict[str, dict[str, api.Mount]] = {}
@@ -291,12 +292,12 @@ class FolderPlanner:
 
 
 def find_group(groups: Sequence[Group], folder: Folder) -> Group | None:
-    """The services that stay with the folder's volume."""
+    """Return the group of services that stay with the folder's volume, if there is one."""
     return next((group for group in groups if folder.volume in group.data), None)
 
 
 def _index_mounts(specs: Iterable[api.ServiceSpec]) -> dict[str, list[api.Mount]]:
-    """By their sources."""
+    """Return the mounts of these specs by their sources."""
     mounts: dict[str, list[api.Mount]] = {}
     for spec in specs:
         for mount in spec["TaskTemplate"].get("ContainerSpec", {}).get("Mounts", ()):
@@ -305,7 +306,7 @@ def _index_mounts(specs: Iterable[api.ServiceSpec]) -> dict[str, list[api.Mount]
 
 
 def _index_versions(specs: Iterable[api.ServiceSpec]) -> dict[str, dict[str, str]]:
-    """By a folder's volume, the version that each of its services has."""
+    """Return, for each folder's volume, the version that each of its services has."""
     versions: dict[str, dict[str, str]] = {}
     for spec in specs:
         for volume, version in find_versions([(v.name, v.target) for v in volumes(spec)]).items():
@@ -314,7 +315,7 @@ def _index_versions(specs: Iterable[api.ServiceSpec]) -> dict[str, dict[str, str
 
 
 def _index_data_volumes(specs: Mapping[str, api.ServiceSpec]) -> dict[tuple[str, str], str]:
-    """The volumes that keep data, by service and target."""
+    """Return the volumes that keep data, by service and target."""
     return {
         (name, os.path.normpath(volume.target)): volume.name
         for name, spec in specs.items()

@@ -46,7 +46,10 @@ def check_generated(
 def _check_volumes(
     swarm: Swarm, specs: compose.StackSpecs, new: Mapping[str, str], warn: Callable[[str], None]
 ) -> None:
-    """A volume in use gets only a warning, since upgrades often add a secret to its service."""
+    """Refuse new secrets for services whose volumes exist already.
+
+    A volume that is in use gets only a warning, since upgrades often add a secret to its service.
+    """
     services = specs.services
     in_use = {volume.name for spec in swarm.services.values() for volume in volumes(spec)}
     lost: dict[str, str] = {}

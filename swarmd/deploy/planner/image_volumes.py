@@ -41,7 +41,7 @@ from swarmd.model.storage.volumes import SHARED_HOME, UNNAMED, clean_paths, expa
 def look_up_volumes(
     facts: Facts, stack: str, loaded: compose.Loaded, swarm: Swarm
 ) -> dict[str, tuple[str, ...]]:
-    """The paths that each service's image declares, by its short name.  Nothing is pulled.
+    """Return the paths that each service's image declares, by its short name.  Nothing is pulled.
 
     A service is left out if its image is built, or if none of its nodes has the image.
     """
@@ -66,7 +66,7 @@ def look_up_volumes(
 
 
 def read_built_volumes(loaded: compose.Loaded, built: Mapping[str, answers.Image]) -> Paths:
-    """As `look_up_volumes`, for the services whose image is among the `built` ones."""
+    """Return what `look_up_volumes` does, for the services whose image is among the `built` ones."""
     return {
         name: clean_paths((image.get("Config") or {}).get("Volumes") or ())
         for name, service in loaded.model["services"].items()
@@ -74,7 +74,8 @@ def read_built_volumes(loaded: compose.Loaded, built: Mapping[str, answers.Image
     }
 
 
-def _is_store(spec: api.ServiceSpec) -> bool:
+def _has_undeclared_data(spec: api.ServiceSpec) -> bool:
+    """Return whether a service keeps data at a path that its image does not declare, as Redis may."""
     container = spec["TaskTemplate"]["ContainerSpec"]
     words = container.get("Command") or (), container.get("Args") or ()
     image = spec["Labels"].get(IMAGE_LABEL, "")
@@ -91,7 +92,7 @@ class VolumePlanner:
     """Adds the volumes without a name to the plan of a project's data.  It never changes afterwards.
 
     Attributes:
-        plan: with the mounts and homes that are known so far.
+        plan: the given plan, with the mounts and homes that are known so far.
     """
 
     def __init__(self, facts: Facts, plan: DataPlan, tasks: TaskPlan, declared: Paths) -> None:
@@ -112,7 +113,9 @@ class VolumePlanner:
 
     def _plan_volumes(self) -> None:
         whole = self._base.whole or self._base.specs(self._base.files.loaded)
-        self._stores = {name for name, spec in whole.services.items() if _is_store(spec)}
+        self._undeclared = {
+            name for name, spec in whole.services.items() if _has_undeclared_data(spec)
+        }
         paths = {name: self._find_paths(name, spec) for name, spec in whole.services.items()}
         progress = self._tasks.progress
         ended = {name for name in progress if progress[name]["Text"].startswith("completed")}
@@ -144,31 +147,36 @@ class VolumePlanner:
         for item in self._adoptions:
             if not item.is_set_aside:
                 adopted[item.old.service].add(item.old.path)
-        for name in self._list_emptied_stores(kept):
+        for name in self._list_emptied_services(kept):
             adopted[name].add(UNDECLARED_DATA)
         return adopted
 
-    def _list_emptied_stores(self, kept: Paths) -> set[str]:
-        """The deployed stores that get their first volume."""
+    def _list_emptied_services(self, kept: Paths) -> set[str]:
+        """Return the deployed services whose undeclared data gets its first volume."""
         return {
             name
             for name, spec in self._swarm.services.items()
-            if _is_store(spec) and _lacks_data_mount(spec) and UNDECLARED_DATA in kept.get(name, ())
+            if _has_undeclared_data(spec)
+            and _lacks_data_mount(spec)
+            and UNDECLARED_DATA in kept.get(name, ())
         }
 
     def _find_paths(self, name: str, spec: api.ServiceSpec) -> Collection[str]:
-        """The volume paths of the service's image or, if that is unknown, of its deployment."""
+        """Return the volume paths of the service's image or, if that is unknown, of its deployment."""
         running = (old.path for old in self._anonymous if old.service == name and old.path)
         former = {*self._find_kept_mounts(name), *running}
         paths = self._declared.get(name, former)
         deployed_image = self._swarm.services.get(name, {}).get("Labels", {}).get(IMAGE_LABEL)
         # A new mount alone must not replace a task, whose container has the only copy.
         may_mount = UNDECLARED_DATA in former or deployed_image != spec["Labels"].get(IMAGE_LABEL)
-        is_kept = (name in self._stores and may_mount) or self._has_data_volume(name, spec)
+        is_kept = (name in self._undeclared and may_mount) or self._has_data_volume(name, spec)
         return {*paths, UNDECLARED_DATA} if is_kept else paths
 
     def _has_data_volume(self, name: str, spec: api.ServiceSpec) -> bool:
-        """A store is known only by its image's name and its command, and may outlast both."""
+        """Return whether a service has, or had before `down`, a volume for undeclared data.
+
+        Such data is recognized only by the image's name and the command, and may outlast both.
+        """
         if name in self._swarm.services:
             return UNDECLARED_DATA in self._find_kept_mounts(name)
         volume = expand_slot(make_source(self._stack, spec, UNDECLARED_DATA), 1)
@@ -186,7 +194,10 @@ class VolumePlanner:
         return any(level.get("FeatureLevel", 0) < IMAGE_VOLUMES_LEVEL for level in levels)
 
     def _must_preserve(self, name: str, specs: compose.StackSpecs) -> bool:
-        """Whether the service's anonymous volumes must be kept; not once a plan has warned."""
+        """Return whether the service's anonymous volumes must be kept.
+
+        They need not be if an earlier plan has warned that each task starts empty.
+        """
         if specs.services[name]["Labels"].get(COMPOSE) == "no":
             return False
         return name not in self._warnings or COMPOSE not in self._swarm.services[name]["Labels"]
@@ -196,9 +207,8 @@ class VolumePlanner:
         for name in sorted(self._chosen & self._swarm.services.keys()):
             is_new = COMPOSE not in self._swarm.services[name]["Labels"]
             new_paths = set(self.plan.kept.get(name, ())) - self._find_kept_mounts(name).keys()
-            if (new_paths or (is_new and name not in self._declared)) and self._swarm.volumes()[
-                "Missing"
-            ]:
+            may_adopt = new_paths or (is_new and name not in self._declared)
+            if may_adopt and self._swarm.volumes()["Missing"]:
                 nodes = [task.get("NodeID", "") for task in self.facts.list_tasks(name, "running")]
                 if problem := self._swarm.explain_silence(f"an anonymous volume of {name}", nodes):
                     raise PreconditionError(problem).with_code(ErrorCode.UNAVAILABLE)
@@ -231,18 +241,18 @@ class VolumePlanner:
         return self._chosen - self._declared.keys()
 
     def lines(self, filled: Collection[str] = ()) -> list[str]:
-        """The plan's lines.  The volumes `filled` get data before tasks start."""
+        """Return the plan's lines.  The volumes in `filled` get data before tasks start."""
         return [*self._describe(filled), *self._describe_unknown()]
 
     def warnings(self) -> list[str]:
-        """The plan's warnings."""
+        """Return the plan's warnings."""
         texts = [text for name, text in self._warnings.items() if name in self._chosen]
         if names := self._format_names(self._on_old_nodes & self._chosen):
             texts.append(
                 f"A restart empties the anonymous volumes of {names}: upgrade swarmd on all nodes, "
                 "then run `swarmd up` again"
             )
-        emptied = self._list_emptied_stores(self.plan.kept) & self._chosen - self.adopters
+        emptied = self._list_emptied_services(self.plan.kept) & self._chosen - self.adopters
         if names := self._format_names(emptied):
             texts.append(
                 f"This restart is the last to empty {UNDECLARED_DATA} of {names}, which had no volume"
@@ -266,7 +276,7 @@ class VolumePlanner:
                     yield f"{short_name} keeps {paths} in a volume of each node"
                 elif SHARED_HOME not in spec["Labels"]:
                     yield f"each replica of {short_name} stays on its node, with its own {paths}"
-            if name in self._stores and name not in self._warnings and _lacks_data_mount(spec):
+            if name in self._undeclared and name not in self._warnings and _lacks_data_mount(spec):
                 yield Risk(
                     f"{short_name} has no volume, so each restart empties it: if its data counts, "
                     f"save that, and mount a named volume at {UNDECLARED_DATA}"
@@ -364,7 +374,10 @@ class VolumePlanner:
     def select_adoptions(
         self, forecast: Callable[[], answers.Outcome] | None
     ) -> Iterator[adoption.Adoption]:
-        """Yield those to carry out.  By a forecast, a volume is set aside only if its task is replaced."""
+        """Yield the adoptions to carry out.
+
+        With a forecast, a volume is set aside only if its task is replaced.
+        """
         for item in self._adoptions:
             if (
                 item.is_set_aside
@@ -376,5 +389,5 @@ class VolumePlanner:
 
 
 def _find_replaced(outcome: answers.Outcome) -> set[str]:
-    """The services that get new tasks, or lose some."""
+    """Return the services that get new tasks, or lose some."""
     return {diff["Name"] for diff in outcome["Differences"] if diff["Tasks"] or diff["Waiting"]}

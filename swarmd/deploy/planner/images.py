@@ -23,7 +23,7 @@ from swarmd.model.settings import prune_threshold, shares_image, updates_image
 
 
 def read_policies(loaded: compose.Loaded, stack: str, flag: str) -> dict[str, PullPolicy]:
-    """The policy of each service, by its full name.  The flag overrides the files."""
+    """Return the pull policy of each service, by its full name.  The flag overrides the files."""
     if flag == PULL_IF_ALLOWED:
         own = read_policies(loaded, stack, "")
         return {
@@ -99,10 +99,10 @@ class ImagePlanner:
         return lines
 
     def _keep_manual_image(self, name: str, image: str) -> str:
-        """The plan's line if the service keeps an image that it got without the files; else empty.
+        """Keep an image that was set by hand, and return the plan's line, or "" if there is none.
 
-        That lasts until the files name another one, and outlasts `down` if the service's data does.
-        Only a service without data follows a policy that always pulls.
+        The service keeps that image until the files name another one, also after `down` if its data
+        is still there.  Only a service without data follows a policy that always pulls.
         """
         deployed = self._plan.swarm.services.get(name)
         last = deployed
@@ -129,7 +129,10 @@ class ImagePlanner:
         )
 
     def _avoid_undone_image(self, name: str, image: str, holders: Sequence[NodeImage]) -> str:
-        """After an undo, the nodes' tag still leads to the bad release; return the plan's line."""
+        """Keep a service off an image that was undone, and return the plan's line, or "".
+
+        After an undo, the tag on the nodes still leads to the bad release.
+        """
         swarm = self._plan.swarm
         chosen = self.lookups.get(name, "").rpartition("@")[2]
         if not chosen and holders and name not in swarm.services:
@@ -151,7 +154,10 @@ class ImagePlanner:
         return f"keeps its image, because the newer {image} was undone: see --pull always"
 
     def _find_followed_image(self, name: str) -> str:
-        """The last image of a removed service that follows its tag.  The nodes' tag may be older."""
+        """Return the last image of a removed service that follows its tag, or "".
+
+        The image that the nodes have under that tag may be older.
+        """
         labels = self.specs[name]["Labels"]
         if name in self._plan.swarm.services or not updates_image(labels):
             return ""
@@ -244,7 +250,7 @@ class ImagePlanner:
         return [g.node_id for g in self._plan.groups if name in g.services and g.node_id]
 
     def list_constraints(self, name: str, hostname: str = "") -> Sequence[str]:
-        """What selects a service's nodes: its data, or else `hostname`, or else its spec."""
+        """Return the constraints for a service's nodes: its home, else `hostname`, else its spec's."""
         if homes := self._list_homes(name):
             return [f"node.id=={home}" for home in homes]
         if hostname:
@@ -252,7 +258,7 @@ class ImagePlanner:
         return self.specs[name]["TaskTemplate"].get("Placement", {}).get("Constraints", ())
 
     def inspect(self, name: str, image: str) -> list[NodeImage]:
-        """What each of the service's nodes has under that reference.
+        """Return what each of the service's nodes has under that reference.
 
         Raises PreconditionError if the image that has run on the service's data is unknown.
         """
@@ -270,7 +276,7 @@ class ImagePlanner:
         return nodes
 
     def short_name(self, name: str) -> str:
-        """The service's name in the files."""
+        """Return the service's name in the files."""
         return name.removeprefix(f"{self.stack}_")
 
 

@@ -80,7 +80,7 @@ class Plan:
     #: the last specs of the services that are new, but were deployed before a `down`
     former_specs: Mapping[str, api.ServiceSpec] = field(default_factory=dict)
     shared: SharedNetworks | None = None
-    #: those that were given while it was made
+    #: the warnings that were given while the plan was made
     warnings: Sequence[str] = field(default_factory=list)
     binds: Binds = field(default_factory=Binds)
     #: the files as they were read
@@ -122,7 +122,10 @@ class Plan:
         return [*warnings, *notes, *self.warnings]
 
     def keep_volume_warnings(self) -> Self:
-        """Return the plan whose revision keeps those too, for a caller that shows it to nobody."""
+        """Return a plan whose revision also keeps the warnings about images' volumes.
+
+        This is for a caller that shows the plan to nobody.
+        """
         if self.volumes is None:
             return self
         lines = self.volumes.lines(self._list_filled())
@@ -152,7 +155,7 @@ class Plan:
         yield from self._describe_orphans()
 
     def _list_notes(self) -> list[compose.Note]:
-        """The notes on the deployed services that the user has not seen yet, each once."""
+        """Return the notes on the deployed services that the user has not seen yet, each once."""
         return merge_notes(
             note
             for note in self.data.files.loaded.notes
@@ -206,7 +209,7 @@ class Plan:
         return map(str, self.list_lines())
 
     def list_lines(self) -> Iterator[str]:
-        """As `describe`, but a line may be a `Risk` or a `Remark`, which msgspec cannot encode."""
+        """Yield the plan's lines, including each `Risk` and `Remark`, which msgspec cannot encode."""
         notes = self.data.files.loaded.notes
         yield from (Remark(str(note)) for note in notes if note.severity is Severity.LEFT_OUT)
         if self.take_over:
@@ -238,19 +241,22 @@ class Plan:
                     yield describe_kept_settings(name, shown)
 
     def list_lookups(self) -> Mapping[str, str]:
-        """A one-off service, whatever its name, gets the image of its origin."""
+        """Return the images to pin, by service.  A one-off gets that of the service it is made from."""
         if not self.request.is_one_off:
             return self.rollout.lookups
         image = self.rollout.lookups.get(name_in(self.project.name, self.request.names[0]))
         return dict.fromkeys(self.specs.services, image) if image else {}
 
     def _list_untouched(self) -> dict[str, api.ServiceSpec]:
-        """The deployed services of the files that this deployment leaves as they are."""
+        """Return the deployed services of the files that this deployment leaves as they are."""
         deployed = self.data.swarm.services
         return {name: deployed[name] for name in self.specs.left_out if name in deployed}
 
     def list_recreated(self) -> frozenset[str]:
-        """The services that a new domain name or --force-recreate restarts, but not their dependencies."""
+        """Return the services that a new domain name or --force-recreate restarts.
+
+        If the request names services, --force-recreate does not restart their dependencies.
+        """
         named = [name_in(self.project.name, name) for name in self.request.names]
         forced = (named or self.specs.services) if self.request.force_recreate else ()
         return frozenset((*forced, *self.tasks.list_renamed(self.specs)))
@@ -352,7 +358,10 @@ def plan_project(
 
 
 def _load(project: Project, request: Request) -> tuple[compose.Loaded, list[dict[str, str]]]:
-    """A key that no task can have is refused first, because other refusals may follow from it."""
+    """Load the files, and refuse a key that no task can have.
+
+    This comes first, because other refusals may only follow from that key.
+    """
     loaded, files = project.load(request.profiles, request.names)
     refuse_not_yet(loaded)
     return loaded, files
@@ -378,7 +387,7 @@ def _name_checkouts(take_over: TakeOver) -> dict[str, str]:
 def _find_former_protected(
     facts: Facts, data: DataPlan, specs: compose.StackSpecs
 ) -> Mapping[str, api.ServiceSpec]:
-    """The last specs of the removed services that are to return to their data or their routes."""
+    """Return the last specs of the removed services that return to their data or their routes."""
     names = {group.owner for group in data.groups if group.node_id}
     names |= {name for name, spec in specs.services.items() if has_routes(spec)}
     names -= data.swarm.services.keys()
@@ -411,7 +420,7 @@ def _plan_take_over(
 
 
 def _drop_waits(loaded: compose.Loaded, names: Iterable[str]) -> None:
-    """What a one-off would wait for is met already, or not wanted."""
+    """Remove a one-off's dependencies, which are either met already or not wanted."""
     for name in names:
         loaded.model["services"][name].pop("waits_for", None)
         loaded.model["services"][name].pop("optional", None)
@@ -431,7 +440,10 @@ def _plan_networks(
 def _choose_node(
     facts: Facts, shared: SharedNetworks, binds: Binds, request: Request
 ) -> str | None:
-    """`--node`, or its default.  Only the leader knows which nodes an app or a token may use."""
+    """Return `--node`, or its default.
+
+    An app or a limited token gets no default, since only the leader knows which nodes it may use.
+    """
     if request.node is not None or request.is_one_off or request.source is Source.APP:
         return request.node
     origin = shared.origin.node_id if shared.origin else binds.find_node(shared.swarm)
@@ -486,7 +498,10 @@ def _check_data(
 def _check_home_owners(
     specs: compose.StackSpecs, deployed: Mapping[str, api.ServiceSpec], warn: Callable[[str], None]
 ) -> None:
-    """Refuse a short name, which shares nothing.  A deployed service may have its data elsewhere."""
+    """Refuse a `swarmd.shared-home` with a service's short name, because that shares nothing.
+
+    A service that is deployed like this gets only a warning, since its data may be elsewhere.
+    """
     known = {*specs.services, *specs.left_out}
     for name, spec in specs.services.items():
         owner = spec["Labels"].get(SHARED_HOME, "")

@@ -1,4 +1,4 @@
-"""What `swarmd up` does so that a bad deployment leaves the site up, as far as the swarm can."""
+"""Plans what `swarmd up` does so that a bad deployment leaves the site up, as far as it can."""
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -15,14 +15,14 @@ from swarmd.model.deployment.rollout import PullPolicy
 class Rollout:
     """How a project is rolled out."""
 
-    #: None if the managers are too old
+    #: the choice of images, or None if the managers are too old for that
     images: ImagePlanner | None = None
     policies: Mapping[str, PullPolicy] = field(default_factory=dict)
     #: the plan's lines for the user
     lines: Sequence[str] = ()
-    #: for `DeploymentClient`
+    #: the terms of the deployment, for `DeploymentClient`
     terms: Sequence[str] = ()
-    #: for `Options`
+    #: the value of `Options.resolve_image`
     resolve_image: str = "never"
 
     @property

@@ -34,7 +34,7 @@ class TakeOver:
 
     Attributes:
         loaded: the project with the images that ran.
-        swarm: as it will be when the data is there.
+        swarm: the swarm as it will be once the data has arrived.
     """
 
     def __init__(
@@ -47,8 +47,9 @@ class TakeOver:
         origin = origin.apply_read_only(loaded)
         self.origin = origin
         self._current_swarm = swarm
-        #: an earlier attempt has handed the data over, and only the deployment is left
+        #: whether an earlier attempt has handed the data over, and only the deployment is left
         self.is_resumed = origin.installation.phase.is_committed
+        #: whether the leader carries out the take-over
         self.is_led = has_handovers(swarm)
         self._names = [name for name in loaded.model["services"] if origin.list_replicas(name)]
         self._check_preconditions(loaded)
@@ -89,7 +90,7 @@ class TakeOver:
     def _choose_image(
         self, loaded: compose.Loaded, name: str, is_published: Callable[[str], object]
     ) -> str:
-        """The image that the service ran under Compose: by digest if published, else by id."""
+        """Return the image that the service ran under Compose: by digest if published, else by id."""
         full_name = name_in(self.origin.stack, name)
         container = self.origin.list_replicas(name)[0]
         if deployed := self._current_swarm.services.get(full_name):
@@ -149,13 +150,13 @@ class TakeOver:
         return replace(data, swarm=self._current_swarm, homes={**data.homes, **self._homes})
 
     def list_homes(self, data: DataPlan) -> dict[str, str]:
-        """The node of each home label, for the leader."""
+        """Return the node of each home label, for the leader."""
         homes = {(group.owner, 1): group.node_id for group in data.groups}
         homes |= self.add_homes(data).homes
         return {home_label(*slot): node_id for slot, node_id in homes.items() if node_id}
 
     def _find_rivals(self) -> dict[str, set[str]]:
-        """By volume, the nodes with a copy that may have writes which Compose lacks."""
+        """Return, by volume, the nodes with a copy that may have writes which Compose lacks."""
         rivals = {
             copy.volume: self.origin.find_rivals(use, copy.volume, self._current_swarm)
             for use, copy in self._copies
@@ -163,7 +164,7 @@ class TakeOver:
         return {volume: nodes for volume, nodes in rivals.items() if nodes}
 
     def describe_conflict(self) -> str:
-        """The question for the user if both sides may have written; else empty."""
+        """Return the question for the user if both sides may have written, or else ""."""
         if not (rivals := self._find_rivals()):
             return ""
         lines = [
@@ -177,7 +178,7 @@ class TakeOver:
         return "\n".join(map(one_line, lines))
 
     def describe_release(self) -> dict[str, object]:
-        """The request that makes the swarm's copies old ones; empty if none stands in the way."""
+        """Return the request that marks the swarm's copies as old, or {} if none is in the way."""
         swarm = self._current_swarm
         rivals = self._find_rivals()
         homes = {node_id for slot in self._homes for node_id in swarm.places.find_homes(*slot)}
@@ -254,7 +255,7 @@ def find_former_specs(
     swarm: Swarm,
     is_published: Callable[[str], object],
 ) -> dict[str, api.ServiceSpec]:
-    """The last specs of removed services whose taken-over image is in no registry.
+    """Return the last specs of removed services whose taken-over image is in no registry.
 
     Such an image is copied between nodes by its id, without its tag.  After `down`, only the stack's
     revisions know which id the tag stood for.
@@ -274,7 +275,10 @@ def find_former_specs(
 
 
 def _has_default_traefik_names(labels: Collection[str]) -> bool:
-    """Traefik derives them from Compose's labels, which tasks lack."""
+    """Return whether Traefik derives a container's rule or service name by default.
+
+    It does so from Compose's labels, which tasks lack.
+    """
     own = [label for label in labels if label.startswith("traefik.")]
     has_rule = any(label.endswith(".rule") for label in own)
     return bool(own) and not (has_rule and any(".services." in label for label in own))
@@ -296,7 +300,7 @@ def _advise_recreation(container: ComposeContainer) -> str:
 
 
 def _describe_writes(container: ComposeContainer) -> str:
-    """The warning for a container's files outside its mounts; empty if it has none."""
+    """Return the warning for a container's files outside its mounts, or "" if it has none."""
     advice = "If they are data, first copy them into a volume: each task starts without them"
     if (writes := container.writes) is None or writes.error:
         cause = writes.error if writes else "its node did not tell in time, or is too old"

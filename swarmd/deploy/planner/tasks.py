@@ -29,7 +29,7 @@ class TaskPlan:
     versions: api.Versions
     #: the leader's verdict on each deployed service that `up` is asked for, by name
     progress: Mapping[str, answers.Verdict]
-    #: each server that has stopped → why it is not started again, or ""
+    #: for each server that has stopped, why it is not started again, or "" if it is
     stopped: Mapping[str, str]
 
     @property
@@ -38,7 +38,7 @@ class TaskPlan:
         return frozenset(name for name, obstacle in self.stopped.items() if not obstacle)
 
     def list_started(self) -> list[str]:
-        """The ids of the services that are told to start after the updates."""
+        """Return the ids of the services that are told to start after the updates."""
         # The update has ended a user's stop, but the server may have exited before that.
         names = sorted({*self.restarted, *self._list_resumed()})
         return [self.progress[name]["ID"] for name in names]
@@ -52,11 +52,11 @@ class TaskPlan:
         return [name for name, status in self.progress.items() if status.get("IsStopped")]
 
     def list_renamed(self, specs: compose.StackSpecs) -> set[str]:
-        """The services whose tasks have a domain name that the files have changed or removed."""
+        """Return the services whose tasks have a domain name that the files have changed or removed."""
         return {name for name, had in self._compare_domains(specs).items() if had}
 
     def _compare_domains(self, specs: compose.StackSpecs) -> dict[str, str]:
-        """Each deployed service that gets another domain name → the one that it has."""
+        """Return the current domain name of each deployed service that gets another."""
         deployed = {
             name: self.swarm.services[name]["Labels"].get(DOMAIN_NAME, "")
             for name in specs.services.keys() & self.swarm.services.keys()
@@ -175,7 +175,7 @@ def plan_tasks(  # noqa: PLR0913 - all that the outcome depends on
 
 
 def _explain_obstacle(swarm: Swarm, name: str) -> str:
-    """Explain what data a stopped server would lose by a restart; empty if none."""
+    """Return what data a stopped server would lose by a restart, or "" if it loses none."""
     for volume in swarm.volumes()["Volumes"]:
         is_own = any(task.partition(".")[0] == name for task in volume["UsedBy"])
         if is_own and volume["IsAnonymous"] and not any(swarm.users(volume["Name"])):

@@ -75,7 +75,7 @@ def test_redis_keeps_its_directory_but_no_running_one_is_replaced_for_that(
 ) -> None:
     write(old={"image": "redis:8"})
     with monkeypatch.context() as patch:  # as 0.4 did
-        patch.setattr("swarmd.deploy.planner.image_volumes._is_store", lambda _: False)
+        patch.setattr("swarmd.deploy.planner.image_volumes._has_undeclared_data", lambda _: False)
         run(site, "swarmd up")
     before = list_tasks(site, "old")
     client = {"image": "redis:8", "command": "redis-cli monitor"}
