@@ -91,6 +91,8 @@ class ContainerSpec(TypedDict, total=False):
     Secrets: list[Reference]
     Configs: list[Reference]
     Healthcheck: Healthcheck
+    #: each is `ADDRESS NAME`
+    Hosts: list[str]
 
 
 class Platform(TypedDict, total=False):

@@ -98,7 +98,8 @@ class _Carrier:
         notes = (*self._notes, *(note for note in layout.notes if note.service in services))
         parts = {name: layout.parts[name] for name in self._folders if name in layout.parts}
         loaded = replace(self._loaded, notes=notes)
-        return Carried(loaded, self._data, self._lines, list(self._folders.values()), parts)
+        folders = list(self._folders.values())
+        return Carried(loaded, self._data, self._lines, folders, parts, layout.uploadable)
 
     def _name_volume(self, use: Use) -> None:
         deploy = use.service.get("deploy", {})

@@ -57,6 +57,8 @@ class Layout:
     #: The files of each mounted path that is uploaded.  An empty directory has none.
     uploads: dict[str, Sequence[LocalFile]] = field(default_factory=dict, repr=False)
     notes: list[Note] = field(default_factory=list)
+    #: The new volumes whose paths would be uploads if their mounts had `:ro`.
+    uploadable: set[str] = field(default_factory=set)
 
 
 def decide_layout(
@@ -217,8 +219,9 @@ class _Decider:
             elif not tree.is_payload or self._may_have_payload(tree, root):
                 parts.append(tree)
             pending += tree.inner[::-1]
-        may_be_upload = root.path not in holders and self._may_be_upload(root, holders)
-        self._add_volume(root, parts, is_written=True, may_be_upload=may_be_upload)
+        self._add_volume(root, parts, is_written=True)
+        if root.path not in holders and self._may_be_upload(root, holders):
+            self._layout.uploadable.add(facts.locate(root, root)[0])
         return apart
 
     def _may_be_upload(self, root: Tree, holders: set[str]) -> bool:
@@ -304,9 +307,7 @@ class _Decider:
             for awaited in (self._list_awaited(use.name) for use in tree.uses)
         )
 
-    def _add_volume(
-        self, root: Tree, parts: Sequence[Tree], *, is_written: bool, may_be_upload: bool = False
-    ) -> None:
+    def _add_volume(self, root: Tree, parts: Sequence[Tree], *, is_written: bool) -> None:
         facts = self._facts
         volume, file_name = facts.locate(root, root)
         folder = Folder(
@@ -316,7 +317,6 @@ class _Decider:
             file_name=file_name,
             is_written=is_written,
             covered=find_hidden([root, *parts], root),
-            may_be_upload=may_be_upload,
         )
         layout = self._layout
         layout.folders.append(folder)

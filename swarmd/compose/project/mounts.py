@@ -64,8 +64,6 @@ class Folder(NamedTuple):
     is_written: bool = True
     #: The relative paths that other mounts hide from all its services.
     covered: Collection[str] = ()
-    #: Whether it has no volume yet, and would be an upload if its mounts had `:ro`.
-    may_be_upload: bool = False
 
     def overlaps(self, inner: str) -> bool:
         """Whether a service sees that other path through this one."""
@@ -95,6 +93,8 @@ class Carried:
     folders: Sequence[Folder] = ()
     #: By the name of such a volume, the paths in it that have mounts of their own.
     parts: Mapping[str, Sequence[Part]] = field(default_factory=dict)
+    #: The new volumes whose paths would be uploads if their mounts had `:ro`.
+    uploadable: Collection[str] = ()
 
 
 class Use(NamedTuple):

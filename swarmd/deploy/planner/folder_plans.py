@@ -130,12 +130,12 @@ def describe_volume(item: FolderPlan) -> str:
     return Remark(line + more, f"{folder.shown} {label}{more}")
 
 
-def advise_read_only(items: Sequence[FolderPlan]) -> Iterator[str]:
+def advise_read_only(items: Sequence[FolderPlan], uploadable: Collection[str]) -> Iterator[str]:
     """Yield one line on all new volumes that `:ro` would turn into uploads."""
     if shown := [
         item.folder.shown
         for item in items
-        if item.is_new and item.folder.may_be_upload and not item.scan.databases
+        if item.is_new and item.folder.volume in uploadable and not item.scan.databases
     ]:
         yield f"if a path is only read, add :ro, and it ties no service to a node: {', '.join(shown)}"
 

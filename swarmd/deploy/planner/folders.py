@@ -241,7 +241,7 @@ class FolderPlanner:
             yield from describe_parts(item)
             yield from describe_exposure(item, self._map_new_subpaths(item.folder))
             yield from (f"  {line}" for line in describe_changes(item))
-        yield from advise_read_only(self.items)
+        yield from advise_read_only(self.items, self.plan.files.uploadable)
 
     def _map_new_subpaths(self, folder: Folder) -> dict[str, list[str]]:
         """Return the mounted subpaths of each service that does not have the folder's store yet."""

@@ -206,7 +206,7 @@ def test_a_take_over_is_brief_and_its_count_only_grows(
     screen = Screen(site, monkeypatch)
     text = screen.run("up --take-over")
     blog.check_is_taken_over()
-    assert len(list_risks(text)) == 1
+    assert (list_risks(text), "writes to mounted folders stay" in text) == ([], True)
     assert "  db stays on h2, with /cache, ./media, rows\n" in text
     assert counts == sorted(counts)
     assert counts[0] < counts[-1]

@@ -215,8 +215,9 @@ def test_a_link_that_stays_in_the_folder_is_a_part(folder: Path) -> None:
 )
 def test_ro_is_advised_only_where_it_ends_the_tie(folder: Path, outer, other, is_advised) -> None:
     fill(folder, {f"many/{number}": b"x" for number in range(150)} | {"large/a": b"x" * 2**21})
-    (found,) = plan(folder, a=outer, b=other).files.folders
-    assert found.may_be_upload == is_advised
+    files = plan(folder, a=outer, b=other).files
+    (found,) = files.folders
+    assert (found.volume in files.uploadable) == is_advised
     if not outer.endswith(":rw"):
         followed = plan(folder, a=f"{outer.removesuffix(':ro')}:ro", b=other)
         assert bool(followed.groups) != is_advised
