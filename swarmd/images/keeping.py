@@ -70,7 +70,8 @@ class Kept(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
 class Keeping:
     """Makes a manager's calls about kept images, and answers those calls on each node.
 
-    Without `calls`, it keeps only built images, and no node holds them.
+    `calls` protect an image on a node from pruning, and make a node pull one.  Without them, only
+    built images are copied, and none is protected.
     """
 
     def __init__(
@@ -88,14 +89,14 @@ class Keeping:
         self._offer_on = offer_on
 
     async def run(self, store: Store) -> None:
-        """As the leader, make the missing copies of all spared images, until cancelled."""
+        """As the leader, copy the images that must not be lost to further nodes, until cancelled."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._keep_builds(store))
             if self._calls:
                 group.create_task(self._keep_shared_images(store, *self._calls))
 
     async def _keep_shared_images(self, store: Store, hold_on: HoldOn, pull_on: PullOn) -> None:
-        """Copy what a survey has missed.  The surveys go on meanwhile, since a copy may be slow."""
+        """Copy images to the nodes found to lack them.  Surveys continue, since a copy may be slow."""
         survey = ImageSurvey(store, hold_on)
         logged_problems: dict[SpecKey, list[str]] = {}
         async with asyncio.TaskGroup() as group:

@@ -26,7 +26,10 @@ def ask_data(pod: Pod, claim: str, source: str) -> None:
     found = pod.find("PersistentVolumeClaim", claim)
     if volume:
         volume.left_out("this type of volume needs Kubernetes")
-    if name := identity(volume)[1] if volume else found and found["spec.volumeName"].text():
+        name = identity(volume)[1]
+    else:
+        name = found["spec.volumeName"].text() if found else ""
+    if name:
         pod.stack.steps.append(
             f"Copy the data of the PersistentVolume {inert(name)} into the volume {source}, "
             "which starts empty."

@@ -1,6 +1,7 @@
-"""The parts of a project's plan.  In version 0.4.0 each took a client, and also carried itself out.
+"""Compatibility wrappers for the planners of versions 0.4.0 and 0.5.0.
 
-In version 0.5.0 the steps still changed the plan, and later calls relied on that.
+In 0.4.0, each planner took a client and also executed its own part of the plan.  In 0.5.0, executing
+a step still changed the plan, and later calls relied on those changes.
 """
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
@@ -48,7 +49,7 @@ _DryRun = Callable[[], PlannedClient]
 
 
 class FolderPlanner(folders.FolderPlanner):
-    """Takes a client for the facts."""
+    """Accepts a `Client`, and wraps it in `ClientFacts`."""
 
     def __init__(
         self,
@@ -65,14 +66,14 @@ class FolderPlanner(folders.FolderPlanner):
 
 
 class VolumePlanner(image_volumes.VolumePlanner):
-    """Takes a client for the facts."""
+    """Accepts a `Client`, and wraps it in `ClientFacts`."""
 
     def __init__(self, client: Client, plan: DataPlan, tasks: TaskPlan, declared: Paths) -> None:
         super().__init__(ClientFacts(client), plan, tasks, declared)
 
 
 class ProjectImages(ImagePlanner):
-    """Takes a client for the facts."""
+    """Accepts a `Client`, and wraps it in `ClientFacts`."""
 
     def __init__(
         self,

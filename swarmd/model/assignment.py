@@ -73,7 +73,7 @@ class SessionMessage(Record, frozen=True, kw_only=True):
     demoted: tuple[Demoted, ...] = ()
     #: `Cluster.begun_at`
     begun_at: Timestamp = 0
-    #: the changes of its homes, which the host remembers
+    #: which slots have gained or lost their data on this node; the host stores these on its disk
     homes: HomeChanges = NO_CHANGES
     #: the leases of the node's slots that fail over if the node is lost
     leases: Leases = NO_LEASES
@@ -89,7 +89,7 @@ class SessionMessage(Record, frozen=True, kw_only=True):
     mirrors: tuple[Mirror, ...] = ()
     #: the node's copies of kept volumes; None while the swarm does not record them
     copies: tuple[ExpectedCopy, ...] | None = None
-    #: the saves that the node keeps (`SavedHome.snapshot`); None until it has reported a pool
+    #: the snapshots that the node must retain (`SavedHome.snapshot`); None until it has reported a pool
     saves: tuple[str, ...] | None = None
 
     def __repr__(self) -> str:

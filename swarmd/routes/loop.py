@@ -75,7 +75,7 @@ class ProxyLoop:
         #: True once `run` and `poll` have had work.  Most swarms have no route.
         self.is_needed = False
         self.is_draining = False
-        #: These two give `report` the node's part in the floating address.
+        #: These tell `report` whether this node holds the floating address, and may hand it over.
         self.holds_address: Callable[[], bool] = lambda: False
         self.may_hand_over: Callable[[], bool] = lambda: False
         #: True once a round has found out whether a proxy runs.

@@ -15,11 +15,12 @@ POLL_S: Seconds = 20.0
 
 
 class Published(msgspec.Struct, frozen=True, kw_only=True):
-    """The leader's answer.  Without routes, the node runs no proxy."""
+    """The routes and port claims that the leader sends to one node.  Without routes, the node runs no proxy."""
 
     digest: str = "none"
     table: ProxyTable = ProxyTable()
-    #: The indexes of the routes that are closed only for nodes too old to know this field.
+    #: The indexes of routes that are sent as closed for the sake of older nodes.  Newer nodes, which
+    #: know this field, open them again.
     gated: tuple[int, ...] = ()
     #: The proxy's ports that services claim on this node, each with the name of one such service.
     claimed: tuple[tuple[int, str], ...] = ()

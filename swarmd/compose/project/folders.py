@@ -1,4 +1,4 @@
-"""Mounts the versions of a project's folders that are volumes, and finds their owners."""
+"""For a project's folders that are stored as volumes, mounts the right version and finds the owner."""
 
 import copy
 import re
@@ -17,7 +17,8 @@ def mount_versions(
 ) -> Loaded:
     """Mount the store beside each volume that has a version.
 
-    Those volumes, and `uncopied`, get neither the files nor the owner that the image has there.
+    Set `nocopy` on those volumes and on `uncopied`, so that Docker copies neither files nor their
+    owner from the image.
     """
     loaded = replace(loaded, model=copy.deepcopy(loaded.model))
     for service in loaded.model["services"].values():

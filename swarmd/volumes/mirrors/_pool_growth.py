@@ -59,7 +59,10 @@ class PoolGrowth:
             self._error = ""
 
     def list_faults(self, info: PoolInfo) -> Iterator[Fault]:
-        """Yield the fault of a usable pool that fills.  The leader watches the engine's disk."""
+        """Report a pool that is running out of space and cannot grow.
+
+        A pool on the engine's own disk is left out, because the leader monitors that disk.
+        """
         shortage = Shortage.ERROR if self._error else find_shortage(info)
         if info.space.free_bytes < SPARE_BYTES:
             shortage = shortage or Shortage.ERROR

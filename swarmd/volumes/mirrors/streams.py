@@ -81,9 +81,9 @@ class SnapshotAnswer(Record, frozen=True, kw_only=True):
     absent: tuple[str, ...] = ()
     #: the size of a snapshot that is sent whole
     size_bytes: int = 0
-    #: `name` is the receiver's newest snapshot, which lacks no write; no stream follows
+    #: `name` is the receiver's newest snapshot, and nothing was written since; no stream follows
     is_unchanged: bool = False
-    #: whether the home has checked that its disk was not reverted; none before 0.6 does
+    #: whether the home has checked that its disk was not reverted; always false before 0.6
     is_checked: bool = False
 
 
