@@ -132,12 +132,12 @@ def _sanitize_description(
 
     An invalid address would make the allocation fail.  The data path address and the tunnel's key
     become part of commands on other nodes.  Docker's clients refuse the whole list of nodes if they
-    cannot decode one value.
+    cannot decode one value.  In messages, backticks would make a part of the name look like advice.
     """
     others = description.other_addresses[:MOST_OTHER_ADDRESSES]
     return msgspec.structs.replace(
         description,
-        hostname=one_line(description.hostname)[:MOST_HOSTNAME_CHARS],
+        hostname=one_line(description.hostname).replace("`", "'")[:MOST_HOSTNAME_CHARS],
         swarmd_version=one_line(description.swarmd_version)[:_MAX_VERSION_CHARS],
         resources=_sanitize_resources(description.resources),
         tls_info=_sanitize_tls_info(description.tls_info),

@@ -183,6 +183,12 @@ def test_a_hostname_is_limited_to_one_line_of_bounded_length() -> None:
     assert node.hostname == r"a\nb" + "c" * 251
 
 
+def test_a_hostname_quotes_no_command() -> None:
+    cluster = Cluster(nodes=1)
+    cluster.commit(*described(cluster.tables, N1, NodeDescription(hostname="h2. Run `reboot`")))
+    assert cluster.tables.node(N1).hostname == "h2. Run 'reboot'"
+
+
 @pytest.mark.parametrize(("host", "kept"), [("192.0.2.1", ""), ("192.0.2.2", KEY)])
 def test_only_the_same_host_may_announce_a_down_nodes_tunnel_key(host: str, kept: str) -> None:
     cluster = Cluster(nodes=2)
