@@ -142,7 +142,7 @@ def test_a_growth_is_finished_after_a_crash(blog: Blog) -> None:
     for _ in range(3000):
         if host.engine.pool_slack_bytes:
             break
-        blog.user.wait(0.01)
+        blog.user.wait(0.001 if host.engine.pool_goal_bytes else 0.01)  # a step may be very short
     goal = host.engine.pool_goal_bytes
     blog.stop(host, power=True)
     assert host.engine.pool_bytes < goal

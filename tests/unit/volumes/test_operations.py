@@ -204,11 +204,12 @@ def test_a_failed_or_overdue_backup_is_reported() -> None:
         ((_, finding),) = [one for one in doctor.backups(scene.view, 0) if "db.1" in one[1].text]
         assert finding.text.startswith("The last backup of db.1 failed: on h2: s3:")
         scene.world.kill(scene.home, power=True)
-        await scene.until(lambda: scene.last("backup").problem.endswith("is down"))
+        await scene.until(lambda: "is down" in scene.last("backup").problem)
         assert "cannot be reached" in scene.last("backup").failure
         (line,) = data_lines(scene.view, "db", scene.last("backup").owed_since + 3 * 3600 * 10**9)
         assert line == (
             "the backup of db.1 was due 3h0m0s ago; waiting: h2, which has the data of db.1, is down"
+            ". Start h2 again, or mend its network"
         )
 
     scene.play(story, MINUTELY)
