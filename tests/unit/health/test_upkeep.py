@@ -28,7 +28,7 @@ def test_a_failed_backup_is_a_problem_and_an_overdue_one_follows_from_its_dead_h
         await scene.reaches("backup", Phase.FAILED)
         assert backups() == [("the backup of db.1 failed", None)]
         scene.world.kill(scene.home, power=True)
-        await scene.until(lambda: scene.last("backup").problem.endswith("is down"))
+        await scene.until(lambda: "is down" in scene.last("backup").problem)
         ((title, cause),) = backups(DAY)
         assert (title, cause.title) == ("the backup of db.1 is overdue", "h2 is down")
 
