@@ -66,17 +66,16 @@ def _list_warnings(
     stack: str, volume: str, services: Mapping[str, api.ServiceSpec]
 ) -> Iterator[str]:
     is_pinned = bool(set.intersection(*(set(pins(service)) for service in services.values())))
-    name = volume.removeprefix(f"{stack}_")
     first, *others = (service.removeprefix(f"{stack}_") for service in services)
     spec = next(iter(services.values()))
     if others and not is_pinned and "{{" not in volume:
         yield (
-            f"{first} shares volume {name} with {', '.join(others)}, but with the local driver "
+            f"{first} shares volume {volume} with {', '.join(others)}, but with the local driver "
             "each node has its own: constrain them all to the node with the data (node.hostname==NODE)"
         )
     elif not (is_pinned or is_sticky(spec["Labels"]) or "ReplicatedJob" in spec["Mode"]):
         yield (
-            f"with the local driver each node has its own volume {name}, so a task that moves "
+            f"with the local driver each node has its own volume {volume}, so a task that moves "
             f'finds it empty: add {STICKY}: "yes" to deploy.labels'
         )
 

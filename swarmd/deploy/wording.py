@@ -64,8 +64,9 @@ class FileNames:
     paths: Mapping[str, str] = field(default_factory=dict)
     #: the `deploy.labels` that the file gives each service
     labels: Mapping[str, Collection[str]] = field(default_factory=dict)
-    #: the networks, volumes, secrets and configs whose whole name is written in the file
-    explicit: Collection[str] = ()
+    #: the networks, volumes, secrets and configs whose whole name is written in the file; None
+    #: if the file is not at hand, so that any name may be such a one
+    explicit: Collection[str] | None = None
 
     @classmethod
     def from_plan(cls, plan: "Plan") -> Self:
@@ -82,9 +83,14 @@ class FileNames:
 
     def shorten(self, name: str) -> str:
         """Return the name that the file uses for a service, network, secret or config."""
-        if name in self.explicit and name not in self.services:
+        if name in (self.explicit or ()) and name not in self.services:
             return name
         return self.find_upload(name) or name.removeprefix(f"{self.stack}_")
+
+    def name_object(self, kind: str, name: str) -> str:
+        """Shorten a name, unless it is of a kind that the file may have named in full."""
+        is_own = kind == "service" or name == f"{self.stack}_default" or self.find_upload(name)
+        return name if self.explicit is None and not is_own else self.shorten(name)
 
     def find_upload(self, name: str) -> str:
         """Return the name of the mounted file that this secret or config holds, or "" if none."""
@@ -96,9 +102,10 @@ class FileNames:
 
         Without the file, only a simple path can be recovered from the volume's name.
         """
-        if name in self.explicit:
-            return name
         short = name.removeprefix(f"{self.stack}_")
+        is_own = short.startswith((DATA_DIRECTORY, UNNAMED))
+        if name in (self.explicit or ()) or (self.explicit is None and not is_own):
+            return name
         plain = re.fullmatch(rf"{re.escape(DATA_DIRECTORY)}([\w-]+(\.[\w-]+)*)(\.\.file)?", short)
         return self.paths.get(name) or (f"./{plain[1].replace('.', '/')}" if plain else short)
 
@@ -125,7 +132,7 @@ class FileNames:
         verb, kind, name = step.groups()
         if upload := self.find_upload(name):
             return f"{verb} file {upload}" if verb in ("Updating", "Deployed") else ""
-        return f"{verb} {kind} {self.shorten(name)}"
+        return f"{verb} {kind} {self.name_object(kind, name)}"
 
 
 class WordedPlan(NamedTuple):
@@ -219,7 +226,7 @@ def _word_object(names: FileNames, difference: Json) -> Json:
     ]
     worded = {
         **difference,
-        "Name": names.shorten(difference["Name"]),
+        "Name": names.name_object(difference["Kind"], difference["Name"]),
         "Fields": fields,
         "Tasks": [{**task, "Task": names.shorten(task["Task"])} for task in difference["Tasks"]],
         "Reason": names.reword(difference["Reason"]),
@@ -277,7 +284,8 @@ def _word_field(names: FileNames, change: Json) -> Json:
         return change | {"Field": names.name_volume(name)}
     if key in ("configs", "secrets", "networks"):
         upload = names.find_upload(name)
-        return change | {"Field": f"file {upload}" if upload else f"{key}.{names.shorten(name)}"}
+        shown = names.name_object(key.removesuffix("s"), name)
+        return change | {"Field": f"file {upload}" if upload else f"{key}.{shown}"}
     if field_name := _DEPENDENCY_FIELDS.get(change["Field"]):
         short = {
             side: ", ".join(map(names.shorten, value.split(","))) for side, value in values.items()

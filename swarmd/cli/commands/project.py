@@ -25,6 +25,7 @@ from swarmd.cli.registry import auth_header
 from swarmd.client.http import Client, Json
 from swarmd.client.polling import Deadline, retry
 from swarmd.compose.dialects.relations import name_in
+from swarmd.compose.project.mounts import list_explicit_names
 from swarmd.deploy.commit import repeat_while_outdated
 from swarmd.deploy.down import (
     Scope,
@@ -412,13 +413,17 @@ def down(session: Session, _args: list[str], /, **flags: Any) -> None:
         _hand_back(client, project.name, external_objects(loaded), is_accepted=flags["yes"])
         stop_following(client, project.name)
         return
-    printer = ProjectPrinter(FileNames(project.name), is_verbose=flags["verbose"])
+    are_its_files = bool(flags["file"]) or not flags["project_name"]  # as in Compose
+    explicit = list_explicit_names(loaded, project.name) if loaded and are_its_files else None
+    printer = ProjectPrinter(
+        FileNames(project.name, explicit=explicit), is_verbose=flags["verbose"]
+    )
     messages = PRINTED._replace(progress=printer.messages.progress)
     scope = find_scope(
         client,
         project,
         loaded,
-        are_its_files=bool(flags["file"]) or not flags["project_name"],  # as in Compose
+        are_its_files=are_its_files,
         removes_orphans=flags["remove_orphans"],
     )
     for warning in scope.describe_staying():

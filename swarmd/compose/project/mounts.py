@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple, cast
 
 from swarmd.compose import model
+from swarmd.compose.dialects.relations import name_in
 from swarmd.compose.load import Loaded
 from swarmd.compose.payloads import Kind
 from swarmd.compose.reading.document import Place
@@ -202,6 +203,22 @@ def list_ancestors(path: str) -> list[str]:
         found.append(parent)
         path = parent
     return found
+
+
+def list_explicit_names(loaded: Loaded, stack: str) -> set[str]:
+    """Return the names that the files give by `name`, and from which no prefix may be cut."""
+    model = loaded.model
+    return {
+        name
+        for section in (model["networks"], model["volumes"], model["secrets"], model["configs"])
+        for key, entry in section.items()
+        if (name := entry.get("name")) and name != name_in(stack, key)
+    }
+
+
+def has_extension(path: str) -> bool:
+    """Return whether a path's name looks like that of a file."""
+    return posixpath.splitext(path)[1] not in ("", ".d")
 
 
 def show_path(loaded: Loaded, path: str) -> str:

@@ -22,6 +22,7 @@ from swarmd.compose.project.mounts import (
     Use,
     find_covered_by_path,
     find_uses,
+    list_explicit_names,
     list_uses,
     name_anonymous_volume,
     name_data_directory,
@@ -122,13 +123,7 @@ class DataPlan:
 
     def list_explicit_names(self) -> set[str]:
         """Return the names that the files give by `name`, and from which no prefix may be cut."""
-        model = self.files.loaded.model
-        return {
-            name
-            for section in (model["networks"], model["volumes"], model["secrets"], model["configs"])
-            for key, entry in section.items()
-            if (name := entry.get("name")) and name != name_in(self.stack, key)
-        }
+        return list_explicit_names(self.files.loaded, self.stack)
 
     def _name_data(self) -> dict[str, str]:
         """Map volumes to their names in the file.  An anonymous one goes by its path in the container."""

@@ -41,7 +41,7 @@ def test_a_task_that_can_leave_its_volume_is_told_to_be_sticky(keys: str) -> Non
     (note,) = notes(keys)
     assert note == (
         "one.yml:2: service a: volumes (doubtful): with the local driver each node has its own "
-        'volume data, so a task that moves finds it empty: add swarmd.sticky: "yes" to deploy.labels'
+        'volume shop_data, so a task that moves finds it empty: add swarmd.sticky: "yes" to deploy.labels'
     )
 
 

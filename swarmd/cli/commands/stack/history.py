@@ -63,7 +63,7 @@ def _print_warnings(revisions: Sequence[Json]) -> None:
 
 def _row(stack: str, revision: Json, now: float) -> list[str]:
     changed = sorted(revision["Changed"], key=lambda difference: difference["Kind"] != "service")
-    names = [FileNames(stack).shorten(difference["Name"]) for difference in changed]
+    names = [FileNames(stack).name_object(found["Kind"], found["Name"]) for found in changed]
     images = [short_image(image) for image in revision.get("Images", ())]
     cells = (
         str(revision["Number"]),
