@@ -103,6 +103,8 @@ class Start(_Tagged, frozen=True, kw_only=True):
     folders: Labels = {}
     #: the copies that the task's volumes must be; see `Task.copies`
     copies: tuple[ExpectedCopy, ...] = ()
+    #: the stores of which the task mounts only an empty directory
+    hidden_stores: tuple[str, ...] = ()
 
 
 class PrepareHook(_Tagged, frozen=True, kw_only=True):

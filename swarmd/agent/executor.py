@@ -260,6 +260,7 @@ class Executor:
                 async with self._guard_start(container_id):
                     if self._folders:
                         await self._folders.apply(action.folders)
+                        await self._folders.prepare_hidden(action.hidden_stores)
                     await engine.start_container(container_id)
             case Signal(container_id=container_id, signal=signal):
                 await engine.kill_container(container_id, signal)

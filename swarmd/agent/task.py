@@ -49,6 +49,7 @@ from swarmd.model.names import is_mutable
 from swarmd.model.networking.open_requests import request_limit
 from swarmd.model.settings import prune_threshold, shares_image, value
 from swarmd.model.spec import SECOND
+from swarmd.model.storage.folders import get_subpath, is_folder_volume, list_hidden_stores
 from swarmd.model.storage.writers import needs_guard
 from swarmd.model.task import (
     NOT_READY,
@@ -92,6 +93,7 @@ _ALIVE_STATUSES = ("running", "paused", "restarting")
 #: A removal is in progress or has failed; the container's name is taken until it is gone.
 _REMOVAL_STATUSES = ("removing", "dead")
 #: How the engine reports a kind of interface that the kernel does not know.
+_NO_SUBPATH = re.compile("cannot access path (.+?): .*no such file or directory")
 _NO_MODULE = re.compile(r"failed to create the (ipvlan|macvlan) port: operation not supported")
 
 
@@ -299,6 +301,7 @@ def _start(local: Local, container: Container) -> Step:
             text += (
                 f"; this node's kernel lacks the driver: install and load its module `{match[1]}`"
             )
+        text += _explain_missing_subpath(local, error)
         return _step(ended(local, TaskState.FAILED, text, container))
     if local.state is TaskState.RUNNING:
         # This is not the container that ran: somebody removed and recreated it.
@@ -308,8 +311,30 @@ def _start(local: Local, container: Container) -> Step:
         return _step(local, BringFiles(task=local.task, spec=local.spec))
     labels = local.spec.labels if needs_guard(local.spec) else None
     folders = list_folder_versions(local.spec)
-    start = Start(container_id=container.id, guarded_labels=labels, folders=folders)
-    return _step(local, msgspec.structs.replace(start, copies=local.task.copies))
+    start = Start(
+        container_id=container.id,
+        guarded_labels=labels,
+        folders=folders,
+        copies=local.task.copies,
+        hidden_stores=tuple(list_hidden_stores(local.spec.mounts)),
+    )
+    return _step(local, start)
+
+
+def _explain_missing_subpath(local: Local, error: str) -> str:
+    """Return what to add to the engine's error about a subpath that its volume lacks, or ""."""
+    match = _NO_SUBPATH.search(error)
+    mounts = (mount for mount in local.spec.mounts if get_subpath(mount))
+    for mount in sorted(mounts, key=lambda mount: -len(get_subpath(mount))):
+        if match and match[1].endswith(f"/{get_subpath(mount)}"):
+            remedy = "create it, or restore the volume from a backup"
+            if is_folder_volume(mount.source):
+                remedy = (
+                    "if it had data, restore a backup. If another service creates it, see that "
+                    "one's logs. Otherwise run `swarmd up`"
+                )
+            return f"; the volume at {mount.target} has no {get_subpath(mount)}: {remedy}"
+    return ""
 
 
 def _mark_removed(local: Local) -> Local:

@@ -258,5 +258,7 @@ ENGINE_WARNINGS_LEVEL = 11
 OPTIONAL_DEPENDENCIES_LEVEL = 11
 #: A node gives a container its domain name.
 DOMAIN_NAME_LEVEL = 11
+#: A node empties the subpaths that a dump covers, before it loads that.
+DUMPED_PARTS_LEVEL = 11
 #: The leader chooses the homes of a project's data.
 HOME_CHOICE_LEVEL = 11

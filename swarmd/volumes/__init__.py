@@ -42,6 +42,7 @@ Act:
     runner      a node runs the operations that its session names
     dump_errors  hides a task's secrets in the errors of its dump commands
     steps       does a node's work in each phase
+    _dumped_files  empties the parts of a restored volume that a dump is to fill
     images      fetches and holds the images of a slot that may come to this node
     local       checks this node's volumes, creates new ones, and switches to those
     anonymous   gives a task's anonymous volume a name

@@ -26,7 +26,7 @@ from swarmd.model.spec import (
     ServiceSpec,
     TaskSpec,
 )
-from swarmd.model.storage.folders import check_import_target, is_store
+from swarmd.model.storage.folders import check_import_target, get_subpath, is_store
 from swarmd.model.storage.operation import (
     INCOMING_INFIX,
     KEPT_SUFFIX,
@@ -43,7 +43,6 @@ from swarmd.volumes.slots import (
     best_node,
     expanded,
     find_slot,
-    get_subpath,
     refusal,
     slot_volumes,
     split_slot,

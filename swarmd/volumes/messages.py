@@ -4,6 +4,7 @@ from collections.abc import Mapping
 
 from swarmd.agent.actions import Pull
 from swarmd.model.base import Record
+from swarmd.model.storage.dumped_parts import DumpedParts
 from swarmd.model.storage.operation import Backup, Phase
 from swarmd.ports.volumes import Repository
 from swarmd.volumes.ancestry import Ancestry
@@ -41,6 +42,8 @@ class Order(Record, frozen=True, kw_only=True):
     is_renamed: bool = False
     #: marks new snapshots, and tells which ones are the swarm's own; from `ANCESTRY_LEVEL` on
     ancestry: Ancestry | None = None
+    #: what a dump covers in the volumes that are mounted by subpaths; from `DUMPED_PARTS_LEVEL` on
+    divided: tuple[DumpedParts, ...] = ()
 
 
 class Report(Record, frozen=True, kw_only=True):

@@ -44,7 +44,7 @@ from swarmd.volumes.messages import FormerRepository, Order, Report
 from swarmd.volumes.phases import fail_or_hold, failed, retry_or_fail
 from swarmd.volumes.repository import SNAPSHOT_ID, find_twin_time, location_of, repository_of
 from swarmd.volumes.requests import describe_outdated_node
-from swarmd.volumes.slots import list_dumped_volumes
+from swarmd.volumes.slots import list_divided_volumes, list_dumped_volumes
 
 _MAX_PROBLEM_CHARS = 600
 _MAX_NAME_CHARS = 255
@@ -101,6 +101,11 @@ def order_for(view: View, crypto: Crypto, node_id: str, report: Report) -> Order
         keep=_KEEP_ALL if keeps_all else keep,
         stack=stack,
         dumped=list_dumped_volumes(view, service, operation.slot, node) if service else (),
+        divided=(
+            list_divided_volumes(view, service, operation.slot, node)
+            if service and operation.reads_dump
+            else ()
+        ),
         keeps_warnings=level_of(view.cluster) >= DUMP_FILES_LEVEL,
         former=_list_former_repositories(view, crypto, operation, node),
         is_renamed=bool(last and last.former_names),

@@ -11,7 +11,7 @@ from swarmd.dispatcher.scheduler.lost_data import explain_loss
 from swarmd.dispatcher.scheduler.misplaced_data import advise_on_doubt
 from swarmd.errors import ConflictError, InvalidArgumentError, PreconditionError
 from swarmd.lib.advice import NextStep
-from swarmd.model.features import DUMP_FILES_LEVEL, REPOSITORY_CHECKS_LEVEL
+from swarmd.model.features import DUMP_FILES_LEVEL, DUMPED_PARTS_LEVEL, REPOSITORY_CHECKS_LEVEL
 from swarmd.model.ids import NO_NODE
 from swarmd.model.node import Node, NodeState, PoolState
 from swarmd.model.service import Service
@@ -47,9 +47,11 @@ from swarmd.volumes._leases import find_confirmed_fence
 from swarmd.volumes.lookups import absence, homes_of, is_lost, name_of, sharers
 from swarmd.volumes.repository import NO_REPOSITORY, SNAPSHOT_ID, last_good, location_of
 from swarmd.volumes.slots import (
+    advise_on_dump,
     best_node,
     find_slot,
     is_home_serving,
+    list_divided_volumes,
     list_dumped_volumes,
     refusal,
     slot_volumes,
@@ -337,6 +339,13 @@ def _has_just_entered_pool(view: View, backup: Operation) -> bool:
 def describe_outdated_node(view: View, operation: Operation, node: Node) -> str:
     """Return why the node is too old to handle the volumes beside a dump, or "" if it is not."""
     service = view.service_named(operation.service)
+    if service and operation.reads_dump and node.feature_level < DUMPED_PARTS_LEVEL:
+        for parts in list_divided_volumes(view, service, operation.slot, node):
+            if parts.paths:
+                return (
+                    f"{name_of(node)} runs an older swarmd, which cannot load a dump into a part of "
+                    f"volume {parts.volume}: upgrade it"
+                )
     if service is None or node.feature_level >= DUMP_FILES_LEVEL:
         return ""
     volumes = slot_volumes(view, service, operation.slot, node, writable_only=True, skip_binds=True)
@@ -466,6 +475,8 @@ def volumes_for(view: View, operation: Operation, service: Service) -> tuple[Slo
         return ()
     if is_dump and (reason := describe_unloadable_dump(view.spec(service))):
         raise PreconditionError(reason)
+    if is_dump and (advice := advise_on_dump(view, service)):
+        raise PreconditionError().with_advice(advice)
     nodes = filter(None, (view.node(operation.node_id), view.node(operation.source)))
     uses_backup = action is not Action.MOVE or operation.is_in_place
     volumes, *at_source = (

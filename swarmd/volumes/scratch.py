@@ -33,6 +33,7 @@ from swarmd.model.spec import (
     ServiceMode,
     ServiceSpec,
 )
+from swarmd.model.storage.folders import is_store
 from swarmd.model.storage.operation import OPERATION_LABEL, Operation
 from swarmd.store.entry import Change, PutService, PutSpec
 from swarmd.store.find import refer_to_node
@@ -117,7 +118,8 @@ def create_copy(
 def _build_mounts(view: View, operation: Operation, service: Service) -> Iterator[Mount]:
     spec = view.spec(service)
     node = view.nodes()[operation.node_id]
-    for mount in spec.mounts:
+    # A store has the files of other services too, and no version is merged into a new volume.
+    for mount in (mount for mount in spec.mounts if not is_store(mount.source)):
         source = expanded(mount.source, spec, service, operation.slot, node)
         if mount.type == "volume" and any(volume.name == source for volume in operation.volumes):
             yield replace(mount, source=operation.incoming(source))

@@ -1,6 +1,5 @@
 """Finds the volumes of a sticky slot, and the nodes that could take the slot.  Pure."""
 
-import posixpath
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import product
@@ -12,19 +11,25 @@ from swarmd.dispatcher.control.spared import is_serving_unattended
 from swarmd.dispatcher.scheduler.filters import Needs, candidate, first_no, own_counts, pipeline
 from swarmd.dispatcher.scheduler.stateful import find_project_homes
 from swarmd.errors import InvalidArgumentError, NotFoundError, PreconditionError
-from swarmd.lib.advice import NextStep
+from swarmd.lib.advice import Advice, NextStep
 from swarmd.model.containers.container_options import options_of
 from swarmd.model.node import Node, NodeState, PoolState
 from swarmd.model.scheduling.autoscale import scaled
 from swarmd.model.service import Service
 from swarmd.model.settings import BACKUP_COMMAND, home_label, home_service, is_one_off, is_sticky
 from swarmd.model.spec import Mount, ServiceSpec
-from swarmd.model.storage.coverage import (
-    describe_unsaved_mounts,
-    list_data_mounts,
-    list_dumped_mounts,
+from swarmd.model.storage.coverage import describe_unsaved_mounts, list_dumped_mounts
+from swarmd.model.storage.dumped_parts import (
+    DumpedParts,
+    advise_on_unknown_parts,
+    list_dumped_parts,
 )
-from swarmd.model.storage.folders import SUBPATH_ENGINE, is_folder_volume, lacks_subpaths
+from swarmd.model.storage.folders import (
+    SUBPATH_ENGINE,
+    get_subpath,
+    is_folder_volume,
+    lacks_subpaths,
+)
 from swarmd.model.storage.homes import volumes_of
 from swarmd.model.storage.operation import SlotVolume
 from swarmd.model.storage.volumes import (
@@ -253,38 +258,30 @@ def slot_volumes(
 def list_dumped_volumes(
     view: View, service: Service, slot: int, node: Node
 ) -> tuple[str, ...] | None:
-    """Return the slot's volumes that its dump covers, or None if the service does not say."""
-    if _find_dumped_subpath(view, service):
-        return ()
+    """Return the slot's volumes that its dump covers as a whole, or None if the service does not say."""
     spec = view.spec(service)
     if not spec.labels.get(DUMP_COVERS):
         return None
+    divided = {parts.volume for parts in list_divided_volumes(view, service, slot, node)}
     mounts = (mount for mount in list_dumped_mounts(spec) if mount.type == "volume")
-    return tuple(expanded(mount.source, spec, service, slot, node) for mount in mounts)
+    names = (expanded(mount.source, spec, service, slot, node) for mount in mounts)
+    return tuple(name for name in names if name not in divided)
 
 
-def _find_dumped_subpath(view: View, service: Service) -> Mount | None:
-    """A writable mount of a subpath, in a volume that the service's dump would stand for.
-
-    Such a volume may hold files that the dump lacks, and a new one lacks the subpath.  The dump then
-    covers no volume at all, since a database cannot start on some of its files.
-    """
+def list_divided_volumes(
+    view: View, service: Service, slot: int, node: Node
+) -> tuple[DumpedParts, ...]:
+    """Return what the slot's dump covers in each of its volumes that is mounted by subpaths."""
     spec = view.spec(service)
-    if not spec.labels.get(BACKUP_COMMAND):
-        return None
-    if not spec.labels.get(DUMP_COVERS):
-        own = list_data_mounts(spec)
-        return own[0] if own and all(map(get_subpath, own)) else None
-    dumped = {mount.source for mount in list_dumped_mounts(spec)}
-    specs = map(view.spec, sharers(view, service, 1))
-    mounts = (mount for other in specs for mount in list_data_mounts(other))
-    return next((mount for mount in mounts if mount.source in dumped and get_subpath(mount)), None)
+    return tuple(
+        msgspec.structs.replace(parts, volume=expanded(parts.volume, spec, service, slot, node))
+        for parts in list_dumped_parts(spec, map(view.spec, sharers(view, service, slot)))
+    )
 
 
-def get_subpath(mount: Mount) -> str:
-    """The normal path in its volume that is mounted; empty for the whole volume."""
-    subpath = posixpath.normpath(mount.volume_options.subpath if mount.volume_options else "")
-    return "" if subpath == "." else subpath
+def advise_on_dump(view: View, service: Service) -> Advice | None:
+    """Say why the service's dumps cannot be restored until it names what they cover."""
+    return advise_on_unknown_parts(view.spec(service), map(view.spec, sharers(view, service, 1)))
 
 
 def describe_unsaved_data(view: View, service: Service) -> Iterator[str]:
@@ -294,13 +291,8 @@ def describe_unsaved_data(view: View, service: Service) -> Iterator[str]:
         yield from describe_unsaved_mounts(spec, is_owner=spec.name == service.name)
     for name in list_read_only_volumes(view, service):
         yield f"backups leave out volume {name}: it is only mounted read-only"
-    if mount := _find_dumped_subpath(view, service):
-        yield (
-            f"the dump of {service.name} cannot stand for volume {mount.source}, of which "
-            f"{get_subpath(mount)} is mounted by itself. So backups also copy the database's files "
-            "while they change, and a restore loads the dump over those. For a consistent copy, "
-            f"remove {BACKUP_COMMAND}: backups then stop the tasks"
-        )
+    if view.spec(service).labels.get(BACKUP_COMMAND) and (advice := advise_on_dump(view, service)):
+        yield str(advice)
 
 
 def list_read_only_volumes(view: View, service: Service) -> list[str]:

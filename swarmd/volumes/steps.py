@@ -2,6 +2,8 @@
 
 import asyncio
 import contextlib
+import functools
+import posixpath
 from collections.abc import (
     AsyncGenerator,
     AsyncIterator,
@@ -17,6 +19,7 @@ import msgspec
 from swarmd.errors import DamagedRepositoryError, NotInBackupError, PreconditionError, WireError
 from swarmd.model.cluster import HOUR
 from swarmd.model.storage.coverage import COVERS_NONE
+from swarmd.model.storage.dumped_parts import DumpedParts
 from swarmd.model.storage.folders import STORE_SUFFIX, is_store
 from swarmd.model.storage.operation import CHECK_PARTS, Action, Backup, Mode, Operation, Phase
 from swarmd.model.storage.saves import KEPT_DAYS
@@ -25,6 +28,7 @@ from swarmd.ports import Seconds, Timestamp
 from swarmd.ports.bundle import Ports
 from swarmd.ports.volumes import Command, Content, Progress, Repository, Snapshot
 from swarmd.volumes import archives
+from swarmd.volumes._dumped_files import empty_parts, has_filled_parts, list_unspared
 from swarmd.volumes.ancestry import Ancestry, list_deletable_snapshots, list_foreign_snapshots
 from swarmd.volumes.local import LocalVolumes
 from swarmd.volumes.messages import Order, Report
@@ -426,12 +430,21 @@ class Step:
             await self._archive.load(repository, backup.id, None)
             if files:
                 await self._archive.load(repository, files.id, None)
-        elif files:
-            for name, path in self._select_undumped(paths, order).items():
-                # For the other volumes, `_load_dump` finds out which ones the dump fills.
-                is_known = order.dumped is not None or self._has_project_files(name)
-                if is_known and name in list_saved_volumes(files):
-                    await self._restore_volume(repository, files.id, name, path)
+        else:
+            await self._restore_beside_dump(repository, files, paths, order)
+
+    async def _restore_beside_dump(
+        self, repository: Repository, files: Snapshot | None, paths: Sequence[str], order: Order
+    ) -> None:
+        """Restore the files that the dump is known to lack."""
+        divided = {parts.volume: parts for parts in order.divided}
+        for name, path in self._select_undumped(paths, order).items():
+            # For the other volumes, `_load_dump` finds out which ones the dump fills.
+            is_known = order.dumped is not None or name in divided or self._has_project_files(name)
+            if files and is_known and name in list_saved_volumes(files):
+                await self._restore_volume(repository, files.id, name, path)
+            if name in divided and divided[name].paths:
+                await self._files.edit([path], functools.partial(empty_parts, divided[name]))
 
     async def _restore_files(
         self, repository: Repository, snapshot: Snapshot, paths: Sequence[str], order: Order
@@ -498,7 +511,19 @@ class Step:
         loaded = []
         missing = []
         saved = list_saved_volumes(files)
+        emptied = {parts.volume: parts for parts in order.divided if parts.paths}
+        is_any_filled = False
+        omissions: list[str] = []
         for volume, new in zip(operation.volumes, incoming, strict=True):
+            if parts := emptied.get(volume.name):
+                work = functools.partial(has_filled_parts, parts)
+                is_any_filled |= await self._files.edit([new.path], work)
+                unspared = await self._files.edit(
+                    [new.path], functools.partial(list_unspared, parts)
+                )
+                if volume.name in saved:
+                    omissions += _describe_emptied(parts, unspared, order)
+                continue
             if await self._files.is_marked(new.path):
                 continue
             if await self._files.has_files(new.path):
@@ -507,7 +532,7 @@ class Step:
                 await self._restore_volume(repository, files.id, volume.name, new.path)
             else:
                 missing.append(volume.name)
-        if not loaded and order.dumped != ():
+        if not (loaded or is_any_filled) and (order.dumped != () or emptied):
             raise PreconditionError(
                 "loading the dump wrote to none of its volumes: check --restore-command, and that "
                 "the database's directory is a named volume without options"
@@ -516,8 +541,9 @@ class Step:
         doubtful = (
             [] if is_plain_dump else [name for name in loaded if name not in (order.dumped or ())]
         )
+        doubtful += [name for name in emptied if name not in saved]
         gaps = _describe_gaps(missing, doubtful, saved)
-        self.update(warnings=(*gaps, *self._describe_unmounted(files)))
+        self.update(warnings=(*gaps, *omissions, *self._describe_unmounted(files)))
 
 
 def _list_marks(order: Order) -> list[str]:
@@ -536,6 +562,17 @@ async def _decode_state(data: bytes, snapshot_id: str) -> None:
         raise DamagedRepositoryError(
             f"the saved state {snapshot_id[:8]} cannot be decoded"
         ) from error
+
+
+def _describe_emptied(parts: DumpedParts, unspared: Sequence[str], order: Order) -> Iterator[str]:
+    """Warn of the emptied paths of a volume that nobody has declared to hold only the database."""
+    paths = parts.paths if order.dumped is None else unspared
+    if names := ", ".join(posixpath.normpath(f"{parts.volume}/{path}") for path in paths):
+        yield (
+            f"{names} gets only what the task that loads the dump writes: if it held more than the "
+            f"database, set {DUMP_COVERS} to {COVERS_NONE}, restore this backup again, and move the "
+            "other files out of the database's directory"
+        )
 
 
 def _describe_gaps(

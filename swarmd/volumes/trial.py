@@ -33,6 +33,7 @@ from swarmd.model.spec import (
     RestartPolicy,
     ServiceSpec,
 )
+from swarmd.model.storage.folders import is_store
 from swarmd.model.storage.operation import OPERATION_LABEL, Operation
 from swarmd.model.task import TaskState, ending
 from swarmd.ports import Timestamp
@@ -253,7 +254,8 @@ def _describe_withheld(view: View, name: str, copies: Mapping[str, Service]) -> 
     spec = view.spec(origin)
     kept = {mount.target for mount in view.spec(copies[name]).mounts}
     lacking = [other for other in dependencies(spec) if other not in copies]
-    lacking += [mount.target for mount in spec.mounts if mount.target not in kept]
+    needed = (mount for mount in spec.mounts if not is_store(mount.source))
+    lacking += [mount.target for mount in needed if mount.target not in kept]
     return f", which had to do without {', '.join(lacking)}," if lacking else ""
 
 

@@ -70,7 +70,7 @@ from swarmd.wire.container_networks import (
     with_loose_filter,
 )
 from swarmd.wire.container_options import with_options, with_swarm_socket, with_task_api
-from swarmd.wire.mounts import check_known
+from swarmd.wire.mounts import check_known, hide_stores
 from swarmd.wire.node_local import NodeLocal, node_local
 from swarmd.wire.payload_files import payload_mounts
 from swarmd.wire.security import security_options
@@ -411,7 +411,7 @@ def _build_host_config(
         mounts=tuple(
             {**msgspec.to_builtins(mount), "Type": mount.type}
             for mount in (
-                *(_expand_mount(mount, fields) for mount in container.mounts),
+                *(_expand_mount(mount, fields) for mount in hide_stores(container.mounts)),
                 *payload_mounts(container, files_at),
             )
         ),

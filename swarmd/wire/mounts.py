@@ -1,13 +1,17 @@
-"""Mount options that an older engine silently ignores.
+"""Checks and adjusts a task's mounts for the engine.
 
-Without its subpath, for example, a task would see and write to the whole volume.  Newer engines
-refuse these options to clients of an older API, in the words that are used here.
+An older engine silently ignores some options.  Without its subpath, for example, a task would see and
+write to the whole volume.  Newer engines refuse these options to clients of an older API, in the
+words that are used here.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
+
+from msgspec.structs import replace
 
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.spec import BindOptions, Mount, TmpfsOptions, VolumeOptions
+from swarmd.model.storage.folders import EMPTY, list_hidden_stores
 
 Version = tuple[int, int]
 
@@ -22,6 +26,20 @@ def check_known(mounts: Iterable[Mount], api_version: Version) -> None:
                     f"engine has v{_format_version(api_version)}: upgrade it, or keep the service "
                     "to nodes with a newer one"
                 )
+
+
+def hide_stores(mounts: Collection[Mount]) -> Iterator[Mount]:
+    """Yield the mounts, with an empty directory in place of each store that the task must not see.
+
+    The store stays mounted, so that no prune removes it.
+    """
+    hidden = list_hidden_stores(mounts)
+    for mount in mounts:
+        if mount.source in hidden:
+            options = replace(mount.volume_options or VolumeOptions(), subpath=EMPTY)
+            yield replace(mount, volume_options=options)
+        else:
+            yield mount
 
 
 def _list_newer_options(mount: Mount) -> Iterator[tuple[Version, str]]:

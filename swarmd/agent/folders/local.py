@@ -7,7 +7,13 @@ from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 
 from swarmd.agent.folders.downloads import Downloads
-from swarmd.agent.folders.store import apply_version, has_version, inspect_paths, read_state
+from swarmd.agent.folders.store import (
+    apply_version,
+    has_version,
+    inspect_paths,
+    make_empty_directory,
+    read_state,
+)
 from swarmd.agent.local import Local
 from swarmd.errors import PreconditionError, SwarmError
 from swarmd.lib.bell import Bell
@@ -101,6 +107,17 @@ class LocalFolders:
                 self._applied[name] = version
                 self._bell.ring()
                 await self._merge(name, version)
+
+    async def prepare_hidden(self, stores: Sequence[str]) -> None:
+        """Make the empty directory that a task mounts in place of each of these stores."""
+        for name in stores:
+            if store := await self._engine.inspect_volume(name):
+                try:
+                    await self._files.edit([store.path], make_empty_directory)
+                except OSError as error:
+                    raise PreconditionError(
+                        f"cannot write to volume {name} ({error}): check the engine's disk"
+                    ) from error
 
     async def run(self, list_tasks: Callable[[], Sequence[Local]]) -> None:
         """Roll back a failed version's files where old tasks still run, as with start-first."""

@@ -7,6 +7,7 @@ The store is a second volume with these files:
     version-ID     a `FolderVersion`
     SHA256         a file's content, named by its hash, that a client sent or a merge replaced
     replaced/ID/…  the application's files that a user chose to overwrite; never deleted
+    empty          what a task sees of the store if it mounts only parts of the folder
 
 A merge changes the volume only when all new files and its journal are on the disk.  A service could
 mount the store writable, so nothing in it is trusted.
@@ -24,6 +25,7 @@ from swarmd.errors import PreconditionError
 from swarmd.lib.decoding import UNREADABLE
 from swarmd.model.base import Record
 from swarmd.model.storage.folders import (
+    EMPTY,
     HEAD_BYTES,
     REPLACED,
     UNKNOWN_VERSION,
@@ -141,6 +143,12 @@ def forget_record(store: Tree) -> None:
     if store.inspect(_RECORD):
         store.remove(_RECORD)
         store.sync()
+
+
+def make_empty_directory(store: Tree) -> None:
+    """Make the directory that a task sees in place of the store."""
+    if store.inspect(EMPTY) is None:
+        store.put(EMPTY, _make_private_entry(store, EntryKind.DIRECTORY))
 
 
 def inspect_paths(volume: Tree, paths: Iterable[str], *, is_read_only: bool) -> Entries:

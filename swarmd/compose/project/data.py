@@ -24,6 +24,7 @@ from swarmd.model.features import ROLLOUT_LEVEL
 from swarmd.model.node_names import choose_reference
 from swarmd.model.settings import (
     BACKUP,
+    BACKUP_COMMAND,
     STICKY,
     home_label,
     is_autoscaled,
@@ -441,6 +442,7 @@ class _Placing:
             not (
                 self._swarm.homes(name) or (not self._swarm.services and self._swarm.is_lost(name))
             ),
+            not spec["Labels"].get(BACKUP_COMMAND),  # only the owner is dumped
             spec["TaskTemplate"].get("RestartPolicy", {}).get("Condition") != "any",
         )
 

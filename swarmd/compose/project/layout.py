@@ -18,7 +18,6 @@ uploaded is sent where nothing shows that it is written, and where that tie woul
 
 import functools
 import itertools
-import posixpath
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
@@ -28,7 +27,15 @@ from swarmd.compose.notes import Note
 from swarmd.compose.project import _conflicts
 from swarmd.compose.project._ties import Obstacle, is_spread
 from swarmd.compose.project.data import Swarm
-from swarmd.compose.project.mounts import Folder, LocalFile, Part, Use, list_ancestors, show_path
+from swarmd.compose.project.mounts import (
+    Folder,
+    LocalFile,
+    Part,
+    Use,
+    has_extension,
+    list_ancestors,
+    show_path,
+)
 from swarmd.compose.project.path_facts import Disk, PathFacts
 from swarmd.compose.project.trees import Tree, find_hidden, gather_paths, group_paths
 from swarmd.compose.selection import chosen
@@ -337,12 +344,12 @@ class _Decider:
         """
         if self._is_ambiguous(tree, root):
             raise _conflicts.refuse_unknown_kind(self._loaded, tree)
-        is_file = tree.is_payload or (_has_extension(tree) and self._may_be_generated(tree))
+        is_file = tree.is_payload or (has_extension(tree.path) and self._may_be_generated(tree))
         return Part(self._facts.locate(tree, root)[1], is_file and self._facts.is_missing(tree))
 
     def _is_ambiguous(self, tree: Tree, root: Tree) -> bool:
         """Whether a part of a new volume is as likely a generated file as a folder."""
-        if tree.is_payload or tree.is_written or _has_extension(tree):
+        if tree.is_payload or tree.is_written or has_extension(tree.path):
             return False
         return self._may_be_generated(tree) and not self._facts.has_folder_volume(root)
 
@@ -352,8 +359,3 @@ class _Decider:
     def _send(self, tree: Tree) -> None:
         self._facts.check_present(tree, "")
         self._layout.uploads[tree.path] = self._facts.read_upload(tree)
-
-
-def _has_extension(tree: Tree) -> bool:
-    """Return whether a path's name looks like that of a file."""
-    return posixpath.splitext(tree.path)[1] not in ("", ".d")

@@ -2,16 +2,16 @@
 
 import re
 import shlex
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field
 
 from swarmd.compose.notes import Remark
-from swarmd.compose.project.mounts import BIND_KEY, Folder, Part
+from swarmd.compose.project.mounts import BIND_KEY, Folder, Part, has_extension
 from swarmd.compose.project.versions import Scan, Update, select_within
 from swarmd.errors import PreconditionError
 from swarmd.lib.golang import size_text
 from swarmd.lib.printable import one_line
-from swarmd.model.storage.folders import REPLACED, make_store_target
+from swarmd.model.storage.folders import REPLACED, STORE_SUFFIX, make_store_target
 from swarmd.model.storage.merge import FolderState, is_directory
 from swarmd.ports.trees import ROOT
 
@@ -46,6 +46,10 @@ class FolderPlan:
     #: for a new folder: the volume that a deployed service writes to in its place
     former_volume: str = ""
     parts: Sequence[Part] = ()
+    #: the parts that an existing volume is known to lack
+    absent: Collection[str] = ()
+    #: the parts that deployed services mount
+    deployed_parts: Collection[str] = ()
 
     @property
     def needs_sending(self) -> bool:
@@ -145,27 +149,45 @@ def describe_parts(item: FolderPlan) -> Iterator[str]:
     if item.parts:
         line = f"{item.folder.shown} shares its volume with {item.join([p.subpath for p in item.parts])}"
         yield line if item.is_new else Remark(line)
-    if item.is_new and (names := [part.subpath for part in item.parts if part.is_generated]):
+    generated = {part.subpath for part in item.parts if part.is_generated}
+    if names := generated if item.is_new else generated & set(item.absent):
         yield (
             f"a service that starts earlier has to create {item.join(names)}, which this machine "
             "lacks. If it is meant as an empty folder, create that here"
         )
-
-
-def describe_exposure(item: FolderPlan, subpaths: Mapping[str, Collection[str]]) -> Iterator[str]:
-    """Yield a line on the services to which the store shows more files than their `subpaths`."""
-    if not item.parts:
-        return
-    files = [path for path, entry in item.scan.entries.items() if not is_directory(entry)]
-    names = [
-        name
-        for name, mounted in subpaths.items()
-        if not all(select_within([path], mounted) for path in files)
-    ]
-    if names:
+    guessed = {
+        part.subpath
+        for part in item.parts
+        if part.subpath in item.scan.mount_points.keys() - item.scan.entries.keys()
+        and (item.is_new or part.subpath in item.absent)
+        and has_extension(part.subpath)
+    }
+    if guessed:
         yield (
-            f"root in {', '.join(names)} can read all files that are sent for {item.folder.shown}, "
-            "also outside the mounted parts. Keep private files out of that folder"
+            f"{item.join(guessed)}, which this machine lacks, becomes a folder. If it is meant as a "
+            "file, create that here"
+        )
+
+
+def describe_absent_parts(item: FolderPlan) -> Iterator[str]:
+    """Yield warnings for the mounted paths that have disappeared from the volume."""
+    changes = item.update.merged.changes
+    absent = {part.subpath for part in item.parts if not part.is_generated} & set(item.absent)
+    remade = {path for path in absent if is_directory(changes.get(path))}
+    if names := remade & {*item.state.entries, *item.deployed_parts}:
+        files = [path for path, entry in item.scan.entries.items() if not is_directory(entry)]
+        unsent = select_within(files, names) - changes.keys()
+        flag = item.make_flag("--overwrite-files", names)
+        yield (
+            f"{item.join(names)} was removed from volume {item.folder.volume}, and is made anew "
+            "without its former files. If it had data, restore a backup"
+            + (f". To send the project's files again, add `{flag}`" if unsent else "")
+        )
+    if names := {path for path in absent if not changes.get(path)}:
+        flag = item.make_flag("--overwrite-files", names)
+        yield (
+            f"Volume {item.folder.volume} lacks {item.join(names)}, so no task that mounts it can "
+            f"start until a service creates it. To send yours, add `{flag}`"
         )
 
 
@@ -195,14 +217,16 @@ def describe_changes(item: FolderPlan) -> Iterator[str]:
         if not is_directory(entry or found.get(name))
     }
     size = size_text(sum(entry.size for entry in files.values() if entry))
-    store = make_store_target(item.folder.volume, item.version)
+    replaced = f"{make_store_target(item.folder.volume, item.version)}/{REPLACED}"
+    if item.parts:  # a task that mounts only parts does not see the store
+        replaced = f"the folder {REPLACED} of volume {item.folder.volume}{STORE_SUFFIX}"
     databases = "copied once, and never updated" if item.is_seeded else "left as the volume has it"
     if sent := [name for name, entry in files.items() if entry]:
         yield f"sent ({size}): {item.join(sent, _MAX_NAMED_SENT)}"
     for label, paths in (
         ("deleted", [name for name, entry in files.items() if not entry]),
         (
-            f"overwritten, with the application's copy in {store}/{REPLACED}",
+            f"overwritten, with the application's copy in {replaced}",
             files.keys() & found.keys() & set(update.version.forced if update.version else ()),
         ),
         ("left as the volume has it, because of --keep-files", update.declined),

@@ -30,10 +30,10 @@ from swarmd.deploy.planner.folder_plans import (
     advise_read_only,
     check_complete,
     check_not_stale,
+    describe_absent_parts,
     describe_changes,
     describe_conflicts,
     describe_exchange,
-    describe_exposure,
     describe_lacking,
     describe_omissions,
     describe_parts,
@@ -133,6 +133,10 @@ class FolderPlanner:
             scan=scan or Scan(),
             owner=owner,
             parts=parts,
+            deployed_parts={
+                mount.get("VolumeOptions", {}).get("Subpath", "")
+                for mount in self._deployed_mounts.get(folder.volume, ())
+            },
             is_new=not (folder.volume in self._adopted or swarm.has_volume(folder.volume)),
             node_id=group.node_id if group else "",
             version=max(deployed.values(), default=""),
@@ -152,6 +156,7 @@ class FolderPlanner:
             item.state = self.facts.fetch_folder_state(folder.volume, item.node_id)
         if folder.volume in self._adopted:  # a volume from an earlier take-over is set aside
             item.state = FolderState(stored=item.state.stored)
+        item.absent = self._find_absent_parts(item)
         self._check_parts(item)
         item.update = self._plan_update(item)
         if version := item.update.version:
@@ -161,6 +166,14 @@ class FolderPlanner:
         elif item.state.version or item.version not in item.state.stored:
             item.version = item.state.version
         return item
+
+    def _find_absent_parts(self, item: FolderPlan) -> set[str]:
+        """Return the parts that an existing volume lacks.  No database is read for that."""
+        names = {part.subpath for part in item.parts}
+        if not (names and item.node_id) or item.is_new or item.folder.volume in self._adopted:
+            return set()
+        query = FolderQuery(paths=tuple(sorted(names)), is_read_only=False)
+        return names - self.facts.inspect_folder(item.folder.volume, item.node_id, query).keys()
 
     def _check_parts(self, item: FolderPlan) -> None:
         """Refuse a part that no version can bring, unless the volume has it."""
@@ -239,24 +252,14 @@ class FolderPlanner:
         for item in self.items:
             yield describe_volume(item)
             yield from describe_parts(item)
-            yield from describe_exposure(item, self._map_new_subpaths(item.folder))
             yield from (f"  {line}" for line in describe_changes(item))
         yield from advise_read_only(self.items, self.plan.files.uploadable)
-
-    def _map_new_subpaths(self, folder: Folder) -> dict[str, list[str]]:
-        """Return the mounted subpaths of each service that does not have the folder's store yet."""
-        deployed = self._deployed_versions.get(folder.volume, {})
-        subpaths: dict[str, list[str]] = {}
-        for use in self._uses[folder.volume]:
-            if not deployed.get(name_in(self.plan.stack, use.name)):
-                subpath = use.mount.get("volume", {}).get("subpath") or ROOT
-                subpaths.setdefault(use.name, []).append(subpath)
-        return subpaths
 
     def list_warnings(self) -> Iterator[str]:
         """Yield a warning for the project's files that are not sent."""
         for item in self.items:
             yield from map(one_line, describe_omissions(item))
+            yield from map(one_line, describe_absent_parts(item))
         yield from describe_exchange(
             [
                 item.folder

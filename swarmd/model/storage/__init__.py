@@ -18,6 +18,7 @@ Modules:
     volume_record  a kept volume with its copies on all nodes, and all its transitions
     stamps     the file that says which data a copy holds, and when a node admits a task to it
     coverage   the mounts that a dump covers, and those that no backup holds
+    dumped_parts  what a dump covers in a volume that is mounted by subpaths
     slot_volumes  where a slot that is not sticky has its volumes, and what it has left behind
     loss       a slot that has lost its home, and with it its data
     failover   a slot that goes on from a copy when its host dies, and the writes that it lacks

@@ -5,9 +5,9 @@ from collections.abc import Iterator
 import msgspec
 
 from swarmd.errors import InvalidArgumentError
-from swarmd.model.settings import BACKUP_COMMAND
+from swarmd.model.settings import BACKUP, BACKUP_COMMAND
 from swarmd.model.spec import Mount, ServiceSpec
-from swarmd.model.storage.volumes import DUMP_COVERS, volumes
+from swarmd.model.storage.volumes import DUMP_COVERS, MIRROR, volumes
 
 #: The value of `DUMP_COVERS` for a dump that holds only a part of a volume.
 COVERS_NONE = "none"
@@ -70,7 +70,7 @@ def describe_unsaved_mounts(spec: ServiceSpec, *, is_owner: bool = True) -> Iter
     elif spec.labels.get(BACKUP_COMMAND):
         yield (
             f"backups do not run the {BACKUP_COMMAND} of {spec.name}, and copy its files instead: "
-            "give it a home of its own"
+            f"give it a home of its own. Under `up`, you can instead move {BACKUP} and {MIRROR} to it"
         )
     for mount in list_data_mounts(spec):
         if mount.target not in saved:

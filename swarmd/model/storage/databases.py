@@ -83,7 +83,7 @@ def find_database_volumes(spec: ServiceSpec) -> tuple[str, ...]:
     A path with a template is left out, since each replica may have its own.  So is every other
     use of the image, such as a client or a dump, whose command is not the server's.
     """
-    return tuple(source for source, _ in _locate_files(spec))
+    return tuple(source for source, _ in locate_database_files(spec))
 
 
 def share_database_files(first: ServiceSpec, second: ServiceSpec) -> bool:
@@ -92,8 +92,8 @@ def share_database_files(first: ServiceSpec, second: ServiceSpec) -> bool:
         return False
     return any(
         source == other_source and (is_within(path, other_path) or is_within(other_path, path))
-        for source, path in _locate_files(first)
-        for other_source, other_path in _locate_files(second)
+        for source, path in locate_database_files(first)
+        for other_source, other_path in locate_database_files(second)
     )
 
 
@@ -121,7 +121,7 @@ def list_database_directories(spec: ServiceSpec) -> Sequence[str]:
     return ()
 
 
-def _locate_files(spec: ServiceSpec) -> Iterator[tuple[str, str]]:
+def locate_database_files(spec: ServiceSpec) -> Iterator[tuple[str, str]]:
     """Yield each data directory as (source of the innermost writable mount, path in it)."""
     mounts = {posixpath.normpath(mount.target): mount for mount in list_data_mounts(spec)}
     for directory in list_database_directories(spec):

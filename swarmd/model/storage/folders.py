@@ -8,6 +8,7 @@ import posixpath
 from collections.abc import Collection
 
 from swarmd.errors import InvalidArgumentError
+from swarmd.model.spec import Mount
 
 #: The prefix of a data directory's volume, after the stack's name.
 DATA_DIRECTORY = "dir."
@@ -20,6 +21,8 @@ FILE_SUFFIX = "..file"
 SUBPATH_ENGINE = 26
 #: The directory in a store that keeps the application's files which a user has overwritten.
 REPLACED = "replaced"
+#: The directory in a store that a task sees in place of the store, if it mounts only parts.
+EMPTY = "empty"
 #: macOS writes this file whenever somebody looks at a folder, so it is not part of a project.
 FINDER_FILE = ".DS_Store"
 #: Files whose only purpose is to keep an empty folder in a repository.
@@ -84,6 +87,21 @@ def check_import_target(service: str, target: str, volume: str, subpath: str) ->
 def make_store_target(volume: str, version: str) -> str:
     """Return the path at which a spec mounts the store of `volume` to get this version."""
     return f"/.swarmd/{volume}/{version}"
+
+
+def list_hidden_stores(mounts: Collection[Mount]) -> list[str]:
+    """Return the stores whose files a task must not see, since it mounts only parts of their folders."""
+    volumes = [mount for mount in mounts if mount.type == "volume"]
+    whole = {mount.source for mount in volumes if not get_subpath(mount)}
+    divided = {mount.source for mount in volumes if not mount.source.endswith(FILE_SUFFIX)} - whole
+    stores = (mount.source for mount in volumes if is_store(mount.source))
+    return [name for name in stores if name in whole and name.removesuffix(STORE_SUFFIX) in divided]
+
+
+def get_subpath(mount: Mount) -> str:
+    """The normal path in its volume that is mounted; empty for the whole volume."""
+    subpath = posixpath.normpath(mount.volume_options.subpath if mount.volume_options else "")
+    return "" if subpath == "." else subpath
 
 
 def find_versions(mounts: Collection[tuple[str, str]]) -> dict[str, str]:

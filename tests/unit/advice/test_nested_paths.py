@@ -14,10 +14,13 @@ from swarmd.deploy.sources import DeployedProject
 from swarmd.deploy.stored import Edit, plan_stored
 from swarmd.errors import PreconditionError
 from swarmd.model.deployment.rollout import PullPolicy
+from swarmd.model.spec import ServiceSpec
+from swarmd.model.storage.folders import get_subpath
 from swarmd.ports.compose import ComposeMount
 from swarmd.ports.trees import Entry, EntryKind, Tree
 from swarmd.sim.fakes.engine_state import volume_path
 from swarmd.sim.fakes.trees import open_tree
+from swarmd.wire.mounts import hide_stores
 from tests.unit.advice.compose_blog import SOURCES, TAKE_OVER, Blog, read_rows
 from tests.unit.advice.conftest import Site
 from tests.unit.advice.helpers.projects import UP, write_project
@@ -38,6 +41,12 @@ class Project:
 
     def ok(self, command: str) -> str:
         return self.site.user.ok(self.site.swarm.first, command)
+
+    def up(self) -> str:
+        """Deploy the project, and return the warnings."""
+        ran = self.site.user.run(self.site.swarm.first, UP)
+        assert ran.code == 0, ran
+        return ran.err
 
     def refused(self, command: str) -> str:
         return self.site.user.refused(self.site.swarm.first, command)
@@ -87,11 +96,72 @@ def test_up_makes_the_folder_of_a_new_part_and_of_one_that_was_removed(project: 
     write_project(app=OUTER)
     project.ok(UP)
     write_project(app=OUTER, db={"volumes": ["./data/a/db:/db"]})
-    for _ in range(2):
-        project.ok(UP)
+    for is_removed in (False, True):
+        assert ("./data/a/db was removed from volume" in project.up()) is is_removed
         assert project.tree.inspect("a/db").kind is EntryKind.DIRECTORY
         assert UNCHANGED in project.ok(UP)
         project.tree.remove("a/db")
+
+
+@pytest.mark.parametrize(
+    ("part", "removed", "warning"),
+    [
+        ("token", ["token"], "lacks ./data/token, so no task that mounts it can start"),
+        ("db", ["db/seed", "db"], "is made anew without its former files"),
+    ],
+)
+def test_a_removed_part_is_sent_again_on_request(project: Project, part, removed, warning) -> None:
+    write(Path("data"), {removed[0]: "1"})
+    write_project(app=OUTER, db={"volumes": [f"./data/{part}:/part"]})
+    project.ok(UP)
+    for path in removed:
+        project.tree.remove(path)
+    said = project.up()
+    assert warning in said
+    assert f"add `--overwrite-files ./data/{part}`" in said
+    project.ok(f"{UP} --overwrite-files ./data/{part}")
+    assert project.tree.read(removed[0], 9) == b"1"
+    assert not project.up()
+
+
+@pytest.mark.parametrize("has_volume", [False, True])
+@pytest.mark.parametrize(
+    ("awaited", "guess", "created", "kind"),
+    [
+        ([], "becomes a folder", "a.b", EntryKind.FILE),
+        (["app"], "has to create ./data/a.b", "a.b/.gitkeep", EntryKind.DIRECTORY),
+    ],
+)
+def test_a_guess_of_a_missing_part_is_named_and_can_be_corrected(
+    project: Project, has_volume: bool, awaited, guess: str, created: str, kind: EntryKind
+) -> None:
+    if has_volume:
+        write_project(app=OUTER)
+        project.ok(UP)
+    write_project(app=OUTER, db={"volumes": ["./data/a.b:/part"], "depends_on": awaited})
+    assert guess in project.ok(UP)
+    write(Path("data"), {created: ""})
+    assert guess not in project.ok(UP)
+    assert project.tree.inspect("a.b").kind is kind
+
+
+def test_a_task_of_a_part_sees_nothing_of_the_store(project: Project) -> None:
+    write(Path("data"), {"private": "1"})
+    project.ok(UP)
+    assert project.tree.read("private", 9) == b"1"
+    engine = project.site.find_hosts()[0].engine
+    assert open_tree(engine, volume_path(f"{VOLUME}..sent")).inspect("empty")
+    client = Client(HOST)
+    for name, subpaths in (("app", ["", ""]), ("db", ["db", "empty"])):
+        spec = msgspec.convert(client.get(f"/services/blog_{name}")["Spec"], ServiceSpec)
+        assert list(map(get_subpath, hide_stores(spec.mounts))) == subpaths
+
+
+def test_a_new_home_belongs_to_the_service_with_a_dump(project: Project) -> None:
+    write_project(app=OUTER, db=INNER | {"deploy": {"labels": {"swarmd.backup-command": "dump"}}})
+    project.ok(UP)
+    labels = Client(HOST).get("/services/blog_app")["Spec"]["Labels"]
+    assert labels["swarmd.shared-home"] == "blog_db"
 
 
 def test_a_database_that_a_new_part_would_lack_is_refused(project: Project) -> None:

@@ -353,14 +353,6 @@ def test_the_subpath_of_a_device_stays_inside_it(folder: Path, subpath: str) -> 
         plan(folder, top=STORE, a={"volumes": [mount]})
 
 
-@pytest.mark.parametrize(("inner", "is_exposed"), [("./conf/in:/in", True), ("./conf:/c", False)])
-def test_the_plan_says_who_can_read_more_than_a_part(folder, inner: str, is_exposed: bool) -> None:
-    made = plan(folder, a="./conf:/c ./conf/in:/in", b=inner)
-    lines = [line for line in FolderPlanner(None, made, {}).describe() if "root in" in line]
-    expected = "root in b can read all files that are sent for ./conf"
-    assert [line.partition(",")[0] for line in lines] == [expected] * is_exposed
-
-
 def bind(project: Project, locations: Mapping = {}) -> DataPlan:
     loaded, _ = keep_binds(project.load()[0], locations, {}, is_take_over=False)
     return plan_data(project, loaded, make_swarm())

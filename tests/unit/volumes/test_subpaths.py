@@ -1,16 +1,30 @@
 """Operations on a volume that is mounted by subpaths, on simulated hosts."""
 
 import json
+import re
+from functools import partial
+from pathlib import Path
 
+import msgspec
 import pytest
 from msgspec.structs import replace
 
+from swarmd.errors import SwarmError
+from swarmd.linux.storage.trees import run_with_trees
 from swarmd.model import settings
 from swarmd.model.node import EngineDescription
+from swarmd.model.storage.dumped_parts import DumpedParts
+from swarmd.model.storage.merge import list_parents
+from swarmd.model.storage.operation import Phase
 from swarmd.model.storage.volumes import DUMP_COVERS
-from swarmd.sim.workloads.data import LOCATION
+from swarmd.ports.trees import Entry, EntryKind, Tree
+from swarmd.sim.fakes.engine_state import volume_path
+from swarmd.sim.fakes.trees import open_tree
+from swarmd.sim.fakes.volumes import SimArchive
+from swarmd.volumes._dumped_files import empty_parts
 from swarmd.volumes.slots import describe_unsaved_data, refusal
-from tests.unit.volumes.helpers.dumps import run, write
+from tests.unit.agent.helpers.folder_store import SQLITE, write
+from tests.unit.volumes.helpers.dumps import run
 from tests.unit.volumes.helpers.sharing import SHARING, nodes
 from tests.unit.volumes.scene import DUMPS, Scene
 
@@ -20,44 +34,184 @@ def mount(source: str, target: str, subpath: str = "", **more: object) -> dict:
     return {"Type": "volume", "Source": source, "Target": target, "VolumeOptions": options} | more
 
 
-async def deploy(scene: Scene, labels: dict[str, str], app: list[dict], worker: list[dict]) -> None:
+async def deploy(
+    scene: Scene,
+    labels: dict[str, str],
+    app: list[dict],
+    worker: list[dict],
+    image: str = "busybox",
+) -> None:
     """On `other`: two services with these mounts, and one home."""
     await scene.set_node(scene.other, Labels={settings.home_label("app", 1): "yes"})
     for name, own, mounts in (("app", labels, app), ("worker", {}, worker)):
-        template = {"ContainerSpec": {"Image": "busybox", "Mounts": mounts}}
+        template = {
+            "ContainerSpec": {"Image": image if name == "app" else "busybox", "Mounts": mounts}
+        }
         spec = {"Name": name, "Labels": SHARING | own, "TaskTemplate": template}
         await scene.client.write("service_create", "POST", "", json.dumps(spec).encode())
     await scene.until(lambda: len(nodes(scene)) == 2)
 
 
+def put_files(scene: Scene, *paths: str) -> Tree:
+    tree = open_tree(scene.other.engine, volume_path("data"))
+    for path in paths:
+        for parent in list_parents(path):
+            tree.put(parent, Entry(EntryKind.DIRECTORY, uid=70))
+        tree.stage(path, b"saved")
+        tree.put(path, Entry(EntryKind.FILE))
+    return tree
+
+
+@pytest.fixture(autouse=True)
+def loads(monkeypatch: pytest.MonkeyPatch) -> list[str]:
+    """The files that a load writes.  The simulator's own dump is always a whole volume."""
+    written = ["db/loaded"]
+
+    async def load(archive: SimArchive, _repository, _snapshot_id: str, into) -> None:
+        tree = open_tree(archive._state, archive._find_volume_of(into))
+        for path in written:
+            tree.put(path, Entry(EntryKind.FILE))
+
+    monkeypatch.setattr(SimArchive, "load", load)
+    return written
+
+
+WHOLE = mount("data", "/data")
+PART = mount("data", "/rows", "db")
+FILES = ("photo", "db/live", "db/in/upload")
+
+
 @pytest.mark.parametrize(
-    ("covers", "rows", "other", "is_copied"),
+    ("covers", "other", "more", "left", "warning"),
     [
-        ("/rows", "db", mount("data", "/data"), True),
-        ("", "db", mount("data", "/data"), True),
-        ("/rows", "", mount("data", "/photos", "photos"), True),
-        ("/rows", "", mount("data", "/log", "log", ReadOnly=True), False),
-        ("/rows", "", mount("more", "/photos", "photos"), False),
-        ("/rows", ".", mount("more", "/more"), False),
+        ("/rows", WHOLE, (), ["loaded"], ""),
+        ("none", WHOLE, (), ["in", "live", "loaded"], ""),
+        ("/rows", mount("data", "/in", "db/in"), (), ["in", "loaded"], ""),
+        ("/rows", mount("data", "/in", "db/in", ReadOnly=True), (), ["loaded"], ""),
+        (
+            "/rows",
+            mount("data", "/in", "db/in"),
+            ["db/PG_VERSION"],
+            ["PG_VERSION", "loaded"],
+            "data/db/in",
+        ),
     ],
 )
-def test_a_dump_does_not_stand_for_the_files_of_other_services(
-    covers: str, rows: str, other: dict, is_copied: bool
+def test_a_dump_replaces_its_part_and_the_rest_comes_from_files(
+    covers: str, other: dict, more: list[str], left: list[str], warning: str, loads: list[str]
 ) -> None:
+    scene = Scene()
+    loads.extend(more)
+
+    async def story() -> None:
+        await deploy(scene, DUMPS | {DUMP_COVERS: covers}, [PART], [other])
+        tree = put_files(scene, *FILES, *more)
+        await run(scene, "backup")
+        assert not list(describe_unsaved_data(scene.view, scene.view.service_named("app")))
+        tree.remove("photo")
+        restore = await run(scene, "restore")
+        assert (tree.read("photo", 9), tree.list_names("db")) == (b"saved", left)
+        assert tree.inspect("db").uid == 70
+        assert " ".join(text.split()[0] for text in restore.warnings) == warning
+
+    scene.play(story)
+
+
+def test_a_dump_of_a_whole_volume_spares_the_part_of_another_service(loads: list[str]) -> None:
+    scene = Scene()
+    loads[:] = ["loaded"]
+
+    async def story() -> None:
+        other = mount("data", "/in", "db/in")
+        await deploy(scene, DUMPS | {DUMP_COVERS: "/data"}, [WHOLE], [other])
+        tree = put_files(scene, *FILES)
+        await run(scene, "backup")
+        await run(scene, "restore")
+        assert (tree.list_names(), tree.list_names("db")) == (["db", "loaded"], ["in"])
+        assert tree.read("db/in/upload", 9) == b"saved"
+
+    scene.play(story)
+
+
+def test_a_load_that_leaves_its_part_empty_changes_nothing(loads: list[str]) -> None:
+    scene = Scene()
+    loads.clear()
+
+    async def story() -> None:
+        await deploy(scene, DUMPS | {DUMP_COVERS: "/rows"}, [PART], [WHOLE])
+        tree = put_files(scene, *FILES)
+        await run(scene, "backup")
+        assert "wrote to none" in (await run(scene, "restore", Phase.FAILED)).problem
+        assert tree.read("db/live", 9) == b"saved"
+
+    scene.play(story)
+
+
+def test_without_the_label_a_known_database_is_loaded_into_its_empty_directory() -> None:
     scene = Scene()
 
     async def story() -> None:
-        await deploy(scene, DUMPS | {DUMP_COVERS: covers}, [mount("data", "/rows", rows)], [other])
-        write(scene, "data", "photo")
+        await deploy(scene, DUMPS, [mount("data", "/var/lib/mysql", "db")], [WHOLE], "mysql")
+        tree = put_files(scene, *FILES)
         await run(scene, "backup")
-        storage = scene.world.storage
-        last = storage.snapshots[f"{LOCATION}/services/app"][-1]
-        assert ("photo" in storage.contents[last.id].get("data", ())) is is_copied
-        warnings = "".join(describe_unsaved_data(scene.view, scene.view.service_named("app")))
-        assert ("cannot stand for volume data" in warnings) is is_copied
-        assert not (await run(scene, "restore")).warnings
+        (warning,) = (await run(scene, "restore")).warnings
+        assert warning.startswith("data/db gets only what the task that loads the dump writes")
+        assert (tree.read("photo", 9), tree.list_names("db")) == (b"saved", ["loaded"])
 
     scene.play(story)
+
+
+def test_the_dump_of_an_unknown_database_is_restored_once_the_label_names_its_part() -> None:
+    scene = Scene()
+
+    async def story() -> None:
+        await deploy(scene, DUMPS, [PART], [WHOLE])
+        tree = put_files(scene, *FILES)
+        await run(scene, "backup")
+        (warning,) = describe_unsaved_data(scene.view, scene.view.service_named("app"))
+        assert "`swarmd service update --dump-covers /rows app`" in warning
+        for action in ("trial", "restore"):
+            with pytest.raises(SwarmError, match=re.escape(warning)):
+                await run(scene, action)
+        spec = msgspec.to_builtins(scene.view.spec(scene.view.service_named("app")))
+        spec["Labels"] = {**spec["Labels"], DUMP_COVERS: "/rows"}
+        version = await scene.client.version("service_inspect", "app")
+        body = json.dumps(spec).encode()
+        await scene.client.write("service_update", "POST", "app", body, version=version)
+        await run(scene, "restore")
+        assert tree.list_names("db") == ["loaded"]
+
+    scene.play(story)
+
+
+def test_an_older_node_saves_such_a_dump_but_does_not_load_it(monkeypatch) -> None:
+    monkeypatch.setattr("swarmd.volumes.requests.DUMPED_PARTS_LEVEL", 1000)
+    scene = Scene()
+
+    async def story() -> None:
+        await deploy(scene, DUMPS | {DUMP_COVERS: "/rows"}, [PART], [WHOLE])
+        await run(scene, "backup")
+        with pytest.raises(SwarmError, match="into a part of volume data: upgrade it"):
+            await run(scene, "restore")
+
+    scene.play(story)
+
+
+def test_a_part_is_emptied_without_following_a_link(tmp_path: Path) -> None:
+    top = tmp_path / "_data"
+    files = {"db/a/b": "1", "db/out": "->../photos", "photos/one": "1", "app.db": SQLITE}
+    write(top, files | {"link": "->db"})
+    (top / "app.db").chmod(0o640)
+
+    def empty(*paths: str) -> None:
+        run_with_trees([str(top)], partial(empty_parts, DumpedParts(volume="data", paths=paths)))
+
+    with pytest.raises(SwarmError, match="link is a link in volume data"):
+        empty("link/a")
+    empty("db", "app.db", "new/part")
+    left = sorted(str(path.relative_to(top)) for path in top.rglob("*"))
+    assert left == ["app.db", "db", "link", "new", "new/part", "photos", "photos/one"]
+    assert ((top / "app.db").read_text(), (top / "app.db").stat().st_mode & 0o777) == ("", 0o640)
 
 
 @pytest.mark.parametrize(
