@@ -53,6 +53,8 @@ class Loaded:
     left_out: tuple[str, ...] = ()
     #: The absolute path of the first file's folder.
     folder: str = ""
+    #: The paths that services of disabled profiles mount writable, each with one such profile.
+    left_out_writes: Mapping[str, str] = field(default_factory=dict)
 
     @property
     def is_compose(self) -> bool:
@@ -120,6 +122,7 @@ def load(  # noqa: PLR0913 - all that the outcome depends on
     merged = combined(documents, reader, find_idle=find_left_out if with_env_files else set)
     documents = (*reader.others, *documents)
     left_out = find_left_out(section(merged, "services"))
+    left_out_writes = profiles.map_written_paths(merged, left_out)
     merged = profiles.without(merged, left_out)
     model = {**{section: {} for section in SECTIONS}, **merged, "version": version}
     # The shapes of `schema.FILE` and `resources` are what the types of `model` describe.
@@ -137,6 +140,7 @@ def load(  # noqa: PLR0913 - all that the outcome depends on
         moved={name: translation.moved for name, translation in services.items()},
         left_out=left_out,
         folder=reader.folder.path,
+        left_out_writes=left_out_writes,
     )
 
 

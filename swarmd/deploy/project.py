@@ -144,6 +144,12 @@ class Project:
                 reached.append(name)
         return False
 
+    def resolve_links(self, path: str, /) -> str:
+        """Return where the symbolic links in a path lead.  The project's folder keeps its name."""
+        real = Path(os.path.realpath(path))
+        folder = os.path.realpath(self.folder)
+        return str(self.folder / real.relative_to(folder) if real.is_relative_to(folder) else real)
+
     def read_folder_mode(self, path: str, /) -> int | None:
         """Return the mode that the upload of a folder gets.
 

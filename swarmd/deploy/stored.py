@@ -84,6 +84,9 @@ class _StoredProject(Project):
     def leads_out(self, _folder: str, _path: str, /) -> bool:
         return False
 
+    def resolve_links(self, path: str, /) -> str:
+        return path
+
     def read_folder_mode(self, _path: str, /) -> None:
         return None
 

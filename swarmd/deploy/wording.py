@@ -5,6 +5,7 @@ Commands keep the swarm's names, and so do the volumes in a warning: the user ha
 """
 
 import itertools
+import json
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -18,13 +19,14 @@ from swarmd.model import settings
 from swarmd.model.deployment import rollout
 from swarmd.model.deployment.project import COMPOSE, START_DEADLINE
 from swarmd.model.names import BUILT, short_image
-from swarmd.model.storage.folders import DATA_DIRECTORY
+from swarmd.model.storage.folders import DATA_DIRECTORY, FILE_SUFFIX
 from swarmd.model.storage.volumes import REPLICA_SUFFIX, SHARED_HOME, UNNAMED
 
 if TYPE_CHECKING:
     from swarmd.deploy.planner.plan import Plan
 
 
+_SUBPATH = re.compile(r'"Subpath": ("(?:[^"\\]|\\.)*")')
 #: `up` adds and removes these by itself.
 _OWN_LABELS = (
     *(COMPOSE, START_DEADLINE, SHARED_HOME, settings.STICKY, settings.PRE_PULL),
@@ -293,6 +295,10 @@ def _word_mount(names: FileNames, text: str) -> str:
     source, _, rest = text.replace(REPLICA_SUFFIX, "").partition(":")
     if source.startswith(f"{names.stack}_{UNNAMED}"):
         return rest
+    shown = names.name_volume(source)
     if source.startswith(f"{names.stack}_{DATA_DIRECTORY}"):
-        rest = rest.partition(" {")[0]  # the options are not the file's
-    return f"{names.name_volume(source)}:{rest}"
+        rest, _, options = rest.partition(" {")  # the options are not the file's
+        subpath = _SUBPATH.search(options)
+        if subpath and not source.endswith(FILE_SUFFIX):
+            shown += f"/{json.loads(subpath[1])}"
+    return f"{shown}:{rest}"

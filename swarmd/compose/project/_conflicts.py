@@ -1,6 +1,8 @@
 """Says why two paths of one tree do not show the same files, with their lines and a remedy."""
 
 import posixpath
+import shlex
+from collections.abc import Sequence
 from dataclasses import replace
 
 from swarmd.compose.errors import ComposeError
@@ -22,12 +24,16 @@ def refuse_part(
     return tree.uses[0].at.refusal(f"{text}. Or {_advise(loaded, tree)}" if may_nest else text)
 
 
-def refuse_own_volume(loaded: Loaded, tree: Tree) -> ComposeError:
-    """Return the error for a path with its own volume, whose files the outer folder would lack."""
-    return _find_use(tree).at.refusal(
-        f"{_describe_nesting(loaded, tree)}, but has its data in a volume of its own. So that "
-        f"both show the same files, {_advise(loaded, tree)}"
+def refuse_own_volumes(loaded: Loaded, trees: Sequence[Tree]) -> ComposeError:
+    """Return the error for paths with their own volumes, whose files the outer folder would lack."""
+    first, *others = trees
+    text = (
+        f"{_describe_nesting(loaded, first)}, but has its data in a volume of its own. So that "
+        f"both show the same files, {_advise(loaded, first)}"
     )
+    for tree in others:
+        text += f". The same holds for {_describe_path(loaded, tree)}: {_advise(loaded, tree)}"
+    return _find_use(first).at.refusal(text)
 
 
 def refuse_copy(loaded: Loaded, tree: Tree, root: Tree) -> ComposeError:
@@ -71,6 +77,43 @@ def note_copy(loaded: Loaded, tree: Tree, reason: Obstacle | str) -> Note:
     has_remedy = isinstance(reason, Obstacle)
     text += ". Once deployed, it stays a copy until `down`" if has_remedy else ""
     return replace(tree.uses[0].at.remark(Severity.DIFFERENT, text), has_remedy=has_remedy)
+
+
+def note_profile(loaded: Loaded, tree: Tree, profile: str, obstacle: Obstacle | None) -> Note:
+    """Return the note on an upload of a path that a disabled profile has written to in a volume."""
+    text = (
+        f"{show_path(loaded, tree.path)} is a copy from this machine, without what the services of "
+        f"profile {profile} write there"
+    )
+    services = dict.fromkeys(use.name for use in tree.uses)
+    command = shlex.join(["swarmd", "up", "--profile", profile, *services])
+    text += f", because {obstacle}" if obstacle else f". To share that, run `{command}` once"
+    return tree.uses[0].at.remark(Severity.DIFFERENT, text)
+
+
+def note_link(loaded: Loaded, tree: Tree, target: str, other: Tree, *, has_data: bool) -> Note:
+    """Return the note on a path that shares files with `other` only by a symbolic link to `target`.
+
+    If the path has data in a volume of its own, another mount would leave that behind.
+    """
+    shown = show_path(loaded, tree.path)
+    text = (
+        f"{shown} leads through a symbolic link, which the swarm does not follow, so it shares no "
+        f"writes with {_describe_path(loaded, other)}"
+    )
+    text += "" if has_data else f": write {show_path(loaded, target)} instead"
+    return replace(tree.uses[0].at.remark(Severity.DIFFERENT, text), has_remedy=not has_data)
+
+
+def note_other_part(loaded: Loaded, tree: Tree, root: Tree, use: Use, subpath: str) -> Note:
+    """Return the note on a mount that has moved to `tree` from another subpath of the same volume."""
+    former = show_path(loaded, posixpath.normpath(f"{root.path}/{subpath}"))
+    return use.at.remark(
+        Severity.DOUBTFUL,
+        f"{show_path(loaded, tree.path)} takes the place of {former}, but what the application wrote "
+        f"stays in {former}, even if you have moved that here. To go on with that data, write the "
+        "mount as it was",
+    )
 
 
 def _describe_nesting(loaded: Loaded, tree: Tree) -> str:

@@ -135,11 +135,12 @@ class _Carrier:
     def _share_payloads(self, section: Section, layout: Layout) -> None:
         """Mount the secrets or configs whose files are in a volume, and do not create them."""
         shared = set()
-        for service in self._loaded.model["services"].values():
+        for name, service in self._loaded.model["services"].items():
             kept = []
             for reference in service.get(section, ()):
                 mount = mount_payload(self._loaded, section, reference)
                 if place := layout.payloads.get(mount.get("source", "")):
+                    self._note_ownership(name, section, reference)
                     self._mount_volume(mount, place)
                     service.setdefault("volumes", []).append(mount)
                     shared.add(reference["source"])
@@ -150,6 +151,17 @@ class _Carrier:
         declared = self._loaded.model[section]
         for name in shared - {get_key_name(entry) for entry in declared.values()}:
             del declared[name]
+
+    def _note_ownership(self, service: str, section: Section, reference: model.Reference) -> None:
+        """Note the keys of a secret's or config's use that a mount of its file cannot honour."""
+        if keys := [key for key in ("uid", "gid", "mode") if key in reference]:
+            path = self._loaded.model[section][reference["source"]]["file"]
+            why = (
+                f"{show_path(self._loaded, path)} is mounted from a volume, with the file's own "
+                f"owner and mode: set those on the file, and remove {', '.join(keys)}"
+            )
+            at = self._loaded.place("services", service, section)
+            self._notes.append(at.remark(Severity.IGNORED, why))
 
     def _upload_all(self, paths: Mapping[str, Sequence[Use]], layout: Layout) -> None:
         services = self._loaded.model["services"]

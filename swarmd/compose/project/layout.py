@@ -7,7 +7,8 @@
 **Invariant: what a service can write at a path, every service that names this path sees.**  So a tree
 with a written volume has no second one, and no copy.  The plan names the two exceptions: a single
 file that stays a copy, and folders outside the project that only one service mounts.  Any other tree
-is refused, with the lines of both paths.
+is refused, with the lines of both paths.  Where a symbolic link, or a service of a disabled profile,
+writes to a path that another service has a copy of, the plan warns.
 
 **Data never changes its volume, and a deployed copy stays one.**  A path that has a volume keeps it,
 also if the folder around it is mounted later, or no longer.  A new client thus restarts nothing.
@@ -32,6 +33,7 @@ from swarmd.compose.project.mounts import Folder, LocalFile, Part, Use, list_anc
 from swarmd.compose.project.path_facts import Disk, PathFacts
 from swarmd.compose.project.trees import Tree, find_hidden, gather_paths, group_paths
 from swarmd.compose.selection import chosen
+from swarmd.model.storage.writers import is_within
 
 
 class InVolume(NamedTuple):
@@ -71,6 +73,12 @@ def decide_layout(
     return _Decider(loaded, PathFacts(loaded, stack, swarm, disk, has_volume)).decide()
 
 
+def _list_around(tree: Tree) -> list[Tree]:
+    """Return trees without mounts for the folders around a path, from the nearest one up."""
+    names = itertools.takewhile(lambda name: not name.endswith(".."), list_ancestors(tree.name))
+    return [Tree(path, name) for path, name in zip(list_ancestors(tree.path), names, strict=False)]
+
+
 class _Decider:
     """Fills one layout.  It is used for a single call of `decide`."""
 
@@ -100,27 +108,69 @@ class _Decider:
                 if not root.is_payload
                 for apart in self._decide_tree(root, holders)
             ]
+        self._note_links(paths)
         return self._layout
+
+    def _note_links(self, paths: Sequence[Tree]) -> None:
+        """Note the paths that only a symbolic link puts in one another, if one of them takes writes."""
+        resolved = {tree: self._facts.resolve(tree) for tree in paths}
+        folders: dict[str, list[Tree]] = {}
+        for tree, path in resolved.items():
+            if not tree.is_payload:
+                folders.setdefault(path, []).append(tree)
+        others: dict[Tree, Tree] = {}
+        for tree, path in resolved.items():
+            for around in (path, *list_ancestors(path)):
+                for outer in folders.get(around, ()):
+                    seen = outer.path + path.removeprefix(around)
+                    if not outer.shows(seen) or not self._are_parted(tree, outer):
+                        continue
+                    if path != tree.path:
+                        others.setdefault(tree, outer)
+                    else:
+                        others.setdefault(outer, tree)
+        for link, other in others.items():
+            has_data = self._facts.has_own_volume(link)
+            note = _conflicts.note_link(
+                self._loaded, link, resolved[link], other, has_data=has_data
+            )
+            self._layout.notes.append(note)
+
+    def _are_parted(self, tree: Tree, outer: Tree) -> bool:
+        """Return whether two paths of different trees miss each other's writes."""
+        if is_within(tree.path, outer.path):
+            return False
+        layout = self._layout
+        places = layout.payloads if tree.is_payload else layout.mounts
+        found = (places.get(tree.path), layout.mounts.get(outer.path))
+        written = [place.folder.volume for place in found if place and place.folder.is_written]
+        return len(written) == 1 or len(set(written)) > 1
 
     def _find_holder(self, tree: Tree, folders: Mapping[str, Tree]) -> Tree | None:
         """Return the outer folder whose volume has a path's files, even if nothing mounts it now."""
         facts = self._facts
-        names = itertools.takewhile(lambda name: not name.endswith(".."), list_ancestors(tree.name))
-        around = [
-            folders.get(path) or Tree(path, name)
-            for path, name in zip(list_ancestors(tree.path), names, strict=False)
-        ]
+        around = [folders.get(outer.path, outer) for outer in _list_around(tree)]
         for outer in around:
             if facts.is_deployed_part(tree, outer):
                 return outer
-        if facts.is_deployed(tree) or (tree.is_written and facts.has_own_volume(tree)):
+        profile = facts.find_writing_profile(tree)
+        if facts.is_deployed(tree) or ((tree.is_written or profile) and facts.has_own_volume(tree)):
+            return None
+        holder = next(filter(facts.has_folder_volume, around), None)
+        if holder is None or facts.explain_no_part(tree):
             return None
         may_be_data = tree.find_explicit() or (tree.is_written and not facts.is_file(tree))
         if not may_be_data and facts.has_content(tree):
-            # It is meant as a copy, unless a service of another profile writes around it.
-            around = [outer for outer in around if self._loaded.left_out and not outer.uses]
-        holder = next(filter(facts.has_folder_volume, around), None)
-        return None if holder and facts.explain_no_part(tree) else holder
+            # It is meant as a copy, unless a service of another profile writes there.
+            return holder if not holder.uses and self._find_profile(tree, holder) else None
+        return holder
+
+    def _find_profile(self, tree: Tree, holder: Tree) -> str:
+        """Return a disabled profile whose writes to the volume of `holder` a path would show, or ""."""
+        writes = self._loaded.left_out_writes
+        around = (path for path in list_ancestors(tree.path) if is_within(path, holder.path))
+        profiles = (writes[path] for path in around if path in writes)
+        return self._facts.find_writing_profile(tree) or next(profiles, "")
 
     def _decide_tree(self, root: Tree, holders: set[str]) -> list[Tree]:
         """Decide on a tree, and return the trees inside it that need decisions of their own."""
@@ -132,12 +182,26 @@ class _Decider:
                 if not self._facts.can_be_volume(root):
                     raise _conflicts.refuse_copy(self._loaded, tree, root)
                 return self._share(root, holders)
+        if self._takes_left_out_writes(root, is_costly):
+            return self._share(root, holders)
         for tree in members:
             if self._facts.needs_volume(tree):
                 self._add_volume(tree, [], is_written=False)
             else:
                 self._send(tree)
         return []
+
+    def _takes_left_out_writes(self, root: Tree, is_costly: Callable[[], bool]) -> bool:
+        """Return whether a path is a volume because a service of a disabled profile writes there.
+
+        A path with files waits until that service has run, since many profiles never do.
+        """
+        facts = self._facts
+        if not facts.find_writing_profile(root) or facts.explain_no_volume(root):
+            return False
+        if facts.is_deployed(root):
+            return facts.is_deployed_volume(root)
+        return facts.has_own_volume(root) or not (facts.has_content(root) or is_costly())
 
     def _is_settled(self, tree: Tree) -> bool:
         """Return whether a nested path is deployed as an upload, and stays one for lack of `:rw`."""
@@ -195,7 +259,8 @@ class _Decider:
         """Make `root` a volume with its inner paths as parts, and return the paths that stay apart."""
         facts = self._facts
         parts = []
-        apart = []
+        apart: list[Tree] = []
+        refused: list[Tree] = []
         pending = root.inner[::-1]
         while pending:
             tree = pending.pop()
@@ -207,18 +272,22 @@ class _Decider:
                 self._check_still_tied(tree)
                 parts.append(tree)
             elif has_data and facts.has_own_volume(tree):
-                self._leave_apart(tree, root, None)
-                apart.append(tree)
+                (apart if self._may_stay_apart(tree, root) else refused).append(tree)
                 continue
             elif facts.is_file(tree):
                 parts += [tree] if self._shares_file(tree, root) else []
             elif obstacle := self._explain_obstacle(tree, root):
-                self._leave_apart(tree, root, obstacle)
+                self._check_may_stay_apart(tree, root, obstacle)
                 apart.append(tree)
                 continue
             elif not tree.is_payload or self._may_have_payload(tree, root):
                 parts.append(tree)
             pending += tree.inner[::-1]
+        if refused:
+            raise _conflicts.refuse_own_volumes(self._loaded, refused)
+        self._layout.notes.extend(
+            _conflicts.note_own_volume(self._loaded, tree, root) for tree in apart
+        )
         self._add_volume(root, parts, is_written=True)
         if root.path not in holders and self._may_be_upload(root, holders):
             self._layout.uploadable.add(facts.locate(root, root)[0])
@@ -248,20 +317,20 @@ class _Decider:
             return Obstacle("a link leads out of that folder", "name the link's target instead")
         return facts.explain_no_part(tree) or facts.explain_no_volume(root)
 
-    def _leave_apart(self, tree: Tree, root: Tree, obstacle: Obstacle | None) -> None:
-        """Refuse a second volume in a tree.  Without an obstacle, the path has that volume already.
+    def _check_may_stay_apart(self, tree: Tree, root: Tree, obstacle: Obstacle) -> None:
+        if not self._may_stay_apart(tree, root):
+            may_nest = obstacle.is_for_subpaths and not tree.is_payload
+            raise _conflicts.refuse_part(self._loaded, tree, obstacle, may_nest=may_nest)
+
+    def _may_stay_apart(self, tree: Tree, root: Tree) -> bool:
+        """Return whether a path may be a second volume in the tree of `root`.
 
         Only folders outside the project may part, for one service.  They begin empty, and it needs
         no two mounts to share files.
         """
         is_outside = not (self._facts.is_inside(root) or self._facts.is_inside(tree))
-        if is_outside and tree.is_written and len({u.name for u in (*root.uses, *tree.uses)}) == 1:
-            self._layout.notes.append(_conflicts.note_own_volume(self._loaded, tree, root))
-        elif obstacle:
-            may_nest = obstacle.is_for_subpaths and not tree.is_payload
-            raise _conflicts.refuse_part(self._loaded, tree, obstacle, may_nest=may_nest)
-        else:
-            raise _conflicts.refuse_own_volume(self._loaded, tree)
+        services = {use.name for use in (*root.uses, *tree.uses)}
+        return is_outside and tree.is_written and len(services) == 1
 
     def _shares_file(self, tree: Tree, root: Tree) -> bool:
         """Whether a single file becomes a part.  If not, it is sent, and a note says why."""
@@ -322,6 +391,8 @@ class _Decider:
         layout.folders.append(folder)
         for tree in (root, *parts):
             facts.check_present(tree, volume)
+            if former := facts.find_former_subpath(tree, root):
+                layout.notes.append(_conflicts.note_other_part(self._loaded, tree, root, *former))
             places = layout.payloads if tree.is_payload else layout.mounts
             places[tree.path] = InVolume(folder, facts.locate(tree, root)[1])
         if parts and not file_name:
@@ -352,6 +423,23 @@ class _Decider:
     def _send(self, tree: Tree) -> None:
         self._facts.check_present(tree, "")
         self._layout.uploads[tree.path] = self._facts.read_upload(tree)
+        if self._loaded.left_out_writes and not tree.outer:
+            self._note_left_out_writes(tree)
+
+    def _note_left_out_writes(self, tree: Tree) -> None:
+        """Note an upload that lacks what a service of a disabled profile has written to a volume."""
+        facts = self._facts
+        around = [] if facts.is_file(tree) else _list_around(tree)
+        holder = next(filter(facts.has_folder_volume, around), None)
+        if facts.has_own_volume(tree):
+            holder = tree
+        if holder and (profile := self._find_profile(tree, holder)):
+            obstacle = (
+                facts.explain_no_volume(tree) if holder is tree else facts.explain_no_part(tree)
+            )
+            self._layout.notes.append(
+                _conflicts.note_profile(self._loaded, tree, profile, obstacle)
+            )
 
 
 def _has_extension(tree: Tree) -> bool:

@@ -20,6 +20,7 @@ from swarmd.compose.project.mounts import (
     can_upload,
     explain_no_upload,
     find_uses,
+    list_ancestors,
     name_folder_volume,
     show_path,
 )
@@ -46,6 +47,8 @@ class Disk:
     is_private: Callable[[str], bool] = lambda _path: False
     #: Whether a symbolic link takes the second path out of the first.
     leads_out: Callable[[str, str], bool] = lambda _folder, _path: False
+    #: The path that the symbolic links in a path lead to.
+    resolve: Callable[[str], str] = lambda path: path
 
 
 class PathFacts:
@@ -67,6 +70,11 @@ class PathFacts:
         self._disk = disk
         self._has_volume = functools.cache(has_volume)
         self._mounted = find_uses(loaded)
+        #: For a path, those at or below it that a service of a disabled profile writes to.
+        self._left_out_writes: dict[str, list[str]] = {}
+        for written in loaded.left_out_writes:
+            for path in (written, *list_ancestors(written)):
+                self._left_out_writes.setdefault(path, []).append(written)
         self._look = functools.cache(self._try_look)
         self._list_data_mounts = functools.cache(self._find_data_mounts)
         #: Returns whether a path is a single file, on the client or else in the swarm.
@@ -85,6 +93,15 @@ class PathFacts:
     def leads_out(self, root: Tree, tree: Tree) -> bool:
         """See `Disk.leads_out`."""
         return tree.path != root.path and self._disk.leads_out(root.path, tree.path)
+
+    def resolve(self, tree: Tree) -> str:
+        """See `Disk.resolve`."""
+        return self._disk.resolve(tree.path)
+
+    def find_writing_profile(self, tree: Tree) -> str:
+        """Return a disabled profile with a service that writes at or below a path, or ""."""
+        written = filter(tree.shows, self._left_out_writes.get(tree.path, ()))
+        return self._loaded.left_out_writes.get(next(written, ""), "")
 
     def _check_file(self, tree: Tree) -> bool:
         if not tree.uses:
@@ -174,6 +191,25 @@ class PathFacts:
     def is_deployed(self, tree: Tree) -> bool:
         """Return whether a deployed service has anything at one of the path's targets."""
         return any(map(self._deployed.find_mount, tree.uses)) or self.is_upload(tree)
+
+    def is_deployed_volume(self, tree: Tree) -> bool:
+        """Return whether a deployed service has the path's own volume at one of its targets."""
+        mounts = filter(None, map(self._deployed.find_mount, tree.uses))
+        return any(mount.get("Source") == self.locate(tree, tree)[0] for mount in mounts)
+
+    def find_former_subpath(self, tree: Tree, root: Tree) -> tuple[Use, str] | None:
+        """Return a mount at whose target a deployed service writes to another part of the volume.
+
+        That part's subpath comes with it, and is empty for the whole volume.
+        """
+        volume, subpath = self.locate(tree, root)
+        for use in tree.uses:
+            mount = self._deployed.find_mount(use)
+            if mount and mount.get("Source") == volume and not mount.get("ReadOnly"):
+                former = mount.get("VolumeOptions", {}).get("Subpath", "")
+                if former != subpath:
+                    return use, former
+        return None
 
     def is_upload(self, tree: Tree) -> bool:
         """Whether a service is deployed with a copy of it, and so may run on any node."""

@@ -1,7 +1,7 @@
 """Describes the data that a deployment leaves behind, and the protections that it drops."""
 
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from swarmd.compose import api
 from swarmd.model.routing.routes import ALLOW, AUTH, FORWARD_AUTH, ROUTE
@@ -24,12 +24,17 @@ def _list_data(spec: api.ServiceSpec) -> set[str]:
 
 
 def describe_unmounted(
-    before: Mapping[str, api.ServiceSpec], after: Iterable[api.ServiceSpec]
+    before: Mapping[str, api.ServiceSpec],
+    after: Iterable[api.ServiceSpec],
+    named: Collection[str] = (),
 ) -> Iterator[str]:
-    """Yield a sentence for each service with data that no service mounts afterwards."""
-    mounted = {volume.name for spec in after for volume in volumes(spec)}
+    """Yield a sentence for each service with data that no service mounts afterwards.
+
+    `named` are the volumes that another warning is about.
+    """
+    known = {*named, *(volume.name for spec in after for volume in volumes(spec))}
     for name, spec in sorted(before.items()):
-        if left := sorted(v.removesuffix(REPLICA_SUFFIX) for v in _list_data(spec) - mounted):
+        if left := sorted(v.removesuffix(REPLICA_SUFFIX) for v in _list_data(spec) - known):
             yield f"no service mounts volume {', '.join(left)} of {name} any more: its data stays behind"
 
 

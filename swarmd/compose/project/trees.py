@@ -211,7 +211,12 @@ def _mount_device(use: Use, path: str) -> None:
 
 
 def _is_relative_bind(volume: model.Volume) -> bool:
+    return "device_path" in volume and get_bound_device(volume).startswith(".")
+
+
+def get_bound_device(volume: model.Volume) -> str:
+    """Return the `device` of a local volume that is a bind mount of it, or "" for any other."""
     options = volume.get("driver_opts", {})
     is_bind = not {"bind", "rbind"}.isdisjoint(options.get("o", "").split(","))
-    is_relative = "device_path" in volume and options.get("device", "").startswith(".")
-    return volume.get("driver", "local") == "local" and is_bind and is_relative
+    is_local = volume.get("driver", "local") == "local"
+    return options.get("device", "") if is_local and is_bind else ""

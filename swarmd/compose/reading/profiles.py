@@ -5,6 +5,7 @@ all.  The caller names the profiles, or else the variable COMPOSE_PROFILES lists
 commas.  Secrets and configs that only such services use are left out with them.
 """
 
+import posixpath
 from collections.abc import Iterable, Mapping, Sequence
 
 from swarmd.compose.generated import get_key_name
@@ -51,6 +52,22 @@ def without(file: Mapping[str, Json], names: Sequence[str]) -> dict[str, Json]:
             unused -= {get_key_name(_as_mapping(entries[name])) for name in entries.keys() - unused}
             found[section] = {name: entries[name] for name in entries if name not in unused}
     return found
+
+
+def map_written_paths(file: Mapping[str, Json], names: Sequence[str]) -> dict[str, str]:
+    """Map each path that these left-out services mount writable to a profile that enables one."""
+    paths: dict[str, str] = {}
+    for name in names:
+        service = _as_mapping(file.get("services"))[name]
+        mounts = _as_mapping(service).get("volumes")
+        for mount in map(_as_mapping, mounts if isinstance(mounts, list) else ()):
+            path = mount.get("source")
+            if mount.get("type") != "bind":
+                volume = _as_mapping(file.get("volumes")).get(str(path))
+                path = _as_mapping(volume).get("device_path")
+            if path and not mount.get("read_only"):
+                paths.setdefault(posixpath.normpath(str(path)), str(_profiles(service)[0]))
+    return paths
 
 
 def _profiles(service: Json) -> Sequence[Json]:

@@ -9,7 +9,7 @@ from swarmd import compose
 from swarmd.compose.containers import volume_name
 from swarmd.compose.convert import IMAGE_LABEL
 from swarmd.compose.dialects.relations import list_required, name_in
-from swarmd.compose.notes import Remark
+from swarmd.compose.notes import Remark, Severity
 from swarmd.compose.project.carry import carry_paths
 from swarmd.compose.project.data import Group, Swarm, groups, tied
 from swarmd.compose.project.deployed_mounts import DeployedMounts
@@ -25,11 +25,12 @@ from swarmd.compose.project.mounts import (
     list_uses,
     name_anonymous_volume,
     name_data_directory,
+    show_path,
 )
 from swarmd.compose.project.path_facts import Disk
 from swarmd.compose.project.private_files import convert_private_configs
 from swarmd.compose.project.protection import keep_protection
-from swarmd.compose.project.trees import mount_devices
+from swarmd.compose.project.trees import get_bound_device, mount_devices
 from swarmd.compose.selection import only
 from swarmd.compose.unstartable import check_startable
 from swarmd.deploy.project import Project, confine, read_payload
@@ -38,6 +39,7 @@ from swarmd.deploy.ship.recipes import recipes
 from swarmd.deploy.ship.steps import with_images
 from swarmd.errors import PreconditionError
 from swarmd.model.names import BUILT, NOT_BUILT, built_name
+from swarmd.model.storage.writers import is_within
 
 #: The mode of a folder that Compose creates.
 _FOLDER_MODE = 0o755
@@ -189,6 +191,7 @@ def plan_data(
     With `names` only those services are deployed, but each stays with the data of all.
     """
     loaded = resolve_devices(project.name, loaded, swarm)
+    loaded = _note_absolute_devices(project.name, loaded, swarm)
     grants = [node.get("Description", {}).get("Grants", []) for node in swarm.nodes.values()]
     selected = compose.within_grants(only(loaded, names) if names else loaded, lambda: grants)
     _check_dependencies(project.name, selected, loaded, swarm)
@@ -201,6 +204,7 @@ def plan_data(
         is_file=project.is_file,
         is_private=project.is_private,
         leads_out=project.leads_out,
+        resolve=project.resolve_links,
     )
     has_volume = functools.partial(_has_data_directory, project.name, swarm)
     layout = decide_layout(loaded, project.name, swarm, disk, has_volume)
@@ -236,6 +240,23 @@ def resolve_devices(stack: str, loaded: compose.Loaded, swarm: Swarm) -> compose
         return swarm.has_volume(name) and not is_replaced
 
     return mount_devices(loaded, stays)
+
+
+def _note_absolute_devices(stack: str, loaded: compose.Loaded, swarm: Swarm) -> compose.Loaded:
+    """Add a note on each new volume that binds a folder of the project by its absolute path."""
+    notes = list(loaded.notes)
+    for use in list_uses(loaded):
+        key = use.mount.get("source", "")
+        volume = loaded.model["volumes"].get(key, {})
+        device = get_bound_device(volume)
+        is_own = loaded.folder != "/" and device and is_within(device, loaded.folder)
+        if is_own and not swarm.has_volume(volume_name(stack, key, volume)):
+            why = (
+                f"{key} binds {device} on the task's node, and nothing copies it there. To send "
+                f"the project's folder, mount {show_path(loaded, device)} instead of {key}"
+            )
+            notes.append(use.at.remark(Severity.DOUBTFUL, why))
+    return replace(loaded, notes=tuple(notes))
 
 
 def _choose_mode(project: Project, deployed: DeployedMounts, path: str, use: Use) -> int | None:

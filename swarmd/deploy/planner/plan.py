@@ -198,7 +198,8 @@ class Plan:
         after = {name: spec for name, spec in before.items() if name not in removed}
         after |= self.specs.services
         yield from self.binds.warnings
-        yield from describe_unmounted(before, after.values())
+        replaced = [item.former_volume for item in self.folders.items]
+        yield from describe_unmounted(before, after.values(), replaced)
         yield from describe_unprotected({**self.former_specs, **removed}, after)
         orphans = {name: spec for name, spec in after.items() if name not in known}
         yield from describe_unprotected(orphans, {n: after[n] for n in after if n not in before})

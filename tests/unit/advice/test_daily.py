@@ -302,7 +302,9 @@ def test_a_renamed_folder_brings_no_old_database_back_unasked(site: Site) -> Non
     write_project(db=DB, app={"volumes": ["./old:/d"]})
     run(site, UP)
     write_project(db=DB, app={"volumes": ["./new:/d"]})
-    assert "takes the place of volume blog_dir.old" in run(site, f"{UP} --dry-run", 2)
+    planned = run(site, f"{UP} --dry-run", 2)
+    assert "takes the place of volume blog_dir.old" in planned
+    assert "no service mounts" not in planned
     Path("old").rename("new")
     run(site, f"{UP} {run(site, UP, 1).split('`')[1]}")
     write_project(db=DB, app={"volumes": ["./old:/d"]})

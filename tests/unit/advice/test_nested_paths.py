@@ -94,6 +94,14 @@ def test_up_makes_the_folder_of_a_new_part_and_of_one_that_was_removed(project: 
         project.tree.remove("a/db")
 
 
+def test_the_plan_shows_a_renamed_part_by_its_paths(project: Project) -> None:
+    project.ok(UP)
+    write_project(app=OUTER, db={"volumes": ["./data/pg:/db"]})
+    planned = project.site.user.run(project.site.swarm.first, f"{UP} --dry-run")
+    assert "./data/pg takes the place of ./data/db" in planned.err
+    assert "volumes: ./data/db:/db → ./data/pg:/db" in planned.out
+
+
 def test_a_database_that_a_new_part_would_lack_is_refused(project: Project) -> None:
     write_project(app=OUTER)
     project.ok(UP)

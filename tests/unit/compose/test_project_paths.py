@@ -262,6 +262,138 @@ def test_a_secret_is_found_that_a_service_of_another_profile_has_generated(folde
     assert list_places(made, "b") == "keys/token"
 
 
+def make_tool(mount: str) -> dict:
+    return {"volumes": [mount], "profiles": ["tools"]}
+
+
+def plan_with_tools(folder: Path, there: Swarm, **services) -> DataPlan:
+    project = make_files(folder, **services)
+    return plan_data(project, project.load(["tools"])[0], there)
+
+
+@pytest.mark.parametrize(
+    ("reader", "tool", "place"),
+    [
+        ("./certs:/c:ro", "./certs:/c", "certs"),
+        ("./certs:/c:ro", "./certs/live:/c", "certs"),
+        ("store:/c:ro", "store:/c", "store"),
+        ("./certs:/c:ro", "./certs:/c:ro", "tmpfs"),
+        ("./certs:/c:ro", "./other:/c", "tmpfs"),
+        ("./conf:/c:ro", "./conf:/c", "tmpfs"),
+        ({"volumes": ["./certs:/c:ro"], **GLOBAL}, "./certs:/c", "tmpfs"),
+        ({"volumes": ["./certs:/c:ro"], "deploy": {"replicas": 2}}, "./certs:/c", "tmpfs"),
+    ],
+)
+def test_an_empty_folder_awaits_the_writes_of_another_profile(folder, reader, tool, place) -> None:
+    made = plan(folder, top=STORE, web=reader, tool=make_tool(tool))
+    assert (list_places(made, "web"), list_notes(made).count("is a copy")) == (place, 0)
+
+
+@pytest.mark.parametrize(
+    ("reader", "writer", "place"),
+    [
+        ("./conf", "./conf", "conf"),
+        ("./conf", "./conf/in", "conf"),
+        ("./conf/in", "./conf", "conf/in"),
+    ],
+)
+def test_a_copy_that_another_profile_has_outdated_is_named_with_a_remedy(
+    folder, reader, writer, place
+) -> None:
+    services = {"web": f"{reader}:/c:ro", "tool": make_tool(f"{writer}:/c")}
+    deployed = specs_of(plan(folder, **services))
+    there = make_swarm(deployed, ["s_dir.conf"])
+    made = plan(folder, there, **services)
+    assert specs_of(made) == deployed
+    assert "To share that, run `swarmd up --profile tools web` once" in list_notes(made)
+
+    shared = {"s_web": specs_of(plan_with_tools(folder, there, **services))["s_web"]}
+    for specs in (shared, {}):  # the next `up`, and one after `down`
+        made = plan(folder, make_swarm(specs, ["s_dir.conf"]), **services)
+        assert (list_places(made, "web"), list_notes(made).count("is a copy")) == (place, 0)
+
+
+@pytest.mark.parametrize("tool", [".:/all", "./other:/o"])
+def test_the_nearest_volume_holds_a_path_after_down(folder: Path, tool: str) -> None:
+    there = make_swarm(volumes=["s_dir.conf", f"s_{name_folder_volume('.')}"])
+    made = plan(folder, there, a="./conf:/c", b="./conf/in:/in:ro", tool=make_tool(tool))
+    assert (list_places(made, "a"), list_places(made, "b")) == ("conf", "conf/in")
+
+
+def test_a_profile_that_writes_elsewhere_makes_no_part_of_an_upload(folder: Path) -> None:
+    there = make_swarm(volumes=["s_dir.conf"])
+    made = plan(folder, there, a="./conf/in:/in:ro", tool=make_tool("./other:/o"))
+    assert list_places(made, "a") == "tmpfs"
+
+
+def test_one_refusal_has_the_remedy_for_all_volumes_in_a_new_folder(folder: Path) -> None:
+    there = make_swarm(volumes=["s_dir.data.db", "s_dir.data.up"])
+    inner = "./data/db:/db ./data/up:/up"
+    with pytest.raises(ComposeError) as raised:
+        plan(folder, there, a="./data:/d:ro", b=inner)
+    added = " ".join(re.findall("`([^`]*)` to the volumes of a", str(raised.value)))
+    mended = plan(folder, there, a=f"./data:/d:ro {added}", b=inner)
+    assert list_places(mended, "a") == "tmpfs data.db data.up"
+
+
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [("./data/pg", "./data/postgres"), ("./data", "./data/pg"), ("./data/pg", "./data")],
+)
+def test_a_mount_that_moves_within_its_volume_is_warned_of_once(folder, before, after) -> None:
+    there = make_swarm(specs_of(plan(folder, a="./data:/d:ro", b=f"{before}:/db")))
+    made = plan(folder, there, a="./data:/d:ro", b=f"{after}:/db")
+    assert f"{after} takes the place of {before}, but" in list_notes(made)
+    again = plan(folder, make_swarm(specs_of(made)), a="./data:/d:ro", b=f"{after}:/db")
+    assert list_notes(again) == ""
+
+
+@pytest.mark.parametrize(
+    ("linked", "other", "target"),
+    [
+        ("./link:/l", "./conf:/c:ro", "./conf"),
+        ("./link:/l:ro", "./conf/in:/c", "./conf"),
+        ("./link/in:/l:ro", "./conf:/c", "./conf/in"),
+        ("./link:/l", "./conf:/c", "./conf"),
+        ("./link:/l:ro", "./conf:/c:ro", ""),
+        ("./link/in:/l:ro", "./conf:/c /c/in", ""),
+        ("./link:/l", "./keys:/c", ""),
+    ],
+)
+def test_a_link_into_a_written_folder_is_named_with_a_remedy(folder, linked, other, target) -> None:
+    (folder / "link").symlink_to("conf")
+    notes = list_notes(plan(folder, a=linked, b=other))
+    assert re.findall("symbolic link.*: write (.*) instead", notes) == ([target] if target else [])
+    if target:
+        mended = plan(folder, a=f"{target}:{linked.partition(':')[2]}", b=other)
+        assert ([found.volume for found in mended.files.folders], list_notes(mended)) == (
+            ["s_dir.conf"],
+            "",
+        )
+
+
+def test_no_advice_leaves_the_data_of_a_link_behind(folder: Path) -> None:
+    (folder / "link").symlink_to("conf")
+    made = plan(folder, make_swarm(volumes=["s_dir.link"]), a="./link:/l", b="./conf:/c")
+    (note,) = made.files.loaded.notes
+    assert ("symbolic link" in note.text, "instead" in note.text) == (True, False)
+
+
+def test_the_owner_and_mode_that_a_shared_secret_loses_are_named(folder: Path) -> None:
+    owned = {"secrets": [{"source": "token", "uid": "33", "mode": 0o400}]}
+    assert "remove uid, mode" in list_notes(plan(folder, top=TOKEN, a="./keys:/k", b=owned))
+    assert list_notes(plan(folder, top=TOKEN, a="./keys:/k:ro", b=owned)) == ""
+    assert list_notes(plan(folder, top=TOKEN, a="./keys:/k", b={"secrets": ["token"]})) == ""
+
+
+def test_an_absolute_device_in_the_project_is_named_until_its_volume_exists(folder: Path) -> None:
+    options = {"type": "none", "o": "bind", "device": f"{folder}/conf"}
+    top = {"volumes": {"store": {"driver_opts": options}}}
+    assert "mount ./conf instead of store" in list_notes(plan(folder, top=top, a="store:/s:ro"))
+    assert list_notes(plan(folder, make_swarm(volumes=["s_store"]), top, a="store:/s:ro")) == ""
+    assert list_notes(plan(folder, top=top, a="./conf:/s:ro")) == ""
+
+
 def test_a_relative_device_is_a_folder_of_the_project(folder: Path) -> None:
     made = plan(folder, top=STORE, a="store:/s", b="./store/in:/in")
     assert (list_places(made, "a"), list_places(made, "b")) == ("store", "store/in")
@@ -339,7 +471,8 @@ def test_ten_times_the_mounts_cost_at_most_twelve_times_the_planning(folder, sha
 def test_a_repository_shares_no_secret_from_outside_it(folder: Path, file: str) -> None:
     """A volume with the name for the folder around it must not make that folder be sent."""
     top = {"secrets": {"token": {"file": file}}}
-    project = make_files(folder, top, a={"secrets": ["token"]}, b={"profiles": ["later"]})
+    later = {"profiles": ["later"], "volumes": ["../shared:/s"]}
+    project = make_files(folder, top, a={"secrets": ["token"]}, b=later)
     project = replace(project, root=folder)
     there = make_swarm(volumes=[f"s_{name_folder_volume('../shared')}"])
     with pytest.raises(SwarmError, match="leads out of the repository"):
