@@ -164,6 +164,14 @@ def test_a_new_home_belongs_to_the_service_with_a_dump(project: Project) -> None
     assert labels["swarmd.shared-home"] == "blog_db"
 
 
+def test_the_plan_shows_a_renamed_part_by_its_paths(project: Project) -> None:
+    project.ok(UP)
+    write_project(app=OUTER, db={"volumes": ["./data/pg:/db"]})
+    planned = project.site.user.run(project.site.swarm.first, f"{UP} --dry-run")
+    assert "./data/pg takes the place of ./data/db" in planned.err
+    assert "volumes: ./data/db:/db → ./data/pg:/db" in planned.out
+
+
 def test_a_database_that_a_new_part_would_lack_is_refused(project: Project) -> None:
     write_project(app=OUTER)
     project.ok(UP)
