@@ -146,6 +146,31 @@ def describe_empty_volumes(
                     listed.add(new[0])
 
 
+def describe_former_name(specs: StackSpecs, swarm: Swarm) -> Iterator[str]:
+    """Yield a line if a new project has the same volumes as one of another name that is down.
+
+    A project is named after its folder, so a renamed folder starts empty, as it does under Compose.
+    """
+    if swarm.services:
+        return
+    prefix = f"{specs.stack}_"
+    mounted = (volume for spec in specs.services.values() for volume in volumes(spec))
+    names = {volume.name for volume in mounted if volume.keeps_data and volume.is_local}
+    keys = {name.removeprefix(prefix) for name in names if name.startswith(prefix)}
+    if not keys or any(swarm.copies(prefix + key) for key in keys):
+        return
+    left: dict[str, set[str]] = {}
+    for copy in swarm.volumes()["Volumes"]:
+        if copy["State"] == "orphan" and (stack := copy.get("Stack")):
+            left.setdefault(stack, set()).add(copy["Name"].removeprefix(f"{stack}_"))
+    for stack in sorted(stack for stack, found in left.items() if keys <= found):
+        yield (
+            f"{stack}_{min(keys)} still has the data of {stack}. If {specs.stack} is that project "
+            f"in a renamed folder: run `swarmd down`, add `name: {stack}` to the top of the file, "
+            "and run `swarmd up` again"
+        )
+
+
 def _find_removed(swarm: Swarm, name: str) -> set[str]:
     """Return the nodes that answered, and should have a volume's current copy.  No node has listed it."""
     stamped = (Condition.STAMPED, Condition.CLAIMED, Condition.MISSING)

@@ -289,6 +289,8 @@ class VolumePlanner:
                 )
         for item in self._adoptions:
             yield adoption.describe_adoption(self._stack, self._swarm, item)
+        if not filled:
+            yield from adoption.describe_former_name(self._specs, self._adopted)
         yield from adoption.describe_empty_volumes(
             self._specs, self._adopted, self.plan.groups, filled
         )

@@ -44,6 +44,32 @@ def test_a_project_with_a_broken_file_is_removed_without_its_data(site: Site) ->
     site.check(first, managers=1)
 
 
+def test_a_project_in_a_renamed_folder_is_led_back_to_its_data(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    first, second, _ = site.world.machines
+    text = "services: {store: {image: busybox, volumes: ['orders:/d']}}\nvolumes: {orders: {}}\n"
+    folder = site.folder / "shop"
+    folder.mkdir()
+    (folder / "compose.yaml").write_text(text)
+    monkeypatch.chdir(folder)
+    assert "renamed folder" not in site.user.ok(first, f"{UP} --node h2")
+    site.user.ok(first, "swarmd down")
+    folder = folder.rename(site.folder / "corner")
+    monkeypatch.chdir(folder)
+
+    shown = site.user.ok(first, UP)
+    (line,) = (line for line in shown.splitlines() if "renamed folder" in line)
+    assert "shop_orders still has the data of shop" in line
+    down, up = find_commands(line)
+    site.user.ok(first, down)
+    (folder / "compose.yaml").write_text(re.search("`(name: .*?)`", line)[1] + "\n" + text)
+    assert "starts empty" not in site.user.ok(first, f"{up} --pull never")
+    view = first.daemon.view()
+    tasks = view.tasks_of(view.service_named("shop_store").id).values()
+    assert [task.node_id for task in tasks if task.is_wanted] == [second.node_id]
+
+
 def test_two_volumes_are_brought_together(site: Site) -> None:
     first, _, third = site.world.machines
     write_project(db={"volumes": ["data:/d"]}, web=pin("files", "h3"))
