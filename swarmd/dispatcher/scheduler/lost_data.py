@@ -40,6 +40,7 @@ from swarmd.store.losses import (
     find_mirror_node,
     find_newest_copy,
 )
+from swarmd.store.marks import with_name
 from swarmd.store.view import View
 from swarmd.wire.times import rfc3339
 
@@ -199,7 +200,15 @@ def advise_recovering(view: View, loss: Loss, now: Timestamp | None) -> Advice:
     cause, steps = _advise_on_newest_data(view, loss, now)
     if loss.is_accepted:
         return Advice(cause, steps)
-    return Advice(cause, (*steps, advise_accepting(loss.subject, "go on without the lost data")))
+    accept = advise_accepting(loss.subject, "go on without the lost data")
+    return Advice(cause, (*_advise_rejoining(view, loss), *steps, accept))
+
+
+def _advise_rejoining(view: View, loss: Loss) -> Iterator[NextStep]:
+    """Yield the step that loses nothing, unless the host with the data is in the swarm already."""
+    is_member = view.node(loss.node_id) or any(view.nodes_marked(with_name(loss.hostname)))
+    if loss.is_first and not is_member:
+        yield NextStep(f"join {loss.hostname} to the swarm again, if that host still has the data")
 
 
 def _advise_on_newest_data(view: View, loss: Loss, now: Timestamp | None) -> Advice:

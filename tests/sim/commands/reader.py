@@ -77,6 +77,7 @@ _ENDS_WITH_TIME = re.compile("This is listed until|That ends by itself")
 _TIMEOUT = "has passed"
 _QUESTION = re.compile(r"add:? (--yes|--allow \S+|--discard-changes)\.?$")
 _NEEDLESS_FLAG = re.compile(r"leave out( --[\w-]+)$")
+_REMOVED_HOST = re.compile(r"join (\w+) to the swarm again, if that host still has the data")
 _HANDED_BACK = re.compile(r"Docker Compose on (\w+), which has its data: let Compose create")
 
 
@@ -116,9 +117,11 @@ class Reader(User):
         return ran
 
     def _applies(self, step) -> bool:
-        """The user knows whether a host is missing, which swarmd cannot tell."""
-        is_missing = self._dead or not all(host.node_id for host in self._world.machines)
-        return bool(is_missing) or not step.purpose.endswith("if that is missing")
+        """The user knows whether a host is missing or is gone for good, which swarmd cannot tell."""
+        missing = self._dead | {host.name for host in self._world.machines if not host.node_id}
+        if removed := _REMOVED_HOST.match(step.purpose):
+            return removed[1] in missing
+        return bool(missing) or not step.purpose.endswith("if that is missing")
 
     def take(self, step: str) -> None:
         super().take(step)
