@@ -12,7 +12,7 @@ from swarmd.dispatcher.control.slots import key_of
 from swarmd.dispatcher.control.spared import is_serving_unattended
 from swarmd.dispatcher.control.versions import last_good
 from swarmd.dispatcher.scheduler.data_steps import advise_readying
-from swarmd.dispatcher.scheduler.lost_data import advise_recovering, explain_loss
+from swarmd.dispatcher.scheduler.lost_data import advise_recovering, explain_loss, format_slots
 from swarmd.dispatcher.scheduler.misplaced_data import advise_on_data_wait
 from swarmd.dispatcher.scheduler.readiness import waits
 from swarmd.dispatcher.scheduler.stateful import (
@@ -41,13 +41,13 @@ from swarmd.health.problem import (
     called,
     logs_command,
 )
-from swarmd.health.shortages import phrase
+from swarmd.health.shortages import advise_on_constraints, phrase
 from swarmd.health.slow_starts import describe_start
 from swarmd.health.stranded import is_coming_back
 from swarmd.lib.advice import Advice, NextStep, merge_steps
 from swarmd.model.deployment.project import is_compose
 from swarmd.model.ids import NodeID
-from swarmd.model.node import Node, NodeState
+from swarmd.model.node import Availability, Node, NodeState
 from swarmd.model.receiver import Severity
 from swarmd.model.service import Service
 from swarmd.model.settings import ONE_SHOT, is_sticky
@@ -224,6 +224,7 @@ class Examiner:
         )
         loss = view.losses().get(label_of(view, service, first.slot))
         steps: Sequence[NextStep] = ()
+        needs_action = self._awaits_person(service, waiting)
         if loss and loss.awaits_restore and view.service_named(loss.service):
             follows = loss_key(loss.id)
         elif doubt(view, service, first.slot):
@@ -233,8 +234,14 @@ class Examiner:
         elif advice := _advise_on_former_owner(view, service, first):
             cause = f"{called(view, first)} {verb}: {advice.cause}"
             steps = advice.steps
+        elif not follows and (advice := _advise_on_closed_home(view, first)):
+            cause = f"{called(view, first)} {verb}: {advice.cause}"
+            steps = advice.steps
+            needs_action = True
         elif not follows:
-            steps = _advise_on_wait(view, service, first, self._now)
+            corrections = advise_on_constraints(nodes)
+            steps = _advise_on_wait(view, service, first, self._now) or corrections
+            needs_action = needs_action or bool(corrections)
         return replace(
             base,
             cause=cause.replace(f"{verb}: waiting for ", f"{verb} for ", 1),
@@ -242,7 +249,7 @@ class Examiner:
             grace=PLANNED if former_node or is_held else grace,
             follows=follows,
             steps=steps,
-            needs_action=self._awaits_person(service, waiting) or None,
+            needs_action=needs_action or None,
         )
 
     def _awaits_person(self, service: Service, waiting: Sequence[Task]) -> bool:
@@ -333,6 +340,19 @@ def _advise_on_former_owner(view: View, service: Service, task: Task) -> Advice 
         return explain_loss(view, loss, None)
     spec = view.spec(service)
     return advise_on_data_wait(view, spec, task.slot) if is_sticky(spec.labels) else None
+
+
+def _advise_on_closed_home(view: View, task: Task) -> Advice | None:
+    """Advise on a task whose data is on a node that answers, but is drained."""
+    for home in homes(view, task):
+        is_drained = home.spec.availability is Availability.DRAIN
+        if is_drained and home.status.state is NodeState.READY and home.status.engine_reachable:
+            steps = [advise_readying(view, home)]
+            if any(node.is_ready for node in view.nodes().values()):
+                args = ("swarmd", "volume", "move", format_slots([slot_of(view, task)]))
+                steps.append(NextStep("move its data to another node", args))
+            return Advice(f"its data is on {home.hostname or home.id}, which is drained", steps)
+    return None
 
 
 def _advise_on_wait(view: View, service: Service, task: Task, now: Timestamp) -> Sequence[NextStep]:

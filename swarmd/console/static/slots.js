@@ -97,13 +97,17 @@ export function offerBackup(swarm, may, problem) {
   return service && may("deploy", service) && html`<${BackupButton} swarm=${swarm} slot=${{ name }} label="Back up now" />`;
 }
 
-function SlotRestore({ swarm, name }) {
+function NamedSlot({ swarm, name, Button }) {
   const { slots: [slot] } = useSlots(swarm, true, (one) => one.name === name);
-  return html`<${RestoreButton} swarm=${swarm} slot=${slot ?? { name }} />`;
+  return html`<${Button} swarm=${swarm} slot=${slot ?? { name }} />`;
 }
 
-/** The button for the step that restores a slot from a backup, if the user may. */
-export const offerRestore = (swarm, may, name) => may("deploy", findService(swarm, name)) && html`<${SlotRestore} ...${{ swarm, name }} />`;
+const offerFor = (Button) => (swarm, may, name) => may("deploy", findService(swarm, name))
+  && html`<${NamedSlot} ...${{ swarm, name, Button }} />`;
+
+/** The buttons for the steps that restore a slot from a backup, or move it, if the user may. */
+export const offerRestore = offerFor(RestoreButton);
+export const offerMove = offerFor(MoveButton);
 
 /** For the plan of a drain: a move for each slot that would wait for the node. */
 export function MoveOffer({ swarm, may, slots, onApplied }) {

@@ -1,6 +1,6 @@
 // The next steps of a problem: a button where the console can do what the command does, and else the command to copy.
 import { Action, ChangeButton } from "./plan.js";
-import { offerRestore } from "./slots.js";
+import { offerMove, offerRestore } from "./slots.js";
 import { html, inLocalTime, useState } from "./ui.js";
 
 const asSentence = (clause) => `${clause[0].toUpperCase()}${clause.slice(1)}.`;
@@ -23,10 +23,18 @@ const OFFERS = [
   [/^swarmd volume accept-loss \S+$/, (props) => offerDecision(props, "Accept the loss")],
   [/^swarmd volume return \S+ \S+$/, (props) => offerDecision(props, "Return to the data")],
   [/^swarmd volume restore \w\S*$/, ({ swarm, may, step }) => offerRestore(swarm, may, step.args[3])],
+  [/^swarmd volume move \w\S*$/, ({ swarm, may, step }) => offerMove(swarm, may, step.args[3])],
   [/^swarmd service abort \S+$/, (props) => offerAction(props, "Abort", { action: "steer", verb: "abort" })],
   [/^swarmd service resume \S+$/, (props) => offerAction(props, "Resume", { action: "steer", verb: "resume" })],
   [/^swarmd service rollback \w\S*$/, (props) => offerAction(props, "Roll back", { action: "rollback" })],
 ];
+
+function offerActivation({ swarm, may, step }) {
+  const [, name] = step.command.match(/^swarmd node update --availability active (\S+)$/) ?? [];
+  const node = swarm.byId.get(name) ?? swarm.nodes.find((found) => found.name === name);
+  return node && swarm.isWhole && may("operate") && html`<${Action} verb="Activate" target=${node}
+    request=${{ action: "availability", availability: "active" }} />`;
+}
 
 function Command({ text }) {
   const [outcome, setOutcome] = useState("");
@@ -38,7 +46,7 @@ function Command({ text }) {
 function Step({ swarm, may, step }) {
   const [, offer] = OFFERS.find(([pattern]) => pattern.test(step.command)) ?? [];
   const service = offer && swarm.services.find(({ name }) => name === step.args[3].split(".")[0]);
-  const button = service && offer({ swarm, may, service, step });
+  const button = service ? offer({ swarm, may, service, step }) : offerActivation({ swarm, may, step });
   return html`<div class="step" role="listitem">
     <span>${inLocalTime(step.text)}${step.command ? ":" : "."}</span>
     ${button || (step.command && html`<${Command} text=${step.command} />`)}

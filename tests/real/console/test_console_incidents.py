@@ -3,17 +3,21 @@
 import re
 
 import pytest
+from msgspec.structs import replace
 from playwright.sync_api import Page, expect
 
 from swarmd.health.problem import Problem, Topic
 from swarmd.lib.advice import NextStep
 from swarmd.model.cluster import HOUR
 from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.node import Availability
+from swarmd.model.settings import home_label
 from swarmd.model.storage.loss import Loss
 from swarmd.model.storage.mirror import Mirror, MirrorCopy
 from swarmd.model.storage.operation import Action, Phase
 from swarmd.model.task import VACATED
 from swarmd.store.entry import PutLoss, PutMirror, PutNode
+from swarmd.store.homes import homes_of
 from tests.browser import confirm, follow, press, sees
 from tests.unit.api.backed_up import backed_up, good, operation
 from tests.unit.api.fake_cluster import service, worker
@@ -141,7 +145,9 @@ def test_a_problems_steps_are_buttons_that_ask_or_commands_to_copy(
     swarm.run(swarm.cluster.commit(saved, PutLoss(record=loss)))
     incident = page.get_by_role("article").filter(has_text="db.1 has started without the data")
     steps = incident.get_by_role("list", name="Next steps").get_by_role("listitem")
-    expect(steps).to_contain_text(["To restore db.1 from its backup of", "To go on without"])
+    expect(steps).to_contain_text(
+        ["Join h9", "To restore db.1 from its backup", "To go on without"]
+    )
     expect(steps.get_by_role("button")).to_have_text(["Restore", "Accept the loss"])
     press(page, "Restore")
     expect(page.get_by_role("dialog")).to_contain_text("30 h ago")
@@ -170,6 +176,20 @@ def test_a_problems_steps_are_buttons_that_ask_or_commands_to_copy(
     expect(page.get_by_role("list", name="Next steps").get_by_role("listitem")).to_contain_text(
         ["Start h9 again.", "swarmd volume restore --lostCopy", "Return to the data"]
     )
+
+
+def test_a_drained_home_is_activated_from_its_problem(swarm: Simulated, page: Page) -> None:
+    swarm.run(backed_up(swarm.api))
+    (home,) = homes_of(swarm.cluster.view(), home_label("db", 1))
+    drained = replace(home, spec=replace(home.spec, availability=Availability.DRAIN))
+    swarm.run(swarm.cluster.commit(PutNode(record=drained), PutNode(record=worker("n7"))))
+    swarm.run(swarm.cluster.settle())
+    incident = page.get_by_role("article").filter(has_text="which is drained")
+    steps = incident.get_by_role("list", name="Next steps")
+    expect(steps.get_by_role("button")).to_have_text(["Activate", "Move"])
+    press(page, "Activate")
+    confirm(page, "active", "Activate")
+    expect(incident).to_have_count(0)
 
 
 def test_a_followed_project_points_to_its_repository(swarm: Simulated, page: Page) -> None:

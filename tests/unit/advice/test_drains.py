@@ -1,6 +1,8 @@
 """A drain with data happens whole or not at all, wherever its command ends."""
 
 import itertools
+import json
+import shlex
 
 import pytest
 
@@ -77,3 +79,17 @@ def test_a_cancelled_move_ends_the_drain(site: Site, monkeypatch: pytest.MonkeyP
 
 def test_a_drain_without_the_data_names_what_will_wait(site: Site) -> None:
     assert "will wait for this node: add --move-data" in run(site, "swarmd node drain h2")
+
+
+@pytest.mark.parametrize(("position", "host"), [(0, "h2"), (1, "h3")])
+def test_each_step_frees_a_slot_that_waits_for_its_drained_home(
+    site: Site, position: int, host: str
+) -> None:
+    run(site, "swarmd node update --availability drain h2")
+    site.user.wait(30)
+    problems = json.loads(site.user.run(site.swarm.first, "swarmd status --json").out)
+    (problem,) = (found for found in problems if found["Title"].startswith("blog_db"))
+    assert problem["Reason"] == "blog_db.1 waits: its data is on h2, which is drained"
+    run(site, shlex.join(problem["Steps"][position]["Args"]))
+    site.user.wait(30)
+    assert host in list_hosts(site)

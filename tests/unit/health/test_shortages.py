@@ -32,7 +32,27 @@ async def test_the_cause_names_what_is_lacking(
     await api.create(spec)
     await api.cluster.settle()
     (problem,) = await api.get("problem_list")
-    assert problem["Cause"] == f"web.1 and 1 more wait: {text}"
+    assert problem["Reason"] == f"web.1 and 1 more wait: {text}"
+
+
+@pytest.mark.parametrize(
+    ("constraint", "others"),
+    [
+        ("node.labels.disk==ssd", ["or give a suitable node the label disk=ssd"]),
+        ("node.hostname==elsewhere", []),
+    ],
+)
+async def test_a_constraint_that_no_node_meets_has_steps(
+    api: Api, constraint: str, others: list[str]
+) -> None:
+    spec = service(replicas=1)
+    spec["TaskTemplate"]["Placement"] = {"Constraints": [constraint]}
+    await api.create(spec)
+    await api.cluster.settle()
+    (problem,) = await api.get("problem_list")
+    first, *rest = (step["Purpose"] for step in problem["Steps"])
+    assert first.startswith("correct the constraint")
+    assert rest == others
 
 
 async def test_a_task_that_is_not_ready_is_missed(api: Api) -> None:
