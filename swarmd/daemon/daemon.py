@@ -79,6 +79,11 @@ log = logging.getLogger(__name__)
 GOODBYE_S = 3.0
 #: Together with `GOODBYE_S`, this fits into the `TimeoutStopSec` of swarmd's unit.
 _STANDBY_TIMEOUT_S = 10.0
+#: This is no part of `IS_REMOVED`, which clients of other versions compare.
+_REJOINING = (
+    'Its named volumes stay. On a manager, "swarmd swarm join-token worker" prints the command '
+    "that joins it."
+)
 
 
 class Daemon:
@@ -239,7 +244,7 @@ class Daemon:
     def _manager(self) -> Manager:
         node = self._runner.node
         if node is not None and (error := explain_refusal(node)):
-            raise NotManagerError(error)
+            raise NotManagerError(f"{error} {_REJOINING}" if node.agent.is_removed else error)
         return self._local_manager()
 
     def _local_manager(self) -> Manager:

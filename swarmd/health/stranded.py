@@ -100,7 +100,8 @@ def assess_slots(
     elif waiting:
         first = advise_reaching(home)
         needs_action = True
-        text += "; start that host again" + (", or restore the data" if restores else "")
+        text += "; start that host again"
+        text += ", and restore the data only if it is lost for good" if restores else ""
     else:
         first = NextStep(f"mend the network between {name_of(home)} and the leader")
         needs_action = True

@@ -182,5 +182,5 @@ def advise_undo(view: View, stack: str, revision: int = 0) -> str:
         return ""
     return (
         f". If the former version cannot use that data, `swarmd stack rollback --with-data {stack} "
-        f"{revision}` brings back its own, without the writes since"
+        f"{revision}` brings back the data of revision {revision}, and loses the later writes"
     )

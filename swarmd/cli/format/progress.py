@@ -101,6 +101,8 @@ def progress(service: Json, tasks: Sequence[Json], nodes: Sequence[Json]) -> Pro
         )
     else:
         found = _global_progress(tasks, active, is_rolling_back=is_rolling_back)
+    if state == "rollback_started":  # the last line has the warning
+        message = message.partition("; warning: ")[0]
     rollback = (Line("rollback", message),) if is_rolling_back and message else ()
     is_done = (found.is_done or _has_finished(service["Spec"], tasks)) and state not in _UPDATING
     is_rolled_back = is_done and is_rolling_back

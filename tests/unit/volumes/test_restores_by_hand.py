@@ -176,7 +176,7 @@ def test_a_restore_is_advised_once_the_failover_is_held(story: MirrorStory) -> N
     story.run(f"{UPDATE} --label-rm swarmd.failover-max-loss db")
     assert LOST in find_commands(story.read_problems())
     status = story.run("swarmd status")
-    assert "db waits for it; start that host again, or restore the data.\n" in status
+    assert "db waits for it; start that host again, and restore the data only if" in status
     assert re.search(f"Start h2 again.*\n +To restore .*loses the later writes.: {LOST}\n", status)
     type_command(story, f"{LOST} --detach")
     story.user.wait(3)

@@ -65,11 +65,26 @@ def ls(
     ]
     volumes.sort(key=lambda volume: (natural_key(volume["Name"]), natural_key(volume["Hostname"])))
     _print([_make_volume_row(volume) for volume in volumes], _VOLUME_HEADINGS, format_)
+    if not format_ and (hint := _explain_orphans(volumes)):
+        click.echo(one_line(hint), err=True)
     for node in found["Missing"]:
         name = node["Hostname"] or node["NodeID"]
         if any(volume["Hostname"] == name for volume in found["Volumes"]):
             name = f"the former {name} ({node['NodeID']})"
         click.echo(one_line(f"The volumes of {name} are not listed: {node['Error']}"), err=True)
+
+
+def _explain_orphans(volumes: Sequence[Json]) -> str:
+    """Say that the orphans of stacks still count: a renamed project's only data may be among them."""
+    orphans = (volume for volume in volumes if volume["State"] == "orphan")
+    stacks = sorted({volume["Stack"] for volume in orphans if volume.get("Stack")})
+    if not stacks:
+        return ""
+    return (
+        f"An orphan keeps its data, but no service mounts it. Those of {', '.join(stacks)} are used "
+        "again by a deployment under that name. If a project's folder was renamed, run `swarmd down`, "
+        "put its former name into its file as `name:`, and deploy it again."
+    )
 
 
 @command("backups", "[SERVICE|SLOT]", count=(0, 1))

@@ -52,6 +52,14 @@ def test_a_paused_update_ends_the_wait_with_its_reason(state: str, error: str) -
     assert progress(updating(state, "too many failures"), [], [node()]).error == error
 
 
+def test_a_rollbacks_warning_is_shown_once_it_has_ended() -> None:
+    message = "update aborted; warning: db may have migrated its data"
+    during = progress(updating("rollback_started", message), [], [node()])
+    assert seen(during.lines)[-1] == "rollback: update aborted"
+    after = progress(updating("rollback_completed", message), [], [node()])
+    assert seen(after.lines)[-1] == f"rollback: {message}"
+
+
 def test_a_rollback_says_so_and_is_done_when_it_has_ended() -> None:
     tasks = [task(1), task(2)]
     during = progress(updating("rollback_started", "update failed"), tasks, [node()])

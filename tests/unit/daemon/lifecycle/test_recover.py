@@ -386,7 +386,7 @@ def test_a_removed_node_that_comes_back_says_so_and_can_join_again(
         assert (section["LocalNodeState"], section["Error"]) == ("error", IS_REMOVED)
         assert NO_LEADER_WARNING not in str(section)
         assert not any(node.is_leaderless for node in await daemon.examine(is_local=False))
-        with pytest.raises(NotManagerError, match="was removed from the swarm"):
+        with pytest.raises(NotManagerError, match=r"was removed from the swarm.*volumes stay"):
             daemon.require_manager()
         await daemon.leave()
         await swarm.join(swarm.third, role)
