@@ -92,8 +92,9 @@ _SIGKILL_EXIT_CODE = 128 + 9
 _ALIVE_STATUSES = ("running", "paused", "restarting")
 #: A removal is in progress or has failed; the container's name is taken until it is gone.
 _REMOVAL_STATUSES = ("removing", "dead")
-#: How the engine reports a kind of interface that the kernel does not know.
+#: How the engine reports a subpath that its volume lacks.
 _NO_SUBPATH = re.compile("cannot access path (.+?): .*no such file or directory")
+#: How the engine reports a kind of interface that the kernel does not know.
 _NO_MODULE = re.compile(r"failed to create the (ipvlan|macvlan) port: operation not supported")
 
 
