@@ -10,6 +10,7 @@ from swarmd.api import respond, routes
 from swarmd.api.access.roles import check_role, shown
 from swarmd.api.message import Handler, Request, Response
 from swarmd.errors import SwarmError
+from swarmd.lib.advice import name_administrator
 
 log = logging.getLogger(__name__)
 
@@ -39,6 +40,8 @@ class RequestRouter:
             check_role(name, request)
             return await shown(name, request, await self._handlers[name](request.with_user()))
         except SwarmError as error:
+            if error.advice.steps and not request.rights.is_root:
+                error.with_steps(*name_administrator(error.advice.steps))
             return respond.refusal(error)
         except Exception:
             # A handler's bug fails its request and no other; the trace is for us, not the client.

@@ -39,11 +39,12 @@ from swarmd.deploy.request import Request
 from swarmd.deploy.revision import Deployment, has_safeguards, terms_of
 from swarmd.deploy.ship.copies import PendingCopies
 from swarmd.errors import InvalidArgumentError, NotPermittedError, PreconditionError
+from swarmd.lib.advice import NextStep
 from swarmd.lib.printable import one_line, quote_word
 from swarmd.lib.sites import is_host
 from swarmd.model.deployment.project import Source
 from swarmd.model.names import APP_RECORD_LABEL
-from swarmd.model.settings import OPERATOR_SETTINGS
+from swarmd.model.settings import OPERATOR_SETTINGS, SHARE_IMAGE, shares_image
 from swarmd.model.storage.volumes import Spec
 
 #: These grants give no access to a host: only its time zone, and devices that each container has
@@ -99,7 +100,9 @@ def new_app(entry: catalogue.Entry, stack: str, choices: Choices, old: Record | 
 def find_record(client: Client, stack: str) -> Record:
     """Fetch the record of an installed app.  Raises InvalidArgumentError."""
     if not (record := fetch_record(client, stack)):
-        raise InvalidArgumentError(f"no app is installed as {stack}: `swarmd app ls` lists them")
+        raise InvalidArgumentError(f"no app is installed as {stack}").with_steps(
+            NextStep("list the apps", ("swarmd", "app", "ls"))
+        )
     return record
 
 
@@ -312,7 +315,7 @@ def plan_app(
             app=app,
             project=plan,
             outcome=outcome,
-            needs=list(dict.fromkeys(_list_needs(outcome["Needs"], plan.specs, app.choices))),
+            needs=list(dict.fromkeys(_list_needs(outcome["Needs"], plan, app.choices))),
             objections=list(_list_objections(plan, outcome, old, app.choices)) if old else [],
         )
 
@@ -320,17 +323,22 @@ def plan_app(
 def _check_stack(client: Client, app: App, old: Record | None, *, is_deployed: bool) -> None:
     stack = app.record.stack
     if app.is_new and is_deployed:
-        raise PreconditionError(
-            f"the stack {stack} exists: choose another --name, or use `swarmd app upgrade`"
-        )
+        steps = [NextStep("choose another --name")]
+        if old:
+            steps.append(NextStep("upgrade that app", ("swarmd", "app", "upgrade", stack)))
+        raise PreconditionError(f"the stack {stack} exists").with_steps(*steps)
     if old and old.template != app.record.template:
         raise PreconditionError(f"{stack} has the data of another app: choose another --name")
     if not has_safeguards(client):
         raise PreconditionError("apps need swarmd 0.4: upgrade all managers")
     if stack in fetch_expiries(client):
-        raise PreconditionError(
-            f"the stack {stack} has a TTL, and an app cannot: use another name, or make it "
-            f"permanent with `swarmd stack ttl {stack} none`"
+        raise PreconditionError(f"the stack {stack} has a TTL, and an app cannot").with_steps(
+            NextStep("choose another --name"),
+            NextStep(
+                "make it permanent",
+                ("swarmd", "stack", "ttl", stack, "none"),
+                "its data is no longer deleted",
+            ),
         )
 
 
@@ -373,13 +381,18 @@ def _list_objections(
         yield "Write them into the file of --override. To give them up, add --discard-changes."
 
 
-def _list_needs(
-    needs: Sequence[Json], specs: compose.StackSpecs, choices: Choices
-) -> Iterator[Need]:
+def _list_needs(needs: Sequence[Json], plan: ProjectPlan, choices: Choices) -> Iterator[Need]:
     """Yield the needs that the user has to allow.
 
     Only the hosts given to this command count as allowed, since others can write the stored ones.
+    A taken-over image that was copied between nodes before `down` may be copied again.
     """
+    former = plan.data.swarm.former
+    inherited = {
+        (f"service {name}", f"label={SHARE_IMAGE}")
+        for name, spec in former.items()
+        if shares_image(spec["Labels"])
+    }
     domain = choices.domain.lower()
     for need in needs:
         subject = need["Object"]
@@ -387,10 +400,10 @@ def _list_needs(
         kind, _, host = grant.partition("=")
         is_below = domain and f".{host}".endswith(f".{domain}") and "*" not in host
         is_chosen = kind == "host" and (is_below or host in choices.settings.values())
-        if is_chosen or grant in _HARMLESS_GRANTS:
+        if is_chosen or grant in _HARMLESS_GRANTS or (subject, grant) in inherited:
             continue
         text = f"{subject} needs {grant}" if grant else f"{subject} may not have {need['Field']}"
-        at = specs.declared.get(subject)
+        at = plan.specs.declared.get(subject)
         yield Need(grant, str(at.error(text)) if at else text)
 
 

@@ -18,6 +18,7 @@ import click
 from click.core import ParameterSource
 
 from swarmd.errors import InvalidArgumentError, SwarmError
+from swarmd.lib.advice import NextStep
 from swarmd.old_errors import drop_rpc_prefix
 
 if TYPE_CHECKING:
@@ -36,6 +37,15 @@ _DOCKER_GROUPS = frozenset({"config", "network", "node", "secret", "service", "s
 
 _TRUE = ("1", "t", "T", "true", "TRUE", "True")
 _FALSE = ("0", "f", "F", "false", "FALSE", "False")
+
+#: The flags that name a project, by their parameters' names.
+_PROJECT_FLAGS = {
+    "file": "-f",
+    "project_name": "-p",
+    "env_file": "--env-file",
+    "project_directory": "--project-directory",
+    "profile": "--profile",
+}
 
 
 class UsageError(InvalidArgumentError):
@@ -167,6 +177,12 @@ class Command(click.Command):
             return ctx.invoke(self.callback, ctx.obj, ctx.args, **ctx.params)
         except SwarmError as error:
             cause, steps = error.advice
+            if steps and not ctx.params.get("git"):  # the files of a commit are not in this folder
+                flags = dict(ctx.obj.project_flags)
+                if "project_directory" in ctx.params:
+                    flags |= ctx.params
+                steps = [_add_project_flags(step, flags) for step in steps]
+                error.with_steps(*steps)
             text = drop_rpc_prefix(cause)
             if text == cause or ctx.find_root().invoked_subcommand in _DOCKER_GROUPS:
                 raise
@@ -192,6 +208,20 @@ class Command(click.Command):
     def _format_usage_hint(self, ctx: click.Context) -> str:
         pieces = " ".join([ctx.command_path, *self.collect_usage_pieces(ctx)])
         return f"Usage:  {pieces}\n\n{_format_help_hint(ctx)}"
+
+
+def _add_project_flags(step: NextStep, flags: Mapping[str, Any]) -> NextStep:
+    """Let an advised `up` or `down` find the same files and project as the refused command."""
+    match step.args:
+        case ("swarmd", "up" | "down" as verb, *rest):
+            words: list[str] = []
+            for name, flag in _PROJECT_FLAGS.items():
+                value = flags.get(name) or ()
+                if flag not in rest and (verb, name) != ("down", "profile"):
+                    for text in (value,) if isinstance(value, str) else value:
+                        words += (flag, text)
+            return step._replace(args=("swarmd", verb, *words, *rest))
+    return step
 
 
 def _write_help(

@@ -6,6 +6,7 @@ from swarmd.client.http import ApiError, Client, Json, path
 from swarmd.client.operations import local_time
 from swarmd.client.polling import poll
 from swarmd.errors import PreconditionError
+from swarmd.lib.advice import NextStep
 
 GOES_ON = "The rollback goes on without this command: see `swarmd volume ps`"
 _POLL_INTERVAL_S = 0.2
@@ -34,8 +35,8 @@ def _describe_writes(plan: Json) -> str:
     return f"all that was written {', and '.join(spans)}"
 
 
-def describe_ways_back(client: Client, stack: str, revision: int) -> list[str]:
-    """Return lines that compare both rollbacks, or none unless one with data could begin now."""
+def list_ways_back(client: Client, stack: str, revision: int) -> list[NextStep]:
+    """Return both rollbacks, or none unless one with data could begin now."""
     query = {"to": str(revision), "with-data": "1"}
     try:
         plan = client.get(path("swarmd", "stacks", stack, "rollback"), query)
@@ -43,15 +44,18 @@ def describe_ways_back(client: Client, stack: str, revision: int) -> list[str]:
         return []
     if "Data" not in plan:
         return []
-    plain = (
-        f"`swarmd stack rollback {stack} {revision}` loses no writes, but the former images must be "
-        "able to use the data as it is now."
+    plain = NextStep(
+        f"go back to revision {revision} and keep all writes",
+        ("swarmd", "stack", "rollback", stack, str(revision)),
+        "the former images must be able to use the data as it is now",
     )
-    with_data = (
-        f"`swarmd stack rollback --with-data {stack} {revision}` also undoes a migration, but stops "
-        f"the whole stack, and sets aside {_describe_writes(plan)}."
+    with_data = NextStep(
+        "undo a migration too",
+        ("swarmd", "stack", "rollback", "--with-data", stack, str(revision)),
+        f"it stops the whole stack, and sets aside {_describe_writes(plan)}",
+        loses_data=True,
     )
-    return [f"There are two ways back to revision {revision}:", f"  {plain}", f"  {with_data}"]
+    return [plain, with_data]
 
 
 def await_undo(client: Client, stack: str, show: Callable[[Sequence[str]], None]) -> Sequence[str]:

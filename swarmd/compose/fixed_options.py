@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 from swarmd.compose import api
 from swarmd.compose.convert import StackSpecs
 from swarmd.compose.errors import ComposeError
+from swarmd.lib.advice import NextStep
 from swarmd.model.names import NAMESPACE_LABEL, VXLAN_IDS
 
 if TYPE_CHECKING:  # `stack deploy` needs none of it
@@ -38,10 +39,17 @@ def find_changed_networks(
         labels = network.get("Labels") or {}
         is_own = name in specs.networks and labels.get(NAMESPACE_LABEL) == specs.stack
         if is_own and (keys := ", ".join(_compare_network(specs.networks[name], network))):
-            yield specs.declared[f"network {name}"].error(
-                f"network {name} exists, and cannot get its new {keys}: give it another `name`, "
-                f"to which its services then move. Or run `swarmd stack rm {specs.stack}`, which "
-                "keeps all volumes, and deploy again. That ends the backups and guards that the files lack"
+            yield (
+                specs.declared[f"network {name}"]
+                .error(f"network {name} exists, and cannot get its new {keys}")
+                .with_steps(
+                    NextStep("give it another `name`, to which its services then move"),
+                    NextStep(
+                        "remove the stack before you deploy again",
+                        ("swarmd", "stack", "rm", specs.stack),
+                        "all volumes stay, but the backups and guards that the files lack end",
+                    ),
+                )
             )
 
 

@@ -59,7 +59,7 @@ def table(listed: Sequence[Json], rights: Rights) -> dict[str, Json]:
             "text": problem["Title"],
             "verdict": problem.get("Verdict", "") if rights.sees_verdict(problem["Stack"]) else "",
             "cause": drop_rpc_prefix(advice.cause),
-            "steps": [_describe_step(step) for step in advice.steps],
+            "steps": [_describe_step(step, rights) for step in advice.steps],
             "command": problem["Command"],
             "since": problem["Since"],
             "follows": problem["Follows"] if problem["Follows"] in seen else "",
@@ -70,7 +70,10 @@ def table(listed: Sequence[Json], rights: Rights) -> dict[str, Json]:
     return rows
 
 
-def _describe_step(step: NextStep) -> Json:
+def _describe_step(step: NextStep, rights: Rights) -> Json:
+    if step.needs_administrator and not rights.is_root:  # without a command it gets no button
+        purpose = f"ask an administrator to {step.purpose} with `{step.command}`"
+        step = step._replace(purpose=purpose, args=())
     return {
         "text": introduce_step(step),
         "args": step.args,

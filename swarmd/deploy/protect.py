@@ -11,6 +11,7 @@ from swarmd.client.http import Client, Json, path
 from swarmd.client.operations import OPERATIONS, followed
 from swarmd.client.polling import Deadline, poll, retry
 from swarmd.errors import PreconditionError
+from swarmd.lib.advice import NextStep
 from swarmd.model.settings import BACKUP_SECRET, BACKUP_TO
 from swarmd.model.storage.protection import HomeStatus, NewHome, Options, Plan, Settings, Status
 
@@ -95,8 +96,10 @@ def check_copies(stack: str, status: Status) -> None:
     for home in status.homes:
         if home.failure:
             raise PreconditionError(
-                f"{home.title} may not come back, because {home.failure}. The settings stay: see "
-                f"`swarmd status`, and after a repair run `swarmd protect --trial {stack}`"
+                f"{home.title} may not come back, because {home.failure}. The settings stay"
+            ).with_steps(
+                NextStep("see what to repair", ("swarmd", "status")),
+                NextStep("try the copies after a repair", ("swarmd", "protect", "--trial", stack)),
             )
 
 
@@ -196,8 +199,8 @@ def try_copies(client: Client, stack: str, progress: _Progress) -> Iterator[tupl
     without_copy = [home.title for home in homes if not (home.has_mirror or home.has_backup)]
     if without_copy or not homes:
         raise PreconditionError(
-            f"there is no current copy of {', '.join(without_copy) or stack}: run `swarmd protect {stack}`"
-        )
+            f"there is no current copy of {', '.join(without_copy) or stack}"
+        ).with_steps(NextStep("make the copies", ("swarmd", "protect", stack)))
     for home in homes:
         for kind, exists in (("mirror", home.has_mirror), ("backup", home.has_backup)):
             if exists:

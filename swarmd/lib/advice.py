@@ -8,6 +8,8 @@ from typing import Any, NamedTuple
 
 from swarmd.lib.printable import one_line, quote_word
 
+_AS_ADMINISTRATOR = ", as an administrator"
+
 
 class NextStep(NamedTuple):
     """One way on.  Without a command it is a wait, or work by hand."""
@@ -22,6 +24,8 @@ class NextStep(NamedTuple):
     loses_data: bool = False
     #: the command has to run on this host
     host: str = ""
+    #: no other role may run the command
+    needs_administrator: bool = False
 
     @property
     def command(self) -> str:
@@ -71,6 +75,16 @@ def merge_steps(steps: Iterable[NextStep]) -> list[NextStep]:
     return sorted(unique.values(), key=lambda step: step.loses_data)
 
 
+def name_administrator(steps: Iterable[NextStep]) -> list[NextStep]:
+    """The steps for a reader who may be no administrator: those that need one say so."""
+    return [
+        step._replace(purpose=step.purpose.removesuffix(_AS_ADMINISTRATOR) + _AS_ADMINISTRATOR)
+        if step.needs_administrator
+        else step
+        for step in steps
+    ]
+
+
 def encode_advice(advice: Advice) -> dict[str, Any]:
     """The fields that the API adds to an error or a problem."""
     steps = [
@@ -80,6 +94,7 @@ def encode_advice(advice: Advice) -> dict[str, Any]:
             "Cost": step.cost,
             "LosesData": step.loses_data,
             "Host": step.host,
+            "NeedsAdministrator": step.needs_administrator,
         }
         for step in advice.steps
     ]
@@ -104,5 +119,6 @@ def _decode_step(fields: object) -> NextStep | None:
             "LosesData": bool(loses_data),
             "Host": str(host),
         } if all(isinstance(word, str) for word in args):
-            return NextStep(purpose, tuple(args), cost, loses_data, host)
+            needs_administrator = fields.get("NeedsAdministrator") is True
+            return NextStep(purpose, tuple(args), cost, loses_data, host, needs_administrator)
     return None

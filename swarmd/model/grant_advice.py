@@ -18,4 +18,5 @@ def advise_granting(caller: str, grants: Iterable[str]) -> NextStep:
         args = ("swarmd", "token", "update", *flags, name)
     else:
         args = ("swarmd", "user", "update", *flags, name)
-    return NextStep("allow that, as an administrator", args, f"{name} keeps these rights")
+    cost = f"{name} keeps these rights"
+    return NextStep("allow that, as an administrator", args, cost, needs_administrator=True)

@@ -5,6 +5,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from msgspec.structs import replace
 
 from swarmd.errors import ConflictError
+from swarmd.lib.advice import NextStep
 from swarmd.model.containers.container_options import options_of
 from swarmd.model.deployment.stack import Expiry
 from swarmd.model.names import NAMESPACE_LABEL
@@ -41,9 +42,11 @@ def end_expiry(stack: str, event: str) -> Change:
 def check_not_expired(expiry: Expiry) -> None:
     """Raise ConflictError while the leader deletes the stack."""
     if expiry.has_expired:
-        raise ConflictError(
-            f"stack {expiry.id} has expired, and its removal needs all nodes: try again later, or "
-            f"keep what is left with `swarmd stack ttl {expiry.id} none`"
+        cause = f"stack {expiry.id} has expired, and its removal needs all nodes"
+        keep = ("swarmd", "stack", "ttl", expiry.id, "none")
+        raise ConflictError(cause).with_steps(
+            NextStep("wait until it is removed, and try again"),
+            NextStep("keep what is left", keep, "the stack no longer expires"),
         )
 
 

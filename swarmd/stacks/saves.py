@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from msgspec.structs import replace
 
 from swarmd.errors import ConflictError
+from swarmd.lib.advice import NextStep
 from swarmd.model.deployment.rollout import SAVE_BEFORE_RELEASE
 from swarmd.model.features import SAVES_LEVEL
 from swarmd.model.names import APP_RECORD_LABEL, NAMESPACE_LABEL
@@ -101,7 +102,7 @@ def track_data(
             data = replace(data, undo=None)
             service_changes = resume_services(after, stack, undo)
         elif any(view.service(service.id) != service for service in after.services_in(stack)):
-            raise ConflictError(describe_hold(stack, undo))
+            raise refuse_held(stack, undo)
     if begun := _find_undo(view, after, changes, stack, now):
         return put_data(after, stack, replace(data, pending=None, undo=begun))
     pending = data.pending or (None if is_rollback else _begin_save(view, after, stack, data, now))
@@ -114,12 +115,31 @@ def track_data(
 
 def describe_hold(stack: str, undo: Undo) -> str:
     """Explain why the stack cannot be changed during an undo."""
+    return str(refuse_held(stack, undo))
+
+
+def refuse_held(stack: str, undo: Undo) -> ConflictError:
+    """Return the refusal of a change to the stack during an undo."""
     if undo.state is UndoState.RESTORING:
-        return f"stack {stack} is being rolled back with its data: wait, and see `swarmd volume ps`"
-    return (
-        f"stack {stack} stays stopped, because its data may not fit its images: {undo.problem}. "
-        f"Correct that, and run `swarmd stack rollback --with-data {stack} {undo.revision}`. "
-        "A rollback without --with-data starts it on the data as it is"
+        return ConflictError(f"stack {stack} is being rolled back with its data").with_steps(
+            NextStep("wait until that has ended"),
+            NextStep("see how far it is", ("swarmd", "volume", "ps")),
+        )
+    cause = f"stack {stack} stays stopped, because its data may not fit its images: {undo.problem}"
+    revision = str(undo.revision)
+    return ConflictError(cause).with_steps(
+        NextStep(
+            "repeat the rollback, once you have corrected that",
+            ("swarmd", "stack", "rollback", "--with-data", stack, revision),
+            "it sets the later writes aside",
+            loses_data=True,
+        ),
+        NextStep(
+            "start it on the data as it is",
+            ("swarmd", "stack", "rollback", stack, revision),
+            "some volumes may have gone back, and others not",
+            loses_data=True,
+        ),
     )
 
 

@@ -15,6 +15,7 @@ from typing import NamedTuple
 from swarmd.model.features import LOSSES_LEVEL
 from swarmd.model.ids import NO_NODE
 from swarmd.model.node import Node, NodeState
+from swarmd.model.service import Service
 from swarmd.model.settings import home_label, home_service, is_sticky
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.storage.coverage import list_data_mounts
@@ -142,6 +143,14 @@ def locate_data(view: View, spec: ServiceSpec, slot: int) -> DataLocation:
     if is_scattered:
         return in_place._replace(verdict=Verdict.SCATTERED, elsewhere=elsewhere, rest=rest)
     return in_place
+
+
+def find_awaited_volume(view: View, service: Service, slot: int) -> VolumeRecord | None:
+    """A volume that is gone or unusable, and about which a person must decide before the slot runs."""
+    spec = view.scaled_spec(service)
+    if service.is_stopped or slot > spec.replicas or not is_sticky(spec.labels):
+        return None
+    return next(iter(locate_data(view, spec, slot).unusable), None)
 
 
 def _list_eligible(view: View, label: str, homes: list[Node]) -> list[Node]:
@@ -323,7 +332,17 @@ def find_left_copies(view: View, slot: tuple[str, int]) -> list[Node]:
     if (found := find_sticky_slot(view, label)) is None:
         return []
     nodes = _list_ready_former_homes(view, label)
-    return [node for node in nodes if list_old_volumes(view, *found, node)]
+    return [
+        node
+        for node in nodes
+        if not all(_is_removed(view, node, name) for name in list_old_volumes(view, *found, node))
+    ]
+
+
+def _is_removed(view: View, node: Node, name: str) -> bool:
+    """Whether the node has reported that its copy is gone.  A prune leaves the copy's mark."""
+    is_watched = can_stamp(view, node) and bool(view.volumes_named(name))
+    return is_watched and find_record_on(view, name, node.id) is None
 
 
 def _list_ready_former_homes(view: View, label: str) -> list[Node]:

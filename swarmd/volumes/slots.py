@@ -14,6 +14,7 @@ from swarmd.dispatcher.scheduler.stateful import find_project_homes
 from swarmd.errors import InvalidArgumentError, NotFoundError, PreconditionError
 from swarmd.lib.advice import NextStep
 from swarmd.model.containers.container_options import options_of
+from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.node import Node, NodeState, PoolState
 from swarmd.model.scheduling.autoscale import scaled
 from swarmd.model.service import Service
@@ -206,6 +207,32 @@ def _volume_names(spec: ServiceSpec, service: Service, slot: int, node: Node) ->
         if volume.name and volume.is_local and not volume.device
     )
     return [expanded(volume.name, spec, service, slot, node) for volume in local]
+
+
+def list_covering_slots(
+    view: View, service: Service, slot: int, node: Node
+) -> list[tuple[Service, int]]:
+    """Return the other slots of the stack whose homes on the node have all that this one writes to.
+
+    A renamed service covers its former self, for as long as that stays as an orphan.
+    """
+
+    def list_names(holder: Service, number: int) -> set[str]:
+        try:
+            found = slot_volumes(view, holder, number, node, writable_only=True, skip_binds=True)
+        except PreconditionError:  # nothing can copy such a slot
+            return set()
+        return {volume.name for volume in found}
+
+    names = list_names(service, slot)
+    stack = view.spec(service).labels.get(NAMESPACE_LABEL)
+    return [
+        (other, number)
+        for other, number, _ in bound_slots(view, [node])
+        if (other.id, number) != (service.id, slot)
+        if view.spec(other).labels.get(NAMESPACE_LABEL) == stack
+        if names and names <= list_names(other, number)
+    ]
 
 
 def slot_volumes(

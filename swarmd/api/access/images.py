@@ -5,13 +5,14 @@ without the grant, and no login is added while such a spec exists.
 """
 
 import re
-import shlex
 
 from swarmd.api.access.grants import covers
 from swarmd.api.access.ownership import stack_of
 from swarmd.dispatcher.swarm_logins import PUBLIC, is_in_scope, login_of, repository_of
 from swarmd.errors import ConflictError
+from swarmd.lib.advice import NextStep
 from swarmd.model.deployment.project import is_compose
+from swarmd.model.grant_advice import advise_granting
 from swarmd.model.login import Login
 from swarmd.model.names import STACK_IMAGE_LABEL, familiar_image, registry_of
 from swarmd.model.user import Rights, UserRole
@@ -74,22 +75,21 @@ def check_deployers(view: View, scope: str) -> None:
     """Raises ConflictError if a new login would serve a spec whose deployer lacks the grant."""
     assert view.cluster is not None
     callers = [
-        *(("user", user.name, user.rights) for user in view.cluster.users),
-        *(("token", token.name, token.rights) for token in view.cluster.tokens),
+        *((user.name, user.rights) for user in view.cluster.users),
+        *((f"{token.name}(token)", token.rights) for token in view.cluster.tokens),
     ]
     specs = (stored.spec for stored in view.all_specs() if is_in_scope(stored.spec.image, scope))
     needs = sorted({(stack_of(spec), _grant(spec.image)) for spec in specs})
-    lines = [
-        f"\n  swarmd {kind} update --grant-add {shlex.quote(grant)} {name}    # for stack {stack}"
-        for kind, name, rights in callers
-        if rights and rights.role is UserRole.DEPLOY
-        for stack, grant in needs
-        if grant and rights.owns(stack) and not covers(rights.grants, grant)
-    ]
-    if lines:
-        more = f"\n  and {len(lines) - _MAX_NAMED} more" if len(lines) > _MAX_NAMED else ""
+    steps = []
+    for name, rights in callers:
+        if rights and rights.role is UserRole.DEPLOY:
+            owned = (grant for stack, grant in needs if grant and rights.owns(stack))
+            if lacking := sorted({grant for grant in owned if not covers(rights.grants, grant)}):
+                step = advise_granting(name, lacking)
+                steps.append(step._replace(purpose=f"let {name} have those images"))
+    if steps:
         raise ConflictError(
-            f"services of limited callers would pull with a login for {scope}. Give them the images "
-            f"that they may have, or log in for a path such as {scope}/TEAM:"
-            f"{''.join(lines[:_MAX_NAMED])}{more}"
-        )
+            f"services of {len(steps)} limited callers would pull with a login for {scope}"
+            if len(steps) > 1
+            else f"services of a limited caller would pull with a login for {scope}"
+        ).with_steps(NextStep(f"log in for a path such as {scope}/TEAM"), *steps[:_MAX_NAMED])

@@ -18,8 +18,13 @@ from swarmd.dispatcher.scheduler.constraints import matches
 from swarmd.dispatcher.scheduler.data_steps import advise_choosing, advise_readying
 from swarmd.dispatcher.scheduler.lost_data import advise_recovering
 from swarmd.dispatcher.scheduler.misplaced_data import advise_on_data_wait, advise_on_doubt
-from swarmd.errors import InvalidArgumentError, PreconditionError, UnavailableError
-from swarmd.lib.advice import NextStep, merge_steps
+from swarmd.errors import (
+    InvalidArgumentError,
+    NotPermittedError,
+    PreconditionError,
+    UnavailableError,
+)
+from swarmd.lib.advice import NextStep, merge_steps, name_administrator
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node
 from swarmd.model.service import Service
@@ -49,6 +54,8 @@ async def choose_copy(volumes: VolumeHandlers | None, call: Call) -> Response:
         label = home_label(service.name, slot)
         if homes_of(view, label) == [node] and not any(_list_advised_steps(view, service, slot)):
             return ()
+        if not call.rights.is_root:
+            raise _refuse_role(view, f"{service.name}.{slot}", node)
         _check_volumes(view, service, slot, node, inventory)
         return _make_only_home(view, label, node, now)
 
@@ -65,6 +72,13 @@ async def choose_copy(volumes: VolumeHandlers | None, call: Call) -> Response:
     inventory = await volumes.collect() if volumes else {}
     await call.write(decide)
     return respond.json(answer)
+
+
+def _refuse_role(view: View, subject: str, node: Node) -> NotPermittedError:
+    cause = f"{subject} is sticky, and choosing its copy needs the role administer"
+    purpose = f"go on with the copy on {name_of(node)}"
+    step = advise_choosing(view, subject, node, purpose, "what only other nodes have stays behind")
+    return NotPermittedError(cause).with_steps(*name_administrator([step]))
 
 
 def _find_choice(view: View, reference: str, node_reference: str) -> tuple[Service, int, Node]:
@@ -137,10 +151,13 @@ def _check_volumes(
     # If some volumes have a record, those without one have never been written to.
     needed = [volume for volume in kept if volume.record] or kept
     if missing := [volume.name for volume in needed if volume.name not in present]:
+        subject = f"{service.name}.{slot}"
+        choice = advise_choosing(view, subject, node, "go there")
+        advised = merge_steps(_list_advised_steps(view, service, slot))
+        others = [step for step in advised if step.args != choice.args]
         raise PreconditionError(
-            f"{name_of(node)} has no volume {missing[0]}, so {service.name}.{slot} would start "
-            "empty there"
-        ).with_steps(_LIST_COPIES)
+            f"{name_of(node)} has no volume {missing[0]}, so {subject} would start empty there"
+        ).with_steps(*(others or [_LIST_COPIES]))
 
 
 def _make_only_home(view: View, label: str, node: Node, now: Timestamp) -> list[Change]:

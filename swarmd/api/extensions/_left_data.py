@@ -1,6 +1,8 @@
 """A user's decision about data that a slot has left behind: to return to it, or to give it up."""
 
+import shlex
 from collections.abc import Mapping, Sequence
+from itertools import takewhile
 
 from swarmd.api import respond
 from swarmd.api.access.slots import check_slot
@@ -131,11 +133,9 @@ def _check_node(
     if position is None:
         return
     refusal = filters[position].tell(target)
-    remedy = f"Run `{refusal.remedy}`" if refusal.remedy else "Change that"
-    raise PreconditionError(
-        f"{record.subject} cannot return yet. {node.hostname}: {refusal.text}. "
-        f"{remedy}, and try again"
-    )
+    cause = f"{record.subject} cannot return yet. {node.hostname}: {refusal.text}"
+    first_command = takewhile(lambda word: word != "&&", shlex.split(refusal.remedy))
+    raise PreconditionError(cause).with_steps(NextStep("change that first", tuple(first_command)))
 
 
 def _check_volumes(

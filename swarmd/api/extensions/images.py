@@ -35,7 +35,6 @@ from swarmd.model.ids import ServiceID, Version
 from swarmd.model.names import BUILT, built_parts, built_prefix, is_image, registry_of
 from swarmd.model.node import Node
 from swarmd.model.service import Service
-from swarmd.model.user import Rights
 from swarmd.store.view import View
 
 log = logging.getLogger(__name__)
@@ -91,7 +90,7 @@ class ImageHandlers:
             (service for service in view.services_in(stack) if service.name == asked.service), None
         )
         check_constraints(view, f"{stack}_", asked.constraints, request.caller)
-        nodes = _select_permitted_nodes(view, request.rights, service, asked)
+        nodes = _select_permitted_nodes(view, request, service, asked)
         stored = ""
         if service and (request.rights.is_root or has_repository(view, service, asked.image)):
             stored = login_for(view, service, registry_of(asked.image))
@@ -171,12 +170,13 @@ def _read_pull(view: View, request: Request) -> PullRequest:
 
 
 def _select_permitted_nodes(
-    view: View, rights: Rights, service: Service | None, asked: PullRequest
+    view: View, request: Request, service: Service | None, asked: PullRequest
 ) -> list[Node]:
     """Return the nodes to pull on.  Managers need a grant, because images could fill their disks.
 
     A request that only looks for the image is not refused, so that a plan can go on.
     """
+    rights = request.rights
     nodes = select_nodes(view, service, asked)
     if rights.is_root or covers(rights.grants, MANAGERS):
         return nodes
@@ -184,7 +184,10 @@ def _select_permitted_nodes(
     workers = select_nodes(view, service, confined)
     if nodes and not workers and asked.policy is not PullPolicy.NEVER:
         raise NotPermittedError(
-            f"no worker can take {asked.image} now: see `swarmd node ls`, or ask for the grant {MANAGERS}"
+            f"no worker can take {asked.image} now, and the managers need the grant {MANAGERS}"
+        ).with_steps(
+            NextStep("see which workers are ready", ("swarmd", "node", "ls")),
+            advise_granting(request.principal, [MANAGERS]),
         )
     return workers
 

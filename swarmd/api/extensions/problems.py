@@ -6,7 +6,7 @@ from swarmd.api import respond
 from swarmd.api.cluster import Call, CallHandler
 from swarmd.api.message import Response
 from swarmd.health.problem import Problem
-from swarmd.lib.advice import Advice, encode_advice
+from swarmd.lib.advice import Advice, encode_advice, name_administrator
 from swarmd.model.user import Rights
 from swarmd.wire.times import rfc3339
 
@@ -25,6 +25,8 @@ async def problems(call: Call) -> Response:
 def _describe(problem: Problem, rights: Rights, seen: Container[str]) -> dict[str, object]:
     sees_cause = rights.sees_cause(problem.topic, problem.service_id)
     advice = problem.advice if sees_cause else Advice("")
+    if not rights.is_root:
+        advice = advice._replace(steps=name_administrator(advice.steps))
     return {
         "Key": problem.key,
         "Kind": problem.topic,

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from typing import Any
 
 import msgspec
 
@@ -15,6 +16,7 @@ from swarmd.api.read import read_json
 from swarmd.api.writes.levels import check_level
 from swarmd.errors import BadRequestError, ConflictError, NotFoundError
 from swarmd.health.stranded import assess_slots
+from swarmd.lib.advice import encode_advice
 from swarmd.model.features import OPERATIONS_LEVEL
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node, NodeState
@@ -157,12 +159,13 @@ class VolumeHandlers:
             ],
         }
 
-    def _advise(self, view: View, node: Node) -> dict[str, str]:
+    def _advise(self, view: View, node: Node) -> dict[str, Any]:
         slots = list_stranded_slots(view, node) if node.status.state is NodeState.DOWN else []
         if not slots:
             return {}
         now = self._now() if self._now else view.time
-        return {"Advice": str(assess_slots(view, slots, node, now, hides_names=True).advice)}
+        advice = assess_slots(view, slots, node, now, hides_names=True).advice
+        return {"Advice": str(advice), **encode_advice(advice)}
 
     async def remove(self, request: Request) -> Response:
         """Remove a volume of the node in `node` (204), unless a service names it there."""

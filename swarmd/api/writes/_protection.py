@@ -14,6 +14,7 @@ from swarmd.api.writes.levels import check_level
 from swarmd.api.writes.transaction import Transaction
 from swarmd.dispatcher.control.kept_settings import add_labels, add_named_volumes, put_at_home
 from swarmd.errors import ConflictError, PreconditionError
+from swarmd.lib.advice import NextStep
 from swarmd.model.deployment.project import is_compose
 from swarmd.model.features import PROTECTION_LEVEL, STACK_PROTECTION_LEVEL
 from swarmd.model.names import NAMESPACE_LABEL
@@ -61,8 +62,13 @@ def check_protectable(view: View, name: str) -> None:
     is_new_stack = not view.services_in(stack)
     if is_new_stack and any(spec.name != stack for spec in list_last_specs(view, stack)):
         raise PreconditionError(
-            f"{name} would become a stack of its own, but a removed stack has had that name. To "
-            f"delete its history, run `swarmd stack rm --purge {stack}`"
+            f"{name} would become a stack of its own, but a removed stack has had that name"
+        ).with_steps(
+            NextStep(
+                "free the name",
+                ("swarmd", "stack", "rm", "--purge", stack),
+                "it deletes that stack's history",
+            )
         )
 
 

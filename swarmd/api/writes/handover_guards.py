@@ -18,8 +18,8 @@ from swarmd.store.view import View
 def check_idle(view: View, stack: str) -> None:
     """Raise ConflictError while the stack has an open handover."""
     if (record := view.handovers().get(stack)) and not record.stage.has_ended:
-        raise ConflictError(
-            f"the {record.title} is under way: wait for its end, or see `swarmd status`"
+        raise ConflictError(f"the {record.title} is under way").with_steps(
+            NextStep("wait until it has ended"), NextStep("see how far it is", ("swarmd", "status"))
         )
 
 

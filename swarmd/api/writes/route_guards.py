@@ -1,7 +1,7 @@
 """Refuses the writes that would leave a route open by mistake."""
 
 from swarmd.errors import InvalidArgumentError
-from swarmd.lib.printable import quote_word
+from swarmd.lib.advice import NextStep
 from swarmd.model.routing.route_guards import (
     describe_dropped_guard,
     describe_ineffective_guards,
@@ -51,9 +51,10 @@ def check_guards_are_kept(view: View, old: ServiceSpec, new: ServiceSpec) -> Non
     problem = f"the routes of {new.name} would lose a guard that no recent deployment has set"
     for label in labels:
         if not (deployed and label in deployed.labels) or label in list_lost_guards(old, deployed):
-            raise InvalidArgumentError(
-                f'{problem}: add `{label}: "{old.labels[label]}"` to deploy.labels. To do without that '
-                f"guard, first run `swarmd service update --label-rm {quote_word(label)} {new.name}`"
+            removal = ("swarmd", "service", "update", "--label-rm", label, new.name)
+            raise InvalidArgumentError(problem).with_steps(
+                NextStep(f'add `{label}: "{old.labels[label]}"` to deploy.labels'),
+                NextStep("do without that guard", removal, "the routes lose it at once"),
             )
     from_files = list_guarding_middlewares(deployed) if deployed else set()
     for name in middlewares:

@@ -22,6 +22,7 @@ from swarmd.model.storage.stamps import Condition
 from swarmd.ports import Timestamp
 from swarmd.stacks.content import revisions
 from swarmd.stacks.saves import list_members, wake_services
+from swarmd.store.data_location import find_awaited_volume
 from swarmd.store.entry import Change, PutOperation
 from swarmd.store.losses import find_last_backup
 from swarmd.store.saves import find_data, put_data
@@ -30,7 +31,7 @@ from swarmd.volumes.lookups import homes_of, sharers
 from swarmd.volumes.lost_saves import follow_old_copies
 from swarmd.volumes.repository import location_of
 from swarmd.volumes.requests import queued
-from swarmd.volumes.slots import bound_slots, slot_volumes
+from swarmd.volumes.slots import bound_slots, list_covering_slots, slot_volumes
 
 
 def advance_saves(view: View, now: Timestamp) -> list[Change]:
@@ -72,10 +73,29 @@ def _list_homes(view: View, stack: str) -> Iterator[tuple[Service, int, Node]]:
     members = {service.id for service in list_members(view, stack)}
     for service, slot, node in bound_slots(view):
         is_used = service.id in members and slot <= max(view.spec(service).replicas, 1)
-        if is_used and _may_have_data(view, service, slot):
+        if (
+            is_used
+            and _may_have_data(view, service, slot)
+            and not _is_replaced(view, service, slot, node)
+        ):
             with contextlib.suppress(PreconditionError):  # nothing could save such a volume
                 if slot_volumes(view, service, slot, node, writable_only=True, skip_binds=True):
                     yield service, slot, node
+
+
+def _is_replaced(view: View, service: Service, slot: int, node: Node) -> bool:
+    """Return whether the slot is idle, and a working one has its volumes.
+
+    An undo could not restore those volumes for both.
+    """
+    return _is_idle(view, service, slot) and any(
+        not _is_idle(view, *other) for other in list_covering_slots(view, service, slot, node)
+    )
+
+
+def _is_idle(view: View, service: Service, slot: int) -> bool:
+    members = sharers(view, service, slot)
+    return all(member.is_stopped or not view.spec(member).replicas for member in members)
 
 
 def _may_have_data(view: View, service: Service, slot: int) -> bool:
@@ -98,6 +118,12 @@ def _advance_save(
             continue
         if operation.phase is Phase.DONE:
             save = replace(save, homes=(*save.homes, _to_saved_home(view, data, operation)))
+        elif any(
+            find_awaited_volume(view, member, slot) for member in sharers(view, service, slot)
+        ):
+            is_open = (
+                True  # a failure would take back the services that a person has to decide about
+            )
         elif operation.phase is Phase.FAILED:
             save = replace(save, problem=f"the {operation.title} failed: {operation.problem}")
         else:

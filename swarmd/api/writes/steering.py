@@ -11,6 +11,7 @@ from swarmd.dispatcher.control.rollback import go_back, obstacle
 from swarmd.dispatcher.control.slots import Cleanliness
 from swarmd.dispatcher.control.versions import canary_share, way_back
 from swarmd.errors import PreconditionError
+from swarmd.lib.advice import NextStep
 from swarmd.model.features import CANARY_LEVEL, ORDERS_LEVEL
 from swarmd.model.sameness import is_equivalent
 from swarmd.model.service import ABORTED, Awaited, Order, Service, UpdateState, UpdateStatus
@@ -60,11 +61,16 @@ def _promote(view: View, service: Service, now: Timestamp) -> list[Change]:
             f"swarmd service update --canary 10% --image IMAGE {name}"
         )
     if status and status.state.is_paused:
-        raise PreconditionError(
-            f"the canary of {name} has failed. Try it again with `swarmd service resume {name}`, "
-            f"or take it back with `swarmd service abort {name}`"
+        raise PreconditionError(f"the canary of {name} has failed").with_steps(
+            _advise_aborting(service),
+            NextStep("try it again", ("swarmd", "service", "resume", name)),
         )
     return promoted(view, service, status, now, "canary promoted")
+
+
+def _advise_aborting(service: Service) -> NextStep:
+    args = ("swarmd", "service", "abort", service.name)
+    return NextStep("take the canary back", args, "its tasks return to the former version")
 
 
 def promoted(
@@ -86,9 +92,10 @@ def _abort(view: View, service: Service, now: Timestamp) -> list[Change]:
     status = service.update_status
     is_open = status and status.state in (UpdateState.UPDATING, UpdateState.PAUSED)
     if not is_open and canary_share(view, service) is None:
-        raise PreconditionError(
-            f"service {service.name} has no canary or unfinished update to abort. To return to "
-            f"its previous spec: swarmd service rollback {service.name}"
+        cause = f"service {service.name} has no canary or unfinished update to abort"
+        args = ("swarmd", "service", "rollback", service.name)
+        raise PreconditionError(cause).with_steps(
+            NextStep("return to its previous spec", args, "it undoes the last update")
         )
     return aborted(view, service, status, now, "update aborted")
 
@@ -115,9 +122,10 @@ def aborted(
 def _give_order(order: Order, view: View, service: Service, _now: Timestamp) -> list[Change]:
     check_level(view, ORDERS_LEVEL, f"`swarmd {order}`")
     if order is not Order.START and canary_share(view, service) is not None:
-        raise PreconditionError(
-            f"service {service.name} has a canary: first run `swarmd service promote "
-            f"{service.name}` or `swarmd service abort {service.name}`"
+        promote = ("swarmd", "service", "promote", service.name)
+        raise PreconditionError(f"service {service.name} has a canary").with_steps(
+            _advise_aborting(service),
+            NextStep("promote it first", promote, "all tasks get the new version"),
         )
     if service.order is order or (service.order, order) == (Order.RESTART, Order.START):
         return []

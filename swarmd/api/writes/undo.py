@@ -17,6 +17,7 @@ from swarmd.api.writes.rollback import RollbackDecision
 from swarmd.api.writes.transaction import Transaction
 from swarmd.dispatcher.control.restart import may_run
 from swarmd.errors import ConflictError, PreconditionError, SwarmError
+from swarmd.lib.advice import NextStep
 from swarmd.model.features import REDO_LEVEL
 from swarmd.model.ids import RequestID, id_from
 from swarmd.model.names import NAMESPACE_LABEL, short_image
@@ -42,6 +43,7 @@ from swarmd.stacks.saves import (
     has_other_image,
     list_members,
     list_versions,
+    refuse_held,
     resume_services,
 )
 from swarmd.store.entry import Change, PutOperation, PutService, PutSpec, level_of
@@ -52,7 +54,7 @@ from swarmd.volumes.lost_saves import forget_copies
 from swarmd.volumes.phases import failed
 from swarmd.volumes.repository import location_of
 from swarmd.volumes.requests import left_behind, planned, queued
-from swarmd.volumes.slots import bound_slots, find_slot
+from swarmd.volumes.slots import bound_slots, find_slot, list_covering_slots
 from swarmd.volumes.status import status_text
 from swarmd.wire.times import rfc3339
 
@@ -61,7 +63,7 @@ def find_save(view: View, stack: str, revision: int = 0) -> Save:
     """Return the save of a revision, by default the last one.  Raises SwarmError."""
     data = find_data(view, stack)
     if data.undo and data.undo.state is UndoState.RESTORING:
-        raise ConflictError(describe_hold(stack, data.undo))
+        raise refuse_held(stack, data.undo)
     if data.pending and not revision:
         raise PreconditionError(
             "the last release has not reached the data, which is not saved yet: leave out "
@@ -80,19 +82,22 @@ def find_save(view: View, stack: str, revision: int = 0) -> Save:
     problem = "nothing was saved before the last release"
     if revision:
         problem = f"the data of revision {revision} is not saved"
-    raise PreconditionError(problem + _offer_revisions(stack, list_restorable(view, stack)))
-
-
-def _offer_revisions(stack: str, numbers: Sequence[int]) -> str:
-    """Return a sentence to append, which names the revisions whose data can come back instead."""
-    if not numbers:
-        return ""
-    if len(numbers) == 1:
-        return f". That of revision {numbers[0]} can come back: run {_format_undo_command(stack, numbers[0])}"
-    return (
-        f". That of revisions {', '.join(map(str, numbers))} can come back: name one, as in "
-        f"{_format_undo_command(stack, numbers[-1])}"
+    raise PreconditionError(problem).with_steps(
+        *_offer_revisions(stack, list_restorable(view, stack))
     )
+
+
+def _offer_revisions(stack: str, numbers: Sequence[int]) -> list[NextStep]:
+    """Return a step for each revision whose data can come back instead, the newest first."""
+    return [
+        NextStep(
+            f"go back to revision {number} with its data",
+            ("swarmd", "stack", "rollback", "--with-data", stack, str(number)),
+            "it sets the later writes aside",
+            loses_data=True,
+        )
+        for number in sorted(numbers, reverse=True)
+    ]
 
 
 def _format_undo_command(stack: str, revision: int) -> str:
@@ -157,7 +162,7 @@ class UndoDecision(RollbackDecision):
         )
         choice = choose_copy(view, home, _find_refusal(view, from_node))
         if choice.kind is None:
-            raise PreconditionError(self._describe_unreachable(home, choice.problem))
+            raise self._refuse_unreachable(home, choice.problem)
         if choice.kind is CopyKind.BACKUP:
             restore = replace(restore, backup=home.backup)
             planned(view, restore)
@@ -180,17 +185,20 @@ class UndoDecision(RollbackDecision):
         }
         self.restored = [*self.restored, shown]
 
-    def _describe_unreachable(self, home: SavedHome, problem: str) -> str:
+    def _refuse_unreachable(self, home: SavedHome, problem: str) -> PreconditionError:
         stack = self._target.stack
         number = self._target.number
         others = [other for other in list_restorable(self._before, stack) if other != number]
-        text = (
+        cause = (
             f"nothing was changed, because the data of {home.subject} from revision {number} is out "
-            f"of reach: {problem}{_offer_revisions(stack, others)}"
+            f"of reach: {problem}"
         )
+        steps = _offer_revisions(stack, others)
         if location_of(self._view):
-            text += f". For backups, see `swarmd volume backups {home.subject}`"
-        return text
+            steps.insert(
+                0, NextStep("list its backups", ("swarmd", "volume", "backups", home.subject))
+            )
+        return PreconditionError(cause).with_steps(*steps)
 
     def _list_affected_services(self, home: SavedHome) -> list[str]:
         """List the services that write to the restored volumes, even if the rollback removes them."""
@@ -224,7 +232,8 @@ class UndoDecision(RollbackDecision):
         if earlier and save in data.saves:
             yield (
                 f"the data of revision {save.revision} may have the damage too, if an earlier "
-                f"release did it{_offer_revisions(stack, earlier)}"
+                f"release did it. For that of revision {earlier[-1]}, run "
+                f"{_format_undo_command(stack, earlier[-1])}"
             )
 
     def _check_home(self, home: SavedHome, restore: Operation) -> None:
@@ -252,8 +261,11 @@ class UndoDecision(RollbackDecision):
         # stopped.
         if self.restored[1:] and save.release:
             yield "the homes were not saved at one instant, so their data may not agree"
-        for service, slot, _ in bound_slots(view):
-            if service in members and (service.name, slot) not in saved:
+        for service, slot, node in bound_slots(view):
+            if service not in members or (service.name, slot) in saved:
+                continue
+            covering = list_covering_slots(view, service, slot, node)
+            if saved.isdisjoint((other.name, number) for other, number in covering):
                 yield f"the data of {service.name}.{slot} was not saved, and stays as it is"
         for path in (path for service in members for path in left_behind(view, service)):
             yield f"the host's directory {path} was not saved, and stays as it is"

@@ -51,6 +51,7 @@ from swarmd.deploy.ship.copies import PendingCopies
 from swarmd.deploy.up import addresses, unnamed_volumes
 from swarmd.deploy.wording import FileNames
 from swarmd.errors import InvalidArgumentError, SwarmError
+from swarmd.lib.advice import NextStep
 from swarmd.lib.golang import nanoseconds
 from swarmd.lib.printable import in_lines, one_line
 from swarmd.model.deployment.project import Source
@@ -406,8 +407,9 @@ def down(session: Session, _args: list[str], /, **flags: Any) -> None:
         if project.texts:
             loaded = project.load_all() if flags["volumes"] else project.load()[0]
     except InvalidArgumentError as error:
-        other = f"`swarmd stack rm {project.name}` reads no files, and keeps all volumes."
-        raise SeveralError([str(error), other]) from error
+        args = ("swarmd", "stack", "rm", project.name)
+        error.with_steps(NextStep("remove it without its files", args, "all volumes stay"))
+        raise
     if flags["hand_back"]:
         _hand_back(client, project.name, external_objects(loaded), is_accepted=flags["yes"])
         stop_following(client, project.name)

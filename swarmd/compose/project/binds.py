@@ -35,6 +35,7 @@ from swarmd.compose.project.mounts import (
 from swarmd.compose.project.take_over import Origin
 from swarmd.compose.project.trees import find_payload_uses
 from swarmd.errors import PreconditionError
+from swarmd.lib.advice import NextStep
 from swarmd.model.storage.writers import is_system_path, is_within
 
 #: This label is no setting.  Its JSON maps a path's name to its host and the target of its mount.
@@ -186,10 +187,16 @@ class Binds:
                     )
             for group in groups:
                 if spec["Name"] in group.services and hostnames.get(group.node_id, host) != host:
-                    target = swarm.refer_to(swarm.find_named(host)[0])
+                    target = swarm.name_argument(swarm.find_named(host)[0])
+                    move = ("swarmd", "volume", "move", f"{group.owner}.1", target)
                     raise use.at.refusal(
-                        f"{where}, but the data of {use.name} is on {hostnames[group.node_id]}: "
-                        f"first run `swarmd volume move {group.owner} {target}`. {advice}"
+                        f"{where}, but the data of {use.name} is on {hostnames[group.node_id]}. {advice}"
+                    ).with_steps(
+                        NextStep(
+                            f"bring the data to {host}",
+                            move,
+                            f"{use.name} stops for the last part of the copy",
+                        )
                     )
 
     def describe(self) -> Iterator[str]:

@@ -18,6 +18,7 @@ from swarmd.compose.project import _old_managers
 from swarmd.compose.project.mounts import list_ancestors
 from swarmd.compose.project.protection import link_protected
 from swarmd.errors import ErrorCode, PreconditionError
+from swarmd.lib.advice import Advice, NextStep, decode_advice, merge_steps, name_administrator
 from swarmd.lib.printable import quote_word
 from swarmd.model.containers.container_options import PARTNER_LABELS
 from swarmd.model.features import ROLLOUT_LEVEL
@@ -27,6 +28,7 @@ from swarmd.model.settings import (
     STICKY,
     home_label,
     is_autoscaled,
+    is_sticky,
     move_after,
 )
 from swarmd.model.storage.data_labels import old_copy_label
@@ -48,11 +50,12 @@ from swarmd.model.storage.volumes import (
     REPLICA_SUFFIX,
     SHARED_HOME,
     Volume,
+    home_slot,
     volumes,
 )
 from swarmd.model.storage.writers import is_system_path
 
-_OPT_OUT = f'To let each node have its own, add {STICKY}: "no" to deploy.labels'
+_OPT_OUT = f'let each node have its own, add {STICKY}: "no" to deploy.labels'
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -209,7 +212,21 @@ class Swarm:
 
     def refer_to(self, node_id: str) -> str:
         """Return the word for a node in a printed command, quoted for a shell."""
-        return quote_word(choose_reference(node_id, self._map_hostnames()))
+        return quote_word(self.name_argument(node_id))
+
+    def name_argument(self, node_id: str) -> str:
+        """Return the argument that means this node in a `NextStep`."""
+        return choose_reference(node_id, self._map_hostnames())
+
+    def advise_labelling(
+        self, node_id: str, flags: Sequence[str], purpose: str, loss: str
+    ) -> NextStep:
+        """Return the step that chooses a copy by a node's labels.
+
+        It serves where `volume return` cannot, because no deployed slot has that data.
+        """
+        args = ("swarmd", "node", "update", *flags, self.name_argument(node_id))
+        return NextStep(purpose, args, loss, loses_data=True, needs_administrator=True)
 
     def find_named(self, hostname: str) -> list[str]:
         """Return the nodes that a constraint on this hostname can mean: the living ones, if any."""
@@ -474,7 +491,7 @@ class _Placing:
                 raise self._refusal(
                     name,
                     f"a job, a global service and one with `per: slot` cannot be kept with "
-                    f"{data[0]}: make it a plain service. {_OPT_OUT}",
+                    f"{data[0]}: make it a plain service. To {_OPT_OUT}",
                 )
         refusal = choice.refusal
         if not (refusal and refusal.obstacle == Obstacle.UNSEARCHED):
@@ -511,61 +528,101 @@ class _Placing:
         )
         match refusal.obstacle:
             case Obstacle.UNDECIDED_LOSS:
-                text = self._describe_loss(nodes)
+                advice = self._advise_on_loss(nodes)
             case Obstacle.SEVERAL_COPIES:
-                text = self._describe_copies(volume, nodes)
+                advice = self._advise_on_copies(volume, nodes)
             case Obstacle.ONLY_OLD_COPIES:
-                text = self._describe_old_copies(volume, nodes)
+                advice = self._advise_on_old_copies(volume, nodes)
             case Obstacle.UNSEARCHED:
-                text = as_asked.explain_silence(f"volume {volume}", nodes)
+                advice = Advice(as_asked.explain_silence(f"volume {volume}", nodes))
             case Obstacle.MISSING_EXTERNAL:
-                text = self._describe_missing_external(volume)
+                advice = Advice(self._describe_missing_external(volume))
             case Obstacle.SCATTERED:
-                text = self._describe_scattered(found)
+                advice = self._advise_on_scattered(found)
             case Obstacle.UNPLACED_DIRECTORY:
                 service = self._directories[0].service
-                text = (
+                advice = Advice(
                     f"{self._directories[0].path} is another directory on each node: name the one that "
                     "has the data with `up --node NODE` or in deploy.placement.constraints "
                     "(node.hostname==NODE), or mount a named volume"
                 )
             case Obstacle.SILENT_NODE:
-                text = _describe_silent_home(as_asked, nodes)
+                advice = _advise_on_silent_home(as_asked, nodes)
             case unknown:
-                text = f"the leader finds no node for its data ({unknown}): upgrade swarmd here"
-        error = self._refusal(service, text)
+                advice = Advice(
+                    f"the leader finds no node for its data ({unknown}): upgrade swarmd here"
+                )
+        # The client does not know the role of its caller.
+        error = self._refusal(service, advice.cause).with_steps(*name_administrator(advice.steps))
         may_pass = refusal.obstacle in (Obstacle.UNSEARCHED, Obstacle.SILENT_NODE)
         return error.with_code(ErrorCode.UNAVAILABLE) if may_pass else error
 
-    def _describe_loss(self, nodes: set[str]) -> str:
+    def _advise_on_loss(self, nodes: set[str]) -> Advice:
         slot = f"{self._owner}.1"
-        marked = (
-            name for name in self._volumes if self._swarm.places.find_old_copies(name) >= nodes
-        )
-        flags = "".join(f" --label-rm {old_copy_label(name)}" for name in marked)
-        return (
+        cause = (
             f"{slot} has lost its node, and has no backup. A copy, which may be old, is on "
-            f"{self._swarm.names(nodes)}. To start on it, run `swarmd node update --label-add "
-            f"{home_label(self._owner, 1)}=yes{flags} NODE`. To go on without the data, run "
-            f"`swarmd volume accept-loss {slot}`"
+            f"{self._swarm.names(nodes)}"
         )
+        accept = NextStep(
+            "go on without the data",
+            ("swarmd", "volume", "accept-loss", slot),
+            "it gives that data up, but deletes nothing",
+            loses_data=True,
+        )
+        return Advice(cause, (*map(self._advise_starting_on, sorted(nodes)), accept))
 
-    def _describe_copies(self, volume: str, nodes: set[str]) -> str:
+    def _advise_starting_on(self, node_id: str) -> NextStep:
         swarm = self._swarm
-        first = "run `swarmd down`, and " if any(swarm.users(volume)) else ""
-        last = swarm.names(nodes & swarm.homes(self._owner))
-        hint = f", and {self._owner} had its home on {last}" if last else ""
-        return (
-            f"{swarm.names(nodes)} each have a volume {volume}{hint}: {first}mark each node with old "
-            f"data by `swarmd node update --label-add {old_copy_label(volume)}=yes NODE`. {_OPT_OUT}"
-        )
+        purpose = f"start on the copy on {swarm.names({node_id})}"
+        loss = "it may lack the later writes"
+        deployed = swarm.services.get(self._owner)
+        if deployed and is_sticky(deployed["Labels"]):
+            args = ("swarmd", "volume", "return", f"{self._owner}.1", swarm.name_argument(node_id))
+            return NextStep(purpose, args, loss, loses_data=True, needs_administrator=True)
+        flags = ["--label-add", f"{home_label(self._owner, 1)}=yes"]
+        for name in self._volumes:
+            if node_id in swarm.places.find_old_copies(name):
+                flags += ("--label-rm", old_copy_label(name))
+        return swarm.advise_labelling(node_id, flags, purpose, loss)
 
-    def _describe_old_copies(self, volume: str, nodes: set[str]) -> str:
-        return (
-            f"{volume} has only old data, which a move left on {self._swarm.names(nodes)}: start "
-            f"the node that it moved to. To go on with the old data, run `swarmd node update "
-            f"--label-rm {old_copy_label(volume)} NODE`"
+    def _advise_on_copies(self, volume: str, nodes: set[str]) -> Advice:
+        swarm = self._swarm
+        homes = nodes & swarm.homes(self._owner)
+        hint = f", and {self._owner} had its home on {swarm.names(homes)}" if homes else ""
+        cause = f"{swarm.names(nodes)} each have a volume {volume}{hint}"
+        opt_out = NextStep(
+            f"to {_OPT_OUT}", cost="a task finds only its node's data", loses_data=True
         )
+        if users := {spec["Name"] for spec in swarm.users(volume)}:
+            orphans = ("--remove-orphans",) if users - self._specs.services.keys() else ()
+            args = ("swarmd", "down", "-p", self._specs.stack, *orphans)
+            down = NextStep("choose one, first remove the project", args, "its volumes stay")
+            return Advice(cause, (down, opt_out))
+        steps = (
+            swarm.advise_labelling(
+                node_id,
+                ("--label-add", f"{old_copy_label(volume)}=yes"),
+                f"mark the one on {swarm.names({node_id})} as old",
+                "what only that has stays behind",
+            )
+            for node_id in sorted(nodes, key=lambda key: (key in homes, swarm.names({key})))
+        )
+        return Advice(cause, (*steps, opt_out))
+
+    def _advise_on_old_copies(self, volume: str, nodes: set[str]) -> Advice:
+        swarm = self._swarm
+        steps = (
+            swarm.advise_labelling(
+                node_id,
+                ("--label-rm", old_copy_label(volume)),
+                f"go on with the old data on {swarm.names({node_id})}",
+                "it loses the later writes",
+            )
+            for node_id in sorted(nodes)
+        )
+        start = NextStep("start the host that it moved to, or join it again, if that is missing")
+        cause = f"{volume} has only old data, which a move left on {swarm.names(nodes)}"
+        return Advice(cause, (start, *steps))
 
     def _describe_missing_external(self, volume: str) -> str:
         """Name all missing external volumes of the project, so that one more attempt is enough."""
@@ -580,30 +637,77 @@ class _Placing:
         names = f"{volume}, nor {others}" if others else volume
         return f"no node has the external volume {names}: run `docker volume create` on one"
 
-    def _describe_scattered(self, found: Mapping[str, Sequence[str]]) -> str:
+    def _advise_on_scattered(self, found: Mapping[str, Sequence[str]]) -> Advice:
         swarm = self._swarm
         existing = {name: set(node_ids) for name, node_ids in found.items() if node_ids}
         where = [f"{name} is on {swarm.names(node_ids)}" for name, node_ids in existing.items()]
         if len(where) < 2:
             where.append(f"its home is {swarm.names(swarm.homes(self._owner))}")
-        is_deployed = all(any(swarm.users(name)) for name in existing)
-        first = "" if is_deployed else "deploy each volume with a service of its own, "
-        return (
-            f"its data has to be on one node, but {', and '.join(where)}: {first}bring it "
-            "together with `swarmd volume move`, then run `swarmd up` again"
+        cause = f"its data has to be on one node, but {', and '.join(where)}"
+        steps = [
+            self._advise_moving(name, target)
+            for target in self._list_targets(existing)
+            for name, node_ids in existing.items()
+            if target not in node_ids
+        ]
+        return Advice(cause, merge_steps([step for step in steps if step.args] or steps[:1]))
+
+    def _list_targets(self, places: Mapping[str, set[str]]) -> list[str]:
+        """Return the nodes on which the data could be brought together, the owner's home first."""
+        swarm = self._swarm
+        homes = swarm.homes(self._owner)
+        if homes and self._directories:  # a move leaves directories behind
+            return sorted(homes)
+        nodes = set[str]().union(*places.values())
+        pinned = set[str]().union(*map(self._find_pinned, self._members.values()))
+        return sorted(pinned or nodes, key=lambda key: (key not in homes, swarm.names({key})))
+
+    def _find_pinned(self, spec: api.ServiceSpec) -> set[str]:
+        """Return the nodes that the spec's constraints name."""
+        node_ids = set[str]()
+        for key, value in pins(spec):
+            if key == "node.hostname":
+                node_ids.update(self._swarm.find_named(value))
+            elif key == "node.id" and value in self._swarm.nodes:
+                node_ids.add(value)
+        return node_ids
+
+    def _advise_moving(self, volume: str, target: str) -> NextStep:
+        """Return the step that brings a volume to a node.  Only a deployed service can take it there."""
+        swarm = self._swarm
+        host = swarm.names({target})
+        user = min(swarm.users(volume), key=lambda spec: spec["Name"], default=None)
+        if user is None:
+            return NextStep(
+                f"deploy each volume with a service of its own, so that {volume} can move to {host}"
+            )
+        if pins(user) and target not in self._find_pinned(user):
+            return NextStep(
+                f"deploy {user['Name']} without {' and '.join(pins(user).values())}, so that {volume} can move to {host}"
+            )
+        owner, slot = home_slot(user["Labels"], user["Name"], 1)
+        args = ("swarmd", "volume", "move", f"{owner}.{slot}", swarm.name_argument(target))
+        return NextStep(
+            f"bring {volume} to {host}", args, f"{user['Name']} stops for the last part of the copy"
         )
 
 
-def _describe_silent_home(swarm: Swarm, silent: set[str]) -> str:
-    missing = {node["NodeID"] for node in swarm.volumes()["Missing"]}
-    answering = {swarm.names({key}) for key in swarm.nodes.keys() - missing}
-    former = " ".join(sorted(key for key in silent if swarm.names({key}) in answering))
-    removal = (
-        f"If its host has joined again, remove the former node with `swarmd node rm {former}`"
-        if former
-        else "`swarmd doctor` says how to remove a lost node"
-    )
-    return (
-        f"{swarm.names(silent)} may have its data, and does not answer: start that node. "
-        f"{swarm.advise_if_lost(silent)}{removal}"
-    )
+def _advise_on_silent_home(swarm: Swarm, silent: set[str]) -> Advice:
+    missing = {node["NodeID"]: node for node in swarm.volumes()["Missing"]}
+    answering = {swarm.names({key}) for key in swarm.nodes.keys() - missing.keys()}
+    remarks = [f"{swarm.names(silent)} may have its data, and does not answer"]
+    steps: list[NextStep] = []
+    for node_id in sorted(silent):
+        name = swarm.names({node_id})
+        if name in answering:
+            purpose = f"remove the former node, if {name} has joined again"
+            steps.append(
+                NextStep(purpose, ("swarmd", "node", "rm", node_id), needs_administrator=True)
+            )
+        steps.append(NextStep(f"start {name} again, or mend its network"))
+        node = missing.get(node_id, {})
+        advice = decode_advice(node) or Advice(node.get("Advice", ""))  # from a manager before 0.6
+        remarks.append(advice.cause)
+        steps += advice.steps
+    steps.append(NextStep("learn how to remove a lost node", ("swarmd", "doctor")))
+    return Advice(". ".join(filter(None, remarks)), merge_steps(steps))

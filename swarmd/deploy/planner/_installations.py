@@ -13,6 +13,7 @@ from swarmd.compose.project.take_over import Origin
 from swarmd.deploy import answers
 from swarmd.deploy.planner.facts import Facts
 from swarmd.errors import ErrorCode, PreconditionError
+from swarmd.lib.advice import NextStep, name_administrator
 from swarmd.lib.printable import one_line
 from swarmd.model.deployment.project import TAKEN_FROM_LABEL
 from swarmd.model.storage.data_labels import old_copy_label
@@ -45,6 +46,10 @@ def _make_origins(installations: Mapping[str, object], stack: str, swarm: Swarm)
 
 def _describe_busy(origin: Origin) -> str:
     return f"a take-over of {origin.stack} is under way on {origin.host}"
+
+
+def _advise_take_over(purpose: str) -> NextStep:
+    return NextStep(purpose, ("swarmd", "up", "--take-over"), "Compose's containers stop")
 
 
 def find_origin(
@@ -107,8 +112,9 @@ def check_installations(
     for origin in origins:
         phase = origin.installation.phase
         if phase.is_busy or phase is Phase.COMMITTED:
-            advice = "if it was interrupted, run `swarmd up --take-over` again"
-            raise PreconditionError(one_line(f"{_describe_busy(origin)}: {advice}"))
+            raise PreconditionError(one_line(_describe_busy(origin))).with_steps(
+                _advise_take_over("go on with it, if it was interrupted")
+            )
         if phase is Phase.DEPLOYED or not any(map(origin.list_replicas, new)):
             continue
         is_running = any(container.is_running for container in origin.installation.containers)
@@ -117,12 +123,11 @@ def check_installations(
             lines = [
                 f"{state}, and would start here without this data:",
                 *(f"  {title}" for title in left_behind),
-                (
-                    "Run `swarmd up --take-over` to bring it along. For a second, empty installation, "
-                    "give another --project-name."
-                ),
             ]
-            raise PreconditionError("\n".join(map(one_line, lines)))
+            raise PreconditionError("\n".join(map(one_line, lines))).with_steps(
+                _advise_take_over("bring it along"),
+                NextStep("for a second, empty installation, give another --project-name"),
+            )
         _check_diverged(facts, origin, loaded, swarm, new)
         yield one_line(f"{state}. `swarmd up --take-over` replaces it, with its images and data")
     for node_id, reason in missing.items():
@@ -140,9 +145,15 @@ def _check_diverged(
         lines = [
             f"{origin.stack} has run since its take-over, under Docker Compose on {origin.host}. The swarm lacks what it wrote to:",
             *(f"  {title}" for title in diverged),
-            f"Run `swarmd up --take-over` to go on with Compose's data. {origin.advise_swarm_data()}.",
         ]
-        raise PreconditionError("\n".join(map(one_line, lines)))
+        raise PreconditionError("\n".join(map(one_line, lines))).with_steps(
+            _advise_take_over("go on with Compose's data"),
+            NextStep(
+                origin.advise_swarm_data(),
+                cost="what Compose has written stays behind",
+                loses_data=True,
+            ),
+        )
 
 
 def _has_old_copies(swarm: Swarm, stack: str) -> bool:
@@ -157,7 +168,7 @@ def _check_returned(facts: Facts, stack: str, origins: Collection[Origin], swarm
     state = f"{stack} was handed back to Docker Compose on {handover.host or 'a former node'}, which has its data"
     # A restored swarm may not know of a later take-over.
     if any(handover.lacks_start or not o.installation.phase.is_committed for o in origins):
-        raise PreconditionError(one_line(f"{state}: move it in with `swarmd up --take-over`"))
+        raise PreconditionError(one_line(state)).with_steps(_advise_take_over("move it in"))
     names = {volume["Name"] for volume in swarm.volumes()["Volumes"]}
     outdated = sorted(
         name
@@ -166,13 +177,22 @@ def _check_returned(facts: Facts, stack: str, origins: Collection[Origin], swarm
         if {copy["NodeID"] for copy in swarm.copies(name)} <= swarm.places.find_old_copies(name)
     )
     if outdated:
-        flags = " ".join(f"--label-rm {old_copy_label(name)}" for name in outdated)
-        raise PreconditionError(
-            one_line(
-                f"{state}: let Compose create its containers there, and run `swarmd up --take-over`. Only to "
-                f"go on with the swarm's old copies (see `swarmd volume ls`), run `swarmd node update {flags} NODE`"
-            )
+        raise PreconditionError(one_line(state)).with_steps(
+            _advise_take_over("move it in, once Compose has created its containers there"),
+            *name_administrator(_advise_unmarking(swarm, outdated)),
         )
+
+
+def _advise_unmarking(swarm: Swarm, volumes: Collection[str]) -> Iterator[NextStep]:
+    """Yield a step for each node that has old copies of these volumes."""
+    flags: dict[str, list[str]] = {}
+    for name in volumes:
+        for copy in swarm.copies(name):
+            flags.setdefault(copy["NodeID"], []).extend(("--label-rm", old_copy_label(name)))
+    for node_id in sorted(flags):
+        purpose = f"go on with the swarm's old copies on {swarm.names({node_id})}"
+        loss = "what Compose has written stays behind"
+        yield swarm.advise_labelling(node_id, flags[node_id], purpose, loss)
 
 
 def _has_run_again(facts: Facts, origin: Origin, names: Collection[str]) -> bool:
@@ -207,9 +227,9 @@ def _check_unsearched(
             raise PreconditionError(
                 one_line(
                     f"container {user} of Docker Compose on {host} has data that cannot be taken "
-                    f"over yet, because {reason}. Then run `swarmd up --take-over`"
+                    f"over yet, because {reason}"
                 )
-            )
+            ).with_steps(_advise_take_over("move it in after that"))
     mounts = (m for name in names for m in loaded.model["services"][name].get("volumes", ()))
     if any(mount.get("is_relative") and not mount.get("read_only") for mount in mounts):
         yield one_line(

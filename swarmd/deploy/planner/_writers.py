@@ -12,6 +12,7 @@ from swarmd.compose.project.risks import describe_unprotected
 from swarmd.deploy.planner.data import DataPlan
 from swarmd.deploy.planner.facts import Facts
 from swarmd.errors import PreconditionError
+from swarmd.lib.advice import NextStep
 from swarmd.lib.printable import one_line, quote_word
 from swarmd.model.storage.volumes import volumes
 from swarmd.model.storage.writers import (
@@ -71,14 +72,30 @@ def _check_renamed(facts: Facts, plan: DataPlan, specs: StackSpecs) -> None:
     """
     for former, name, volume in _find_renamed(plan, specs):
         tasks = facts.list_tasks(former)
-        if sum(task["Status"]["State"] in ("starting", "running") for task in tasks) == 1:
-            stop = f"swarmd -p {specs.stack} stop {former.removeprefix(f'{specs.stack}_')}"
+        running = [task for task in tasks if task["Status"]["State"] in ("starting", "running")]
+        if len(running) == 1:
             refusal = (
                 f"{name} takes the place of {former}, which still writes to volume {volume}, and "
-                f"a second writer could damage it: run `{stop}`, then `swarmd up --remove-orphans`"
+                "a second writer could damage it"
             )
             lost = describe_unprotected({former: plan.swarm.services[former]}, specs.services)
-            raise PreconditionError("\n".join(map(one_line, (*lost, refusal))))
+            raise PreconditionError("\n".join(map(one_line, (*lost, refusal)))).with_steps(
+                *_advise_stopping(plan, specs.stack, former, running[0])
+            )
+
+
+def _advise_stopping(plan: DataPlan, stack: str, service: str, task: api.Task) -> list[NextStep]:
+    """Return the steps that end a task.  Nothing can while its node is down."""
+    node_id = task.get("NodeID", "")
+    if plan.swarm.nodes.get(node_id, {}).get("Status", {}).get("State") == "down":
+        host = plan.swarm.names({node_id})
+        return [
+            NextStep(f"start {host} again, or mend its network: {service} may still run there"),
+            NextStep("learn how to remove a lost node", ("swarmd", "doctor")),
+        ]
+    args = ("swarmd", "-p", stack, "stop", service.removeprefix(f"{stack}_"))
+    purpose = f"stop {service}, before you deploy with --remove-orphans"
+    return [NextStep(purpose, args, "nothing serves meanwhile")]
 
 
 def _find_renamed(plan: DataPlan, specs: StackSpecs) -> Iterator[tuple[str, str, str]]:

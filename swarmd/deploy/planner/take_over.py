@@ -19,6 +19,7 @@ from swarmd.deploy.planner._builds import replace_builds
 from swarmd.deploy.planner.data import DataPlan
 from swarmd.deploy.planner.facts import Facts
 from swarmd.errors import PreconditionError
+from swarmd.lib.advice import NextStep
 from swarmd.lib.golang import size_text
 from swarmd.lib.printable import one_line
 from swarmd.model.deployment.project import TAKEN_FROM_LABEL
@@ -74,13 +75,18 @@ class TakeOver:
         if self.is_resumed:
             return
         if services:
-            raise origin.refuse(
-                "the swarm has a stack of that name. If Compose has the data that counts, first run "
-                f"`swarmd stack rm {origin.stack}`, which keeps all volumes"
+            raise origin.refuse("the swarm has a stack of that name").with_steps(
+                NextStep(
+                    "remove that stack first, if Compose has the data that counts",
+                    ("swarmd", "stack", "rm", origin.stack),
+                    "its services stop, and all volumes stay",
+                )
             )
         if self._current_swarm.nodes[origin.node_id]["Spec"]["Availability"] != "active":
-            raise origin.refuse(
-                f"that node takes no tasks: run `swarmd node update --availability active {origin.reference or origin.host}`"
+            node = self._current_swarm.name_argument(origin.node_id)
+            args = ("swarmd", "node", "update", "--availability", "active", node)
+            raise origin.refuse("that node takes no tasks").with_steps(
+                NextStep(f"let {origin.host} take tasks again", args)
             )
         origin.check_containers(loaded)
         if not self._names:

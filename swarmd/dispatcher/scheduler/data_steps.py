@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 
 from swarmd.lib.advice import NextStep
 from swarmd.model.node import Availability, Node, NodeState
+from swarmd.model.settings import is_sticky
 from swarmd.model.storage.slot_volumes import LeftCopy, SlotVolumes
 from swarmd.store.find import refer_to_node
 from swarmd.store.view import View
@@ -31,9 +32,14 @@ def advise_former_name(service: str) -> NextStep:
 
 
 def advise_choosing(view: View, subject: str, node: Node, purpose: str, loss: str = "") -> NextStep:
-    """The step that lets a slot go on with the node's copy.  `loss` says what that gives up."""
+    """The step that lets a slot go on with the node's copy.  `loss` says what that gives up.
+
+    For a sticky slot it changes the labels of nodes, which only an administrator may.
+    """
     args = ("swarmd", "volume", "return", subject, refer_to_node(view, node))
-    return NextStep(purpose, args, loss, loses_data=bool(loss))
+    service = view.service_named(subject.rpartition(".")[0])
+    has_home = service is None or is_sticky(view.spec(service).labels)
+    return NextStep(purpose, args, loss, loses_data=bool(loss), needs_administrator=has_home)
 
 
 def list_ways_to(

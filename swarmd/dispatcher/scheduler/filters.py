@@ -289,7 +289,9 @@ def _old_copy_filter(view: View, task: Task) -> Filter | None:
         explain=lambda count: (
             f"an old copy of the data of replica {task.slot} is on {_format_nodes(count)}"
         ),
-        tell=lambda candidate: refusals.old_copy(home_label(*slot), candidate.node, restore),
+        tell=lambda candidate: refusals.old_copy(
+            home_label(*slot), candidate.node, restore, refer_to_node(view, candidate.node)
+        ),
     )
 
 

@@ -1,5 +1,7 @@
 """Why the records of a slot's volumes forbid its start, and how a person decides.  Pure."""
 
+from collections.abc import Mapping
+
 from swarmd.dispatcher.scheduler.data_steps import (
     advise_accepting,
     advise_choosing,
@@ -14,6 +16,7 @@ from swarmd.dispatcher.scheduler.lost_data import (
 )
 from swarmd.dispatcher.scheduler.reverted_data import advise_on_mirror_conflict
 from swarmd.lib.advice import Advice, NextStep, merge_steps
+from swarmd.lib.printable import quote_word
 from swarmd.model.node import Node, NodeState
 from swarmd.model.settings import is_sticky
 from swarmd.model.spec import ServiceSpec
@@ -22,6 +25,7 @@ from swarmd.model.storage.volume_record import VolumeRecord
 from swarmd.model.storage.volumes import home_slot
 from swarmd.ports import Timestamp
 from swarmd.store.data_location import Contest, Verdict, locate_data, whereabouts
+from swarmd.store.find import refer_to_node
 from swarmd.store.homes import homes_of
 from swarmd.store.losses import Slot, find_newest_copy, find_saved_slot
 from swarmd.store.view import View
@@ -130,11 +134,7 @@ def advise_on_misplaced(view: View, spec: ServiceSpec, slot: int) -> Advice | No
     elsewhere = location.elsewhere
     places = ", and ".join(f"volume {name} is on {_name(n)}" for name, n in elsewhere.items())
     nodes = list({node.id: node for node in elsewhere.values()}.values())
-    steps: tuple[NextStep, ...] = (
-        NextStep(
-            "mount only the volumes of one node, and bring them to the other with `volume move`"
-        ),
-    )
+    steps: tuple[NextStep, ...] = (_advise_gathering(view, subject, elsewhere, home or nodes[0]),)
     if home is None:
         return Advice(f"{subject} needs its data on one node, but {places}", steps)
     has_data = any(record and record.node_id == home.id for _, _, record in location.rest)
@@ -145,6 +145,18 @@ def advise_on_misplaced(view: View, spec: ServiceSpec, slot: int) -> Advice | No
         view, subject, home, f"stay on {_name(home)}", "it goes on without that data"
     )
     return Advice(f"{subject} has its home on {_name(home)}, but {places}", (*steps, stay))
+
+
+def _advise_gathering(
+    view: View, subject: str, places: Mapping[str, Node], target: Node
+) -> NextStep:
+    """The step that brings the volumes of one other node to `target`.  A move takes what is mounted."""
+    source = next((node for node in places.values() if node.id != target.id), target)
+    names = ", ".join(name for name, node in places.items() if node.id == source.id)
+    move = f"swarmd volume move {subject} {quote_word(refer_to_node(view, target))}"
+    return NextStep(
+        f"mount only {names}, bring that to {_name(target)} with `{move}`, and mount all again"
+    )
 
 
 def describe_misplaced(view: View, spec: ServiceSpec, slot: int) -> str:

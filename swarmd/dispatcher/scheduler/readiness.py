@@ -32,11 +32,14 @@ from swarmd.model.settings import DEPENDS_ON_OPTIONAL, SCHEDULE
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.task import NOT_HEALTHY, UNPLACED_STATES, Task, TaskState
 from swarmd.ports import Timestamp
+from swarmd.store.data_location import find_awaited_volume
 from swarmd.store.saves import find_awaited_save
 from swarmd.store.view import View
 
 #: The `Wait.name` of a wait for the stack's data to be saved.
 _DATA = "the data"
+#: Likewise, while that save waits for a person.
+_LOST_DATA = "your decision about a lost volume: see `swarmd status`"
 #: The beginning of the error of a task that is held back.
 _WAITING = "waiting for "
 _GOALS = {
@@ -57,6 +60,8 @@ class Wait(NamedTuple):
     failure: str = ""
 
     def __str__(self) -> str:
+        if self.name == _LOST_DATA:
+            return self.name
         goal = _GOALS[self.condition] if self.service else "be created"
         goal = "be saved" if self.name == _DATA else goal
         return f"{self.name} to {goal}" + (f", but it {self.failure}" if self.failure else "")
@@ -168,7 +173,8 @@ def _list_unmet(view: View, stored: StoredSpec, since: Timestamp) -> list[Wait]:
             f"could not be saved ({save.problem}). Correct that and deploy again, or do without by "
             f"the service label {SAVE_BEFORE_RELEASE}=no"
         )
-        return [Wait(_DATA, None, Condition.COMPLETED, problem)]
+        is_undecided = not problem and _awaits_decision(view, stored)
+        return [Wait(_LOST_DATA if is_undecided else _DATA, None, Condition.COMPLETED, problem)]
     unmet_waits = []
     for name, condition in dependencies(stored.spec).items():
         dependency = view.service_named(name)
@@ -177,6 +183,15 @@ def _list_unmet(view: View, stored: StoredSpec, since: Timestamp) -> list[Wait]:
         elif (failure := _check_dependency(view, stored, dependency, condition, since)) is not None:
             unmet_waits.append(Wait(name, dependency, condition, failure))
     return unmet_waits
+
+
+def _awaits_decision(view: View, stored: StoredSpec) -> bool:
+    """Return whether the stack's save waits for a person's decision about a volume."""
+    return any(
+        find_awaited_volume(view, service, slot)
+        for service in view.services_in(stored.spec.labels.get(NAMESPACE_LABEL, ""))
+        for slot in range(1, view.scaled_spec(service).replicas + 1)
+    )
 
 
 def _check_dependency(

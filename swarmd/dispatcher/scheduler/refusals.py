@@ -17,6 +17,7 @@ from swarmd.model.containers.grants import allow_flags
 from swarmd.model.networking.devices import TUNNEL_REMEDY
 from swarmd.model.node import Availability, Node, NodeState
 from swarmd.model.scheduling.constraints import Term, parse
+from swarmd.model.settings import home_service
 from swarmd.model.spec import Platform, Reservations, kind_of
 from swarmd.store.usage import NodeUsage
 
@@ -82,13 +83,14 @@ def not_home(label: str, home: str, reference: str = "") -> Refusal:
     return Refusal(text=f"lacks the replica's data, which is on {home}", gaps=(gap,))
 
 
-def old_copy(label: str, node: Node, restore: str) -> Refusal:
+def old_copy(label: str, node: Node, restore: str, reference: str = "") -> Refusal:
     """Return the refusal of a node that a slot has left.
 
     `restore` is the advice to give if the slot has a backup.
     """
-    name = shlex.join(("swarmd", "node", "update", "--label-add", f"{label}=yes", node.id))
-    change = restore or f"start on its old copy, or empty if you remove that first (`{name}`)"
+    slot = f"{home_service(label)}.{label.rpartition('.')[2]}"
+    command = f"swarmd volume return {slot} {shlex.quote(reference or node.id)}"
+    change = restore or f"start on its old copy, as an administrator (`{command}`)"
     gap = Gap("home", "no old copy", "old copy", change, _DATA_RISK_COST)
     return Refusal(text="has an old copy of the replica's data", gaps=(gap,))
 

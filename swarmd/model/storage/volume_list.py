@@ -1,6 +1,6 @@
 """The JSON of `GET /swarmd/volumes` as types, with the keys that a deployment reads."""
 
-from typing import TypedDict
+from typing import Any, TypedDict
 
 
 class Volume(TypedDict, total=False):
@@ -38,6 +38,9 @@ class MissingNode(TypedDict, total=False):
     Hostname: str
     Error: str
     Advice: str
+    #: the parts of `Advice`; see `lib.advice.encode_advice`
+    Reason: str
+    Steps: list[dict[str, Any]]
 
 
 class Writer(TypedDict):

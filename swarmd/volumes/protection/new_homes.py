@@ -12,7 +12,7 @@ from swarmd.compose.project.mounts import name_anonymous_volume
 from swarmd.dispatcher.control.restart import may_run
 from swarmd.dispatcher.scheduler.data_steps import advise_accepting, list_returns
 from swarmd.errors import PreconditionError
-from swarmd.lib.advice import merge_steps
+from swarmd.lib.advice import NextStep, merge_steps
 from swarmd.model.deployment.project import is_compose, short_name
 from swarmd.model.ids import NodeID, TaskID
 from swarmd.model.node import Node
@@ -27,6 +27,7 @@ from swarmd.model.storage.volumes import SHARED_HOME
 from swarmd.model.task import Task
 from swarmd.ports import Volume
 from swarmd.store.data_location import is_old_copy
+from swarmd.store.find import refer_to_node
 from swarmd.store.homes import homes_of, is_owner
 from swarmd.store.view import View
 from swarmd.store.volume_records import (
@@ -318,13 +319,23 @@ class HomeFinder:
                 specs, "no node has the volumes yet. Try again when a task has started"
             )
         if len(nodes) > 1:
-            marks = " ".join(sorted({f"--label-add {old_copy_label(c.name)}=yes" for c in copies}))
+            steps = (self._advise_marking(node_id, copies) for node_id in sorted(nodes))
             raise _make_refusal(
-                specs,
-                f"no task runs, and {self._name_nodes(nodes)} each have a volume. Mark each node "
-                f"with old data by `swarmd node update {marks} NODE`",
-            )
+                specs, f"no task runs, and {self._name_nodes(nodes)} each have a volume"
+            ).with_steps(*steps)
         return nodes.pop()
+
+    def _advise_marking(self, node_id: NodeID, copies: Sequence[NodeVolume]) -> NextStep:
+        node = self._view.nodes()[node_id]
+        names = sorted({copy.name for copy in copies if copy.node_id == node_id})
+        flags = (word for name in names for word in ("--label-add", f"{old_copy_label(name)}=yes"))
+        return NextStep(
+            f"mark the data on {name_of(node)} as old",
+            ("swarmd", "node", "update", *flags, refer_to_node(self._view, node)),
+            "what only that has stays behind",
+            loses_data=True,
+            needs_administrator=True,
+        )
 
     def _list_users(self, copy: NodeVolume) -> Iterator[str]:
         """Yield the containers that run with the volume, and then the services that are about to."""

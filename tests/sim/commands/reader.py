@@ -46,7 +46,6 @@ _BY_HAND = {
     "load the image on": "load_images",
     "give all of the project's files": "use_composes_files",
     "give it another `name`": "rename_volume",
-    "bring it together with `swarmd volume move`": "move web",
     "to give the swarm new keys, export|export new keys": "rotate_keys",
 }
 #: These refusals leave nothing to mend, so there is nothing to follow.
@@ -75,7 +74,7 @@ _FINAL_REFUSALS = (
 _ENDS_WITH_TIME = re.compile("This is listed until|That ends by itself")
 #: A command has stopped waiting.  `status` says for what.
 _TIMEOUT = "has passed"
-_QUESTION = re.compile(r"add:? (--yes|--allow \S+|--discard-changes)\.?$")
+_QUESTION = re.compile(r"add:? (--yes|--allow \S+|--discard-changes|--replace)\.?$")
 _NEEDLESS_FLAG = re.compile(r"leave out( --[\w-]+)$")
 _HANDED_BACK = re.compile(r"Docker Compose on (\w+), which has its data: let Compose create")
 

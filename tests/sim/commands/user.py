@@ -437,9 +437,10 @@ class User:
         self._terminal.wait(_START_S)
         host = self._find_host(which)
         self.judge.drained = host
-        self.type(f"node update --availability drain {host.node_id}")
+        node = host.node_id or "gone"
+        self.type(f"node update --availability drain {node}")
         self._terminal.wait(_START_S)
-        self.type(f"node update --availability active {host.node_id}")
+        self.type(f"node update --availability active {node}")
         self.judge.drained = None
 
     def do_kill(self, which: str) -> None:

@@ -15,6 +15,7 @@ from swarmd.cli.commands.daily.target import Target, get_container_id, has_ended
 from swarmd.client.http import Json, path
 from swarmd.client.polling import Deadline, poll, retry
 from swarmd.errors import PreconditionError, SwarmError, UnavailableError
+from swarmd.lib.advice import NextStep
 
 #: The longest time from the end of the output until the leader knows of the exit.
 _MAX_EXIT_DELAY_S = 10
@@ -113,7 +114,10 @@ class OneOff:
                 break
         raise PreconditionError(
             f"no node has the command after {_PLACEMENT_TIMEOUT_S} s "
-            f"({self._shown_error or 'it has no task'}): see `swarmd node ls`"
+            f"({self._shown_error or 'it has no task'})"
+        ).with_steps(
+            NextStep("see what is wrong, and how to mend it", ("swarmd", "status")),
+            NextStep("see which nodes take tasks", ("swarmd", "node", "ls")),
         )
 
     def _list_tasks(self) -> list[Json]:

@@ -14,6 +14,7 @@ from swarmd.cli.flags import parse
 from swarmd.cli.format.tasks import Names
 from swarmd.client.http import Json, path
 from swarmd.errors import InvalidArgumentError, PreconditionError, UnavailableError
+from swarmd.lib.advice import NextStep
 from swarmd.lib.printable import one_line
 from swarmd.model.labels import SERVICE_ID_LABEL, TASK_ID_LABEL
 
@@ -47,7 +48,9 @@ def logs(session: Session, names: list[str], /, **flags: Any) -> None:
     services = target.select(names)
     if not services:
         what = ", ".join(names) or f"the project {target.project.name}"
-        raise PreconditionError(f"{what} is not deployed: run `swarmd up`")
+        raise PreconditionError(f"{what} is not deployed").with_steps(
+            NextStep("deploy it", ("swarmd", "up"))
+        )
     query = {"stdout": "1", "stderr": "1", "details": "1", "tail": flags["tail"]}
     query |= {name: "1" for name in ("follow", "timestamps") if flags[name]}
     query |= {name: parse.moment(name, flags[name]) for name in ("since", "until") if flags[name]}

@@ -38,6 +38,7 @@ from swarmd.deploy.pipeline import ProjectPlan, plan_project, start_servers
 from swarmd.deploy.request import Request
 from swarmd.deploy.sources import DeployedProject
 from swarmd.errors import InvalidArgumentError, PreconditionError
+from swarmd.lib.advice import NextStep
 from swarmd.model.deployment.project import Source
 from swarmd.model.features import ONE_OFF_LEVEL
 from swarmd.model.names import MAX_DNS_NAME
@@ -176,8 +177,14 @@ def _check_data(
     is_server = not args[1:] and flags["entrypoint"] is None
     if is_server and sum(map(is_running, target.list_tasks([service]))) == 1:
         raise PreconditionError(
-            f"{name} is running, and a second server on {data} could damage that data: name a "
-            f"command, or first run `swarmd -p {target.project.name} stop {name}`"
+            f"{name} is running, and a second server on {data} could damage that data"
+        ).with_steps(
+            NextStep("name a command"),
+            NextStep(
+                "stop it first",
+                ("swarmd", "-p", target.project.name, "stop", name),
+                "nothing serves meanwhile",
+            ),
         )
     if is_new or spec["Labels"][IMAGE_LABEL] != service["Spec"]["Labels"].get(IMAGE_LABEL):
         warn(

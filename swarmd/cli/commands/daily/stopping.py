@@ -17,6 +17,7 @@ from swarmd.compose.dialects.relations import in_start_order
 from swarmd.compose.selection import chosen
 from swarmd.defaults import STOP_GRACE
 from swarmd.errors import ErrorCode, InvalidArgumentError, PreconditionError
+from swarmd.lib.advice import NextStep
 from swarmd.lib.printable import one_line
 from swarmd.model.settings import BACKUP, BACKUP_COMMAND
 
@@ -150,7 +151,9 @@ def _select_in_order(
     missing = [name for name in names if not target.find(name)]
     if must_exist and (missing or not services):
         what = ", ".join(missing) or f"the project {target.project.name}"
-        raise PreconditionError(f"{what} is not deployed: run `swarmd up`")
+        raise PreconditionError(f"{what} is not deployed").with_steps(
+            NextStep("deploy it", ("swarmd", "up"))
+        )
     return services
 
 
@@ -256,7 +259,9 @@ def _wait_until_started(target: Target, services: Sequence[Json], timeout_s: int
         verdicts = {verdict["ID"]: verdict for verdict in next(answers)["Services"]}
         for service_id, name in list(waiting.items()):
             if (verdict := verdicts.get(service_id)) is None:
-                raise PreconditionError(f"{name} was removed meanwhile: run `swarmd up`")
+                raise PreconditionError(f"{name} was removed meanwhile").with_steps(
+                    NextStep("deploy it again", ("swarmd", "up"))
+                )
             if verdict.get("IsStopped"):
                 raise PreconditionError(
                     f"{name} was stopped meanwhile: see `swarmd history {verdict['Name']}`"

@@ -18,10 +18,11 @@ from swarmd.cli.format.tables import Json
 from swarmd.client.http import Client, path
 from swarmd.client.polling import Deadline, poll, retry
 from swarmd.client.services import is_scheduled
-from swarmd.client.undo import describe_ways_back
+from swarmd.client.undo import list_ways_back
 from swarmd.deploy.revision import Deployment, fetch_progress
 from swarmd.deploy.wording import FileNames
 from swarmd.errors import PreconditionError, SwarmError
+from swarmd.lib.advice import NextStep
 from swarmd.lib.golang import duration_text
 from swarmd.lib.printable import one_line
 from swarmd.model.deployment.rollout import PREPARING
@@ -165,7 +166,7 @@ class _Wait:
             names = ", ".join(self._superseded)
             self._fail(f"{self._title()} was superseded by a later change of {names}.")
         elif self._failures:
-            self._fail(f"{self._title()} failed.", self._describe_ways_back())
+            self._fail(f"{self._title()} failed.", self._list_ways_back())
         elif stopped := self._list_interrupted():
             self._fail(
                 f"{self._title()} is unfinished, because somebody has stopped {', '.join(stopped)}."
@@ -347,20 +348,18 @@ class _Wait:
             verb = "Taken" if self._is_settled() else "Still going"
             sentences.append(f"{verb} back to revision {to}: {', '.join(undone)}.")
         sentences.append("Correct the cause, and deploy again.")
-        ways_back = self._describe_ways_back()
-        if not ways_back:
-            sentences.append(
-                "If the new image has left the data as it was, "
-                f"`swarmd stack rollback {self._sent.stack}` brings the former one back.  Otherwise "
-                "that needs a backup of the data."
-            )
-        self._fail("  ".join(sentences), ways_back)
+        rollback = NextStep(
+            "bring the former image back, if the new one has left the data as it was",
+            ("swarmd", "stack", "rollback", self._sent.stack),
+            "otherwise that needs a backup of the data",
+        )
+        self._fail("  ".join(sentences), self._list_ways_back() or [rollback])
 
-    def _describe_ways_back(self) -> list[str]:
+    def _list_ways_back(self) -> list[NextStep]:
         atomic = (self._revision or {}).get("Atomic") or {}
         revision = self._last_good_revision or atomic.get("To")
-        lines = describe_ways_back(self._client, self._sent.stack, revision) if revision else []
-        return [one_line(self._reword(line)) for line in lines]
+        steps = list_ways_back(self._client, self._sent.stack, revision) if revision else []
+        return [step._replace(cost=self._reword(step.cost)) for step in steps]
 
     def _await_rollback(self) -> None:
         self._deadline = Deadline(self._timeout / 1e9 or math.inf)
@@ -442,10 +441,10 @@ class _Wait:
             return f"More: swarmd history {self._sent.stack}"
         return f"More: swarmd service explain {first['Name']}"
 
-    def _fail(self, sentence: str, advice: Sequence[str] = ()) -> None:
+    def _fail(self, sentence: str, steps: Sequence[NextStep] = ()) -> None:
         self._board.finish(self._format_lines(), "")
         summary = self._summary(sentence, self._next_command())
-        raise PreconditionError("\n".join((*self._format_failures(), summary, *advice)))
+        raise PreconditionError("\n".join((*self._format_failures(), summary))).with_steps(*steps)
 
 
 def _echo_error(lines: Collection[str]) -> None:
