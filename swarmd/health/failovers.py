@@ -7,6 +7,7 @@ from msgspec.structs import replace
 from swarmd.dispatcher.scheduler.data_steps import advise_accepting, advise_taking_mirror
 from swarmd.dispatcher.scheduler.reverted_data import find_mirror_conflict
 from swarmd.health.hosts import node_key
+from swarmd.health.losses import unusable_key
 from swarmd.health.mirrors import advise_on_mirror, format_image_key
 from swarmd.health.problem import BRIEF, CERTAIN, PLANNED, Problem, Topic, of_service
 from swarmd.health.stranded import assess_slots, is_relayed
@@ -22,6 +23,7 @@ from swarmd.model.spec import SECOND
 from swarmd.model.storage.failover import Failover, LostWrites
 from swarmd.model.storage.volumes import home_slot
 from swarmd.ports import Timestamp
+from swarmd.store.data_location import find_awaited_volume
 from swarmd.store.losses import find_newest_copy
 from swarmd.store.view import View
 from swarmd.volumes.failover import (
@@ -107,12 +109,16 @@ def _describe_risk(
             cause = f"{recovery.obstacle}. That ends by itself, so you need not do anything"
             return replace(_make_problem(service, slot, title, cause), grace=None)
         problem = _make_problem(service, slot, title, recovery.obstacle)
-        if not recovery.lacks_nodes:
+        if record := find_awaited_volume(view, service, slot):
+            problem = replace(problem, follows=unusable_key(record))
+        elif recovery.lacks_nodes:
+            down = (node for node in view.nodes().values() if node.status.state is NodeState.DOWN)
+            causes = (node_key(node.id) for node in down if not node.status.has_left)
+            problem = replace(problem, grace=PLANNED, follows=next(causes, ""))
+        else:
             steps = _advise_on_copy(view, service, slot, home)
-            return replace(problem, grace=_choose_grace(view, service, slot), steps=steps)
-        down = (node for node in view.nodes().values() if node.status.state is NodeState.DOWN)
-        causes = (node_key(node.id) for node in down if not node.status.has_left)
-        return replace(problem, grace=PLANNED, follows=next(causes, ""))
+            problem = replace(problem, grace=_choose_grace(view, service, slot), steps=steps)
+        return problem
     if recovery.risk:
         title = f"may not come back if {name_of(home)} dies"
         problem = _make_problem(service, slot, title, recovery.risk)

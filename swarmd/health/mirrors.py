@@ -23,6 +23,7 @@ from swarmd.model.storage.mirror import Mirror
 from swarmd.model.storage.operation import Phase
 from swarmd.model.storage.volumes import home_slot
 from swarmd.ports import Timestamp
+from swarmd.store.data_location import find_awaited_volume
 from swarmd.store.find import refer_to_node
 from swarmd.store.view import View
 from swarmd.volumes.lookups import absence, describe_idle_pool, name_of, sharers
@@ -49,7 +50,11 @@ def find_mirror_problems(
         _describe_scrub(item) for item in reported if item.fault.kind == FaultKind.POOL_SCRUB
     )
     for service, mirror, home in _list_mirrors(view):
-        is_undecided = mirror.id in view.losses() or doubt(view, service, mirror.slot)
+        is_undecided = (
+            mirror.id in view.losses()
+            or doubt(view, service, mirror.slot)
+            or find_awaited_volume(view, service, mirror.slot)
+        )
         if _is_behind(view, service, mirror, now) and not is_undecided:
             yield of_service(view, service, _describe_late_mirror(view, mirror, home))
         elif problem := _describe_missing_image(view, mirror):

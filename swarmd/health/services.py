@@ -47,6 +47,7 @@ from swarmd.health.stranded import is_coming_back
 from swarmd.lib.advice import Advice, NextStep, merge_steps
 from swarmd.model.deployment.project import is_compose
 from swarmd.model.ids import NodeID
+from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.node import Node, NodeState
 from swarmd.model.receiver import Severity
 from swarmd.model.service import Service
@@ -58,8 +59,11 @@ from swarmd.ports import Timestamp
 from swarmd.stacks.crashes import find_crashes, group_by_slot, has_ended_by_itself, is_pause
 from swarmd.stacks.progress import Judge, State
 from swarmd.stacks.stopped import find_stopped_servers, is_declared_server
-from swarmd.store.data_location import locate_data
+from swarmd.store.data_location import find_awaited_volume, locate_data
+from swarmd.store.saves import find_awaited_save
 from swarmd.store.view import View
+from swarmd.volumes.lookups import sharers
+from swarmd.volumes.slots import bound_slots
 
 #: Each diagnosis of waiting tasks examines every node, so one search makes only this many.
 _MAX_DIAGNOSES = 5
@@ -234,6 +238,7 @@ class Examiner:
             cause = f"{called(view, first)} {verb}: {advice.cause}"
             steps = advice.steps
         elif not follows:
+            follows = _find_save_obstacle(view, service)
             steps = _advise_on_wait(view, service, first, self._now)
         return replace(
             base,
@@ -335,12 +340,31 @@ def _advise_on_former_owner(view: View, service: Service, task: Task) -> Advice 
     return advise_on_data_wait(view, spec, task.slot) if is_sticky(spec.labels) else None
 
 
+def _find_save_obstacle(view: View, service: Service) -> str:
+    """Return the key of the problem that holds up the save for which the service waits, or ""."""
+    save = find_awaited_save(view, view.current(service))
+    if save is None or save.problem:
+        return ""
+    stack = view.spec(service).labels.get(NAMESPACE_LABEL)
+    saved = {(home.service, home.slot) for home in save.homes}
+    for owner, slot, node in bound_slots(view):
+        if view.spec(owner).labels.get(NAMESPACE_LABEL) != stack or (owner.name, slot) in saved:
+            continue
+        if node.status.state is NodeState.DOWN:
+            return node_key(node.id)
+        for member in sharers(view, owner, slot):
+            if record := find_awaited_volume(view, member, slot):
+                return unusable_key(record)
+    return ""
+
+
 def _advise_on_wait(view: View, service: Service, task: Task, now: Timestamp) -> Sequence[NextStep]:
     """Return the steps for a task that waits for its home, or for another task."""
     for home in homes(view, task):
         if not home.is_ready:
             return (advise_readying(view, home),)
-    if held_back(view, service, [task], now):
+    save = find_awaited_save(view, view.current(service))
+    if held_back(view, service, [task], now) or (save and not save.problem):
         return (NextStep("wait until that is over"),)
     if old_copies(view, task):
         loss = view.losses().get(label_of(view, service, task.slot))

@@ -31,7 +31,7 @@ from swarmd.volumes.repository import (
     location_of,
 )
 from swarmd.volumes.requests import Request, requested
-from swarmd.volumes.slots import bound_slots, follows_schedule
+from swarmd.volumes.slots import bound_slots, find_slot, find_successor, follows_schedule
 from swarmd.wire.times import rfc3339
 
 #: A certificate that expires within this time needs the operator.
@@ -93,6 +93,16 @@ def _advise_backup(view: View, subject: str, purpose: str, now: Timestamp) -> Se
         requested(view, Request(action=Action.BACKUP, slot=subject), "", now)
     except SwarmError as refusal:
         return refusal.advice.steps
+    service, slot = find_slot(view, subject)
+    for home in homes_of(view, service.name, slot):
+        # Only the slot's own tasks may run during its backup.
+        if successor := find_successor(view, service, slot, home):
+            removal = NextStep(
+                f"remove {service.name}, whose volumes {successor.name} uses now",
+                ("swarmd", "service", "rm", service.name),
+                f"the volumes stay, and only {successor.name} can back them up",
+            )
+            return (removal,)
     return (NextStep(purpose, ("swarmd", "volume", "backup", subject)),)
 
 

@@ -118,7 +118,8 @@ def _decode_step(fields: object) -> NextStep | None:
             "Cost": str(cost),
             "LosesData": bool(loses_data),
             "Host": str(host),
+            **others,
         } if all(isinstance(word, str) for word in args):
-            needs_administrator = fields.get("NeedsAdministrator") is True
+            needs_administrator = others.get("NeedsAdministrator") is True
             return NextStep(purpose, tuple(args), cost, loses_data, host, needs_administrator)
     return None

@@ -285,6 +285,9 @@ def _concerns_copies(view: View, change: Touched) -> bool:
     """
     if change.kind is Kind.STACK:
         return find_data(view, stack_in(change.id)) != NO_DATA
+    if change.kind is Kind.VOLUME:  # a save may wait for a decision about it
+        record = view.volumes().get(change.id)
+        return bool(record and find_data(view, record.stack).pending)
     if change.kind is Kind.MIRROR:
         mirror = view.mirrors().get(change.id)
         failover = view.failovers().get(change.id)

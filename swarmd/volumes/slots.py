@@ -235,6 +235,19 @@ def list_covering_slots(
     ]
 
 
+def find_successor(view: View, service: Service, slot: int, node: Node) -> Service | None:
+    """Return the working service that has the volumes of this slot, if that is stopped or scaled away."""
+
+    def is_idle(holder: Service, number: int) -> bool:
+        members = sharers(view, holder, number)
+        return all(member.is_stopped or not view.spec(member).replicas for member in members)
+
+    if not is_idle(service, slot):
+        return None
+    covering = list_covering_slots(view, service, slot, node)
+    return next((other for other, number in covering if not is_idle(other, number)), None)
+
+
 def slot_volumes(
     view: View,
     service: Service,

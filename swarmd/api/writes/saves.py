@@ -31,7 +31,7 @@ from swarmd.volumes.lookups import homes_of, sharers
 from swarmd.volumes.lost_saves import follow_old_copies
 from swarmd.volumes.repository import location_of
 from swarmd.volumes.requests import queued
-from swarmd.volumes.slots import bound_slots, list_covering_slots, slot_volumes
+from swarmd.volumes.slots import bound_slots, find_successor, slot_volumes
 
 
 def advance_saves(view: View, now: Timestamp) -> list[Change]:
@@ -73,29 +73,15 @@ def _list_homes(view: View, stack: str) -> Iterator[tuple[Service, int, Node]]:
     members = {service.id for service in list_members(view, stack)}
     for service, slot, node in bound_slots(view):
         is_used = service.id in members and slot <= max(view.spec(service).replicas, 1)
+        # An undo could not restore one volume for two homes.
         if (
             is_used
             and _may_have_data(view, service, slot)
-            and not _is_replaced(view, service, slot, node)
+            and not find_successor(view, service, slot, node)
         ):
             with contextlib.suppress(PreconditionError):  # nothing could save such a volume
                 if slot_volumes(view, service, slot, node, writable_only=True, skip_binds=True):
                     yield service, slot, node
-
-
-def _is_replaced(view: View, service: Service, slot: int, node: Node) -> bool:
-    """Return whether the slot is idle, and a working one has its volumes.
-
-    An undo could not restore those volumes for both.
-    """
-    return _is_idle(view, service, slot) and any(
-        not _is_idle(view, *other) for other in list_covering_slots(view, service, slot, node)
-    )
-
-
-def _is_idle(view: View, service: Service, slot: int) -> bool:
-    members = sharers(view, service, slot)
-    return all(member.is_stopped or not view.spec(member).replicas for member in members)
 
 
 def _may_have_data(view: View, service: Service, slot: int) -> bool:

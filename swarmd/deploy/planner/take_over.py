@@ -76,11 +76,12 @@ class TakeOver:
             return
         if services:
             raise origin.refuse("the swarm has a stack of that name").with_steps(
+                NextStep("if the swarm has the data that counts, leave out --take-over"),
                 NextStep(
                     "remove that stack first, if Compose has the data that counts",
                     ("swarmd", "stack", "rm", origin.stack),
                     "its services stop, and all volumes stay",
-                )
+                ),
             )
         if self._current_swarm.nodes[origin.node_id]["Spec"]["Availability"] != "active":
             node = self._current_swarm.name_argument(origin.node_id)

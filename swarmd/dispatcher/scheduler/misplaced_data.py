@@ -183,6 +183,10 @@ def advise_on_unusable(
     node = view.node(record.node_id)
     subject = _name_slot(spec, slot)
     accept = advise_accepting(subject, _WITHOUT_DATA)
+    owner, _ = home_slot(spec.labels, spec.name, slot)
+    if owner != spec.name and view.service_named(owner) is None:
+        cause = f"{spec.name} shares the home of {owner}, which was removed"
+        return Advice(cause, (NextStep(f"deploy {owner} again, so that you can decide about it"),))
     if node is None:
         start = NextStep(
             "start the host that has the current one, or join it again, if that is missing"

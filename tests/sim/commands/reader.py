@@ -38,8 +38,8 @@ _PRINTERS = ("swarmd.cli.main", "swarmd.cli.format.problems")
 _BY_HAND = {
     r"start h\d again|join h\d to the swarm again|start the (host|node) that": "revive",
     "check .* that its host is in `swarmd node ls`": "revive",
-    "deploy it as blog_db again": "deploy_as db",
-    "deploy it as blog_pg again": "deploy_as pg",
+    "deploy (it as )?blog_db again": "deploy_as db",
+    "deploy (it as )?blog_pg again": "deploy_as pg",
     "add a host (with a pool|that can run it)": "add_host worker",
     "run three managers": "add_host manager manager",
     "docker update --restart=no": "stop_compose",
@@ -74,8 +74,8 @@ _FINAL_REFUSALS = (
 _ENDS_WITH_TIME = re.compile("This is listed until|That ends by itself")
 #: A command has stopped waiting.  `status` says for what.
 _TIMEOUT = "has passed"
-_QUESTION = re.compile(r"add:? (--yes|--allow \S+|--discard-changes|--replace)\.?$")
-_NEEDLESS_FLAG = re.compile(r"leave out( --[\w-]+)$")
+_QUESTION = re.compile(r"add:? (--yes|--allow \S+|--discard-changes|--abandon-data)\.?$")
+_NEEDLESS_FLAG = re.compile(r"leave out( --[\w-]+)$", re.MULTILINE)
 _HANDED_BACK = re.compile(r"Docker Compose on (\w+), which has its data: let Compose create")
 
 
@@ -166,7 +166,7 @@ class Reader(User):
     def _answer(self, command: str, refusal: str) -> str:
         """Follow a refusal's first advice, and return the command to type again."""
         if flag := _NEEDLESS_FLAG.search(refusal):
-            return command.replace(flag[1], "")
+            return re.sub(f"{flag[1]}( never)?", "", command)  # --pull has a value
         if _QUESTION.search(refusal):
             self._log("the user says yes")
         elif self._steps:
