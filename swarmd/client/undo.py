@@ -45,9 +45,9 @@ def list_ways_back(client: Client, stack: str, revision: int) -> list[NextStep]:
     if "Data" not in plan:
         return []
     plain = NextStep(
-        f"go back to revision {revision} and keep all writes",
+        f"go back to revision {revision}",
         ("swarmd", "stack", "rollback", stack, str(revision)),
-        "the former images must be able to use the data as it is now",
+        "it loses no writes, but the former images must be able to use the data as it is now",
     )
     with_data = NextStep(
         "undo a migration too",

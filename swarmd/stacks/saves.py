@@ -125,19 +125,15 @@ def refuse_held(stack: str, undo: Undo) -> ConflictError:
             NextStep("wait until that has ended"),
             NextStep("see how far it is", ("swarmd", "volume", "ps")),
         )
-    cause = f"stack {stack} stays stopped, because its data may not fit its images: {undo.problem}"
-    revision = str(undo.revision)
+    cause = (
+        f"stack {stack} stays stopped, because its data may not fit its images: {undo.problem}. "
+        "A rollback without --with-data starts it on the data as it is"
+    )
     return ConflictError(cause).with_steps(
         NextStep(
             "repeat the rollback, once you have corrected that",
-            ("swarmd", "stack", "rollback", "--with-data", stack, revision),
+            ("swarmd", "stack", "rollback", "--with-data", stack, str(undo.revision)),
             "it sets the later writes aside",
-            loses_data=True,
-        ),
-        NextStep(
-            "start it on the data as it is",
-            ("swarmd", "stack", "rollback", stack, revision),
-            "some volumes may have gone back, and others not",
             loses_data=True,
         ),
     )

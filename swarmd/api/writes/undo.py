@@ -100,6 +100,16 @@ def _offer_revisions(stack: str, numbers: Sequence[int]) -> list[NextStep]:
     ]
 
 
+def _describe_revisions(stack: str, numbers: Sequence[int]) -> str:
+    """Return a sentence on the revisions whose data can come back instead, for a hint."""
+    command = _format_undo_command(stack, numbers[-1])
+    if len(numbers) == 1:
+        return f"That of revision {numbers[0]} can come back: run {command}"
+    return (
+        f"That of revisions {', '.join(map(str, numbers))} can come back: name one, as in {command}"
+    )
+
+
 def _format_undo_command(stack: str, revision: int) -> str:
     return f"`swarmd stack rollback --with-data {stack} {revision}`"
 
@@ -232,8 +242,7 @@ class UndoDecision(RollbackDecision):
         if earlier and save in data.saves:
             yield (
                 f"the data of revision {save.revision} may have the damage too, if an earlier "
-                f"release did it. For that of revision {earlier[-1]}, run "
-                f"{_format_undo_command(stack, earlier[-1])}"
+                f"release did it. {_describe_revisions(stack, earlier)}"
             )
 
     def _check_home(self, home: SavedHome, restore: Operation) -> None:

@@ -593,11 +593,12 @@ class _Placing:
         opt_out = NextStep(
             f"to {_OPT_OUT}", cost="a task finds only its node's data", loses_data=True
         )
+        first = []
         if users := {spec["Name"] for spec in swarm.users(volume)}:
             orphans = ("--remove-orphans",) if users - self._specs.services.keys() else ()
             args = ("swarmd", "down", "-p", self._specs.stack, *orphans)
-            down = NextStep("choose one, first remove the project", args, "its volumes stay")
-            return Advice(cause, (down, opt_out))
+            purpose = "remove the project first, so that you can mark a copy as old"
+            first.append(NextStep(purpose, args, "its volumes stay"))
         steps = (
             swarm.advise_labelling(
                 node_id,
@@ -607,7 +608,7 @@ class _Placing:
             )
             for node_id in sorted(nodes, key=lambda key: (key in homes, swarm.names({key})))
         )
-        return Advice(cause, (*steps, opt_out))
+        return Advice(cause, (*first, *steps, opt_out))
 
     def _advise_on_old_copies(self, volume: str, nodes: set[str]) -> Advice:
         swarm = self._swarm

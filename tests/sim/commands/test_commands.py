@@ -136,6 +136,18 @@ FOUND = {
     ),
 }
 
+#: Advice that did not end its trouble: a seed, and how many of its steps lead there.
+DEAD_ENDS = {
+    "an app needs a grant for the image of its take-over": (9, 9),
+    "a failed save takes back the service whose loss was to be accepted": (41, 19),
+    "a pruned old copy is offered, and so is a move without the data": (68, 16),
+    "the owner of a home is removed while its volume is gone": (69, 23),
+    "a release waits for the save of a host that is down": (70, 16),
+    "a stopped orphan is saved and restored beside its successor": (77, 17),
+    "a one-off command waits for a host that is down": (81, 10),
+    "a renamed service cannot be stopped on a host that is down": (82, 15),
+}
+
 
 #: Bugs in the care of unprotected data: what is replaced and by what, a seed, and its words.
 PLANTED = {
@@ -225,6 +237,11 @@ def test_no_sequence_loses_a_row(seed: int) -> None:
 @pytest.mark.parametrize(("seed", "steps"), FOUND.values(), ids=FOUND)
 def test_a_sequence_that_has_lost_rows(seed: int, steps: str) -> None:
     assert run(seed, steps.split(";")) == ""
+
+
+@pytest.mark.parametrize(("seed", "count"), DEAD_ENDS.values(), ids=DEAD_ENDS)
+def test_advice_that_was_a_dead_end(seed: int, count: int) -> None:
+    assert run(seed, draw(seed)[:count]) == ""
 
 
 @pytest.mark.parametrize(

@@ -316,10 +316,18 @@ def test_old_copies_serve_only_by_choice_once_compose_is_gone(blog: MovingBlog) 
     rows = blog.rows
     blog.ok(HAND_BACK)
     blog.engine.lose(ID)
-    _, _, choose = find_commands(blog.refused("swarmd up -d"), NODE="h2")
+    _, choose = find_commands(blog.refused("swarmd up -d"))
     blog.ok(choose)
     blog.ok("swarmd up -d --timeout 30s")
     assert read_rows(blog.engine, volume_path("blog_dir.media"))[: len(rows)] == rows
+
+
+def test_an_advised_up_has_the_files_of_the_refused_one(blog: MovingBlog) -> None:
+    Path("compose.yaml").rename("prod.yaml")
+    (take_over,) = find_commands(blog.refused("swarmd -p blog up -f prod.yaml"))
+    assert take_over == "swarmd up -f prod.yaml -p blog --take-over"
+    blog.ok(take_over)
+    blog.check_runs_under("swarm")
 
 
 def test_tidying_the_swarm_spares_composes_volume(blog: MovingBlog) -> None:

@@ -4,6 +4,7 @@ import functools
 
 import pytest
 
+from swarmd.api.message import Request
 from swarmd.deploy.pulls import Puller
 from swarmd.model.storage.data_labels import OLD_COPY
 from swarmd.model.storage.volumes import REPLICA_SUFFIX, SHARED_HOME
@@ -18,10 +19,13 @@ from tests.unit.advice.helpers.old_copies import (
     list_hosts,
     move_and_write,
 )
+from tests.unit.advice.helpers.stamps import prune, read_status
+from tests.unit.api.access.parts import caller
 
 pytestmark = pytest.mark.slow
 
 FOLDER = "--mount type=bind,source=/srv/uploads,target=/uploads"
+NOWHERE = "--constraint node.labels.none==yes"
 
 
 def return_to_former_name(site: Site, flags: str = FOLDER) -> str:
@@ -44,6 +48,36 @@ def test_a_rollback_of_a_rename_finds_the_moved_data(site: Site, removes_old_cop
     assert list_hosts(site) == ["h3"]
     assert NEW_ROW in read(site.world.machines[2])
     assert "follows its volumes" in run(site, "swarmd history")
+
+
+def test_a_tenant_is_told_who_can_choose_a_copy(site: Site) -> None:
+    move_and_write(site, "blog_db")
+    run(site, "swarmd stop")
+    prune(site.swarm.third)
+    site.user.wait(70)
+    assert "administrator" not in read_status(site)
+    with pytest.MonkeyPatch.context() as patch:
+        tenant = functools.partial(Request, caller=caller(stacks="blog"))
+        patch.setattr("tests.advice.Request", tenant)
+        status = read_status(site)
+        assert "To use the old copy on h2, as an administrator" in status
+        assert "To go on without that data (" in status
+        refusal = run(site, find_commands(status)[0], 1)
+    assert "needs the role administer" in refusal
+    site.user.follow(site.swarm.first, refusal)
+    run(site, "swarmd start")
+    assert list_hosts(site) == ["h2"]
+    assert ROW in read(site.swarm.second)
+
+
+def test_one_of_two_copies_is_marked_before_a_protection(site: Site) -> None:
+    run(site, f"{CREATE.replace('blog_data', 'notes')} --name notes {NOWHERE} busybox")
+    for host in site.world.machines[1:]:
+        host.engine.volume("notes", {})
+    marks = find_commands(run(site, "swarmd protect --yes notes", 1))
+    assert [mark.split()[-1] for mark in sorted(marks)] == ["h2", "h3"]
+    run(site, max(marks))
+    assert "with the data on h2" in site.user.run(site.swarm.first, "swarmd protect notes").out
 
 
 def test_a_service_of_a_former_name_finds_the_moved_data(site: Site) -> None:

@@ -50,9 +50,9 @@ def test_two_volumes_are_brought_together(site: Site) -> None:
     site.user.ok(first, UP)
     third.engine.directories[volume_path("files")] += ("an upload",)
     write_project(db={"volumes": ["data:/d", "files:/f"]})
-    move, up = find_commands(site.user.refused(first, UP))
-    site.user.ok(first, f"{move} blog_db.1 h3")
-    site.user.ok(first, f"{up} --pull never --remove-orphans")
+    (move,) = find_commands(site.user.refused(first, UP))  # a constraint keeps web on h3
+    site.user.ok(first, move)
+    site.user.ok(first, f"{UP} --remove-orphans")
     site.check(first, managers=1)
     assert site.find_hosts() == [third]
     assert "an upload" in third.engine.directories[volume_path("files")]
@@ -64,7 +64,10 @@ def test_one_of_two_copies_is_marked_as_old(site: Site) -> None:
     write_project(db=pin("data", "h2", **anywhere), other=pin("data", "h3", **anywhere))
     site.user.ok(first, UP)
     write_project(db={"volumes": ["data:/d"]})
-    site.user.follow(first, site.user.refused(first, UP), NODE="h3")
+    down, *marks = find_commands(site.user.refused(first, UP))
+    site.user.ok(first, down)
+    assert [mark.split()[-1] for mark in marks] == ["h2", "h3"]
+    site.user.ok(first, marks[1])
     site.user.ok(first, UP)
     site.check(first, managers=1)
 
@@ -81,7 +84,20 @@ def test_an_old_copy_is_used_once_it_is_named(site: Site, is_removed: bool) -> N
         del third.engine.volumes["data"]
     ran = site.user.run(first, UP)
     assert is_removed or "db will wait for its data: volume data was removed from h3" in ran.err
-    site.user.follow(first, ran.err, NODE="h2")
+    site.user.follow(first, ran.err)
+    site.user.ok(first, UP)
+    site.check(first, managers=1)
+
+
+def test_a_deployed_slot_gets_a_command_for_its_old_copy_and_no_label(site: Site) -> None:
+    first, _, third = site.world.machines
+    site.user.ok(first, "swarmd volume move blog_db.1 h3")
+    site.user.ok(first, "swarmd stop")
+    site.lose(third)
+    site.user.ok(first, "swarmd node rm --force h3")
+    choose, _ = find_commands(site.user.refused(first, UP))
+    assert choose == "swarmd volume return blog_db.1 h2"
+    site.user.ok(first, choose)
     site.user.ok(first, UP)
     site.check(first, managers=1)
 
@@ -155,8 +171,8 @@ def test_a_refusal_for_a_lost_host_first_names_the_restore(site: Site) -> None:
     site.lose(second)
     write_project(db={"volumes": ["data:/d", "files:/f"]})
     refusal = site.user.refused(first, UP)
-    assert re.search(r"h2 may have its data.*its backup of \d+s ago", refusal)
-    restore, doctor = find_commands(refusal)
+    assert re.search(r"h2 may have its data.*Start h2.*its backup of \d+s ago", refusal, re.DOTALL)
+    doctor, restore = find_commands(refusal)
     assert (restore, doctor) == ("swarmd volume restore --lost", "swarmd doctor")
     site.user.ok(first, restore)
     site.check(first, managers=1)

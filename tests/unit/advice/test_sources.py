@@ -388,7 +388,7 @@ def test_a_home_is_not_shared_by_a_short_name(site: Site) -> None:
 )
 def test_a_networks_new_options_are_not_ignored(site: Site, options: dict, key: str) -> None:
     edit(lambda project: project.update(networks={"default": options}))
-    problem = f"network blog_default exists, and cannot get its new {key}:"
+    problem = f"network blog_default exists, and cannot get its new {key}"
     refusal = run(site, UP, 1)
     assert problem in refusal
     assert problem in run(site, STACK_DEPLOY.replace("deploy -d", "plan"), 2)

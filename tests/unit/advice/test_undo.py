@@ -394,7 +394,9 @@ def test_saves_are_bounded_and_end_with_the_volumes(blog: Blog) -> None:
         blog.release(version)
     blog.user.wait(10)
     assert len(blog.list_saved()) == KEPT_SAVES
-    assert "revisions 1, 4, 5, 6, 7 can come back" in blog.run(f"{UNDO} -y blog 2", 1)
+    assert find_commands(blog.run(f"{UNDO} -y blog 2", 1)) == [
+        f"swarmd stack rollback --with-data blog {number}" for number in (7, 6, 5, 4, 1)
+    ]
     assert "revisions 1, 4, 5, 6 can come back" in blog.run(f"{UNDO} blog", 1)
     blog.run(f"{UNDO} -y blog 1")
     blog.expect(1)

@@ -119,7 +119,7 @@ def test_a_long_service_name_asks_for_a_shorter_project_name(tmp_path: Path) -> 
 def test_copies_in_use_are_refused_with_the_step_that_frees_them(tmp_path: Path) -> None:
     free = "volumes: [one:/d], deploy: {labels: {swarmd.sticky: 'no'}}"
     there = swarm("s_one@n1:in-use s_one@n2:in-use", services=specs_of(planned(tmp_path, a=free)))
-    with pytest.raises(ComposeError, match="run `swarmd down`, and mark each node"):
+    with pytest.raises(ComposeError, match=r"`swarmd down -p s`. To mark the one on n1 as old"):
         planned(tmp_path, there, a="volumes: [one:/d]")
 
 
@@ -192,7 +192,7 @@ def test_a_deployed_group_keeps_its_owner_and_asks_no_node(tmp_path: Path) -> No
         (
             "volumes: [one:/d, two:/e]",
             swarm("s_one@n1 s_two@n2"),
-            "s_one is on n1, and s_two is on n2: deploy each volume with a service of its own",
+            "s_one is on n1, and s_two is on n2. Deploy each volume with a service of its own",
         ),
         ("volumes: [one:/d]", swarm("s_one@n1", "b@n2", silent="n2"), "n2 may have its data"),
         ("volumes: [old:/d]", swarm(silent="n2"), "n2 may have volume old"),

@@ -58,7 +58,7 @@ async def test_only_what_was_planned_and_allowed_is_installed(daemon, catalogue,
     daemon.digest = planned_digest
     await page.ok("/api/apps/apply", form)
     assert [service.name for service in daemon.cluster.view().services().values()] == ["wiki_web"]
-    assert "exists: choose another name" in await read_refusal(page, "apply", form)
+    assert "exists. Choose another name" in await read_refusal(page, "apply", form)
 
 
 async def test_every_write_has_only_the_users_rights(daemon, catalogue, log_in):

@@ -113,6 +113,23 @@ async def test_a_nodes_verdict_names_no_service_to_a_user_of_other_stacks(
     )
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize(("role", "has_button"), [("administer", True), ("deploy", False)])
+async def test_a_step_for_administrators_gives_nobody_else_a_button(
+    daemon: Daemon, shared: SimpleNamespace, role: str, has_button: bool
+) -> None:
+    step = NextStep("stay", ("swarmd", "volume", "return", "db.1", "n1"), needs_administrator=True)
+    has_problems(
+        daemon, Problem(key="k", topic=Topic.LOST_DATA, title="t", command="c", steps=[step])
+    )
+    (row,) = (await tables(await logged_in(daemon, shared, role)))["problems"].values()
+    (shown,) = row["steps"]
+    asking = f"Ask an administrator to stay with `{step.command}`"
+    assert (shown["text"], shown["command"]) == (
+        ("To stay", step.command) if has_button else (asking, "")
+    )
+
+
 async def test_only_an_advised_step_is_taken_and_only_as_it_was_planned(
     daemon: Daemon, page: Page
 ) -> None:
