@@ -217,8 +217,9 @@ def _add_project_flags(step: NextStep, flags: Mapping[str, Any]) -> NextStep:
             words: list[str] = []
             for name, flag in _PROJECT_FLAGS.items():
                 value = flags.get(name) or ()
+                texts = (value,) if isinstance(value, str) else value
                 if flag not in rest and (verb, name) != ("down", "profile"):
-                    for text in (value,) if isinstance(value, str) else value:
+                    for text in texts:
                         words += (flag, text)
             return step._replace(args=("swarmd", verb, *words, *rest))
     return step

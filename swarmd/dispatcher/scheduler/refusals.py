@@ -11,13 +11,13 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 import msgspec
 
 from swarmd.dispatcher.scheduler.constraints import matches, value_of
+from swarmd.dispatcher.scheduler.lost_data import format_return
 from swarmd.dispatcher.scheduler.resources import Free, can_claim
 from swarmd.lib.golang import size_text
 from swarmd.model.containers.grants import allow_flags
 from swarmd.model.networking.devices import TUNNEL_REMEDY
 from swarmd.model.node import Availability, Node, NodeState
 from swarmd.model.scheduling.constraints import Term, parse
-from swarmd.model.settings import home_service
 from swarmd.model.spec import Platform, Reservations, kind_of
 from swarmd.store.usage import NodeUsage
 
@@ -88,8 +88,7 @@ def old_copy(label: str, node: Node, restore: str, reference: str = "") -> Refus
 
     `restore` is the advice to give if the slot has a backup.
     """
-    slot = f"{home_service(label)}.{label.rpartition('.')[2]}"
-    command = f"swarmd volume return {slot} {shlex.quote(reference or node.id)}"
+    command = format_return(label, reference or node.id)
     change = restore or f"start on its old copy, as an administrator (`{command}`)"
     gap = Gap("home", "no old copy", "old copy", change, _DATA_RISK_COST)
     return Refusal(text="has an old copy of the replica's data", gaps=(gap,))

@@ -66,8 +66,8 @@ def test_one_of_two_copies_is_marked_as_old(site: Site) -> None:
     write_project(db={"volumes": ["data:/d"]})
     down, *marks = find_commands(site.user.refused(first, UP))
     site.user.ok(first, down)
-    assert [mark.split()[-1] for mark in marks] == ["h2", "h3"]
-    site.user.ok(first, marks[1])
+    assert [mark.split()[-1] for mark in marks] == ["h3", "h2"], "the former home comes last"
+    site.user.ok(first, marks[0])
     site.user.ok(first, UP)
     site.check(first, managers=1)
 
