@@ -173,13 +173,14 @@ def test_a_volume_that_stayed_behind_is_not_replaced_by_an_empty_one(
     add = "swarmd service update -d --no-resolve-image --mount-add src=blog_files,dst=/f blog_db"
     run(site, add)
     assert list_hosts(site) == []
+    move, stay, *_ = find_commands(read_status(site))
     if is_given_up:
-        run(site, find_commands(read_status(site))[0])
+        run(site, stay)
     else:
-        assert "Mount only the volumes of one node" in read_status(site)
+        assert "Mount only blog_files, bring that to h3" in read_status(site)
         run(site, "swarmd service update -d --no-resolve-image --mount-rm /data blog_db")
         assert list_hosts(site) == ["h2"]
-        run(site, "swarmd volume move blog_db h3")
+        run(site, move)
         write(db=mount("data", "files"))
         run(site, UP)
     assert list_hosts(site) == ["h3"]
