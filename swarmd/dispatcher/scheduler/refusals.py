@@ -11,6 +11,7 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 import msgspec
 
 from swarmd.dispatcher.scheduler.constraints import matches, value_of
+from swarmd.dispatcher.scheduler.lost_data import format_return
 from swarmd.dispatcher.scheduler.resources import Free, can_claim
 from swarmd.lib.golang import size_text
 from swarmd.model.containers.grants import allow_flags
@@ -82,13 +83,13 @@ def not_home(label: str, home: str, reference: str = "") -> Refusal:
     return Refusal(text=f"lacks the replica's data, which is on {home}", gaps=(gap,))
 
 
-def old_copy(label: str, node: Node, restore: str) -> Refusal:
+def old_copy(label: str, node: Node, restore: str, reference: str = "") -> Refusal:
     """Return the refusal of a node that a slot has left.
 
     `restore` is the advice to give if the slot has a backup.
     """
-    name = shlex.join(("swarmd", "node", "update", "--label-add", f"{label}=yes", node.id))
-    change = restore or f"start on its old copy, or empty if you remove that first (`{name}`)"
+    command = format_return(label, reference or node.id)
+    change = restore or f"start on its old copy, as an administrator (`{command}`)"
     gap = Gap("home", "no old copy", "old copy", change, _DATA_RISK_COST)
     return Refusal(text="has an old copy of the replica's data", gaps=(gap,))
 
