@@ -8,7 +8,7 @@ import msgspec
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.node import Node
 from swarmd.model.service import Service
-from swarmd.model.settings import is_one_off
+from swarmd.model.settings import BACKUP, is_one_off
 from swarmd.model.spec import Mount
 from swarmd.model.storage.coverage import list_data_mounts, list_dumped_mounts, list_uncopied_mounts
 from swarmd.model.storage.volumes import home_slot
@@ -16,7 +16,9 @@ from swarmd.model.storage.writers import is_system_path
 from swarmd.ports import Timestamp
 from swarmd.store.view import View
 from swarmd.volumes.recovery import Disaster, Method, Recovery, forecast_recovery
+from swarmd.volumes.repository import location_of
 from swarmd.volumes.slots import bound_slots
+from swarmd.wire.times import rfc3339
 
 
 class Level(StrEnum):
@@ -31,6 +33,13 @@ class Level(StrEnum):
     PROTECTED = "protected"
 
 
+class _EarlierBackup(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
+    """A slot's last backup, from before its present volumes were made."""
+
+    slot: str
+    time: str
+
+
 class Protection(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     """The protection of a service's worst slot, as the API returns it."""
 
@@ -39,21 +48,26 @@ class Protection(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     level: Level
     #: why the level is not higher
     reason: str
+    #: the schedule of its backups; empty if none runs
+    schedule: str = ""
+    earlier_backups: tuple[_EarlierBackup, ...] = ()
 
 
 def list_protections(view: View, now: Timestamp) -> Iterator[Protection]:
     """Yield the protection of each service that writes to a volume or a directory of its host."""
     homes: dict[str, list[tuple[Service, int, Node]]] = {}
-    for owner, slot, node in bound_slots(view):
-        if slot <= max(1, view.spec(owner).replicas, view.scaled_spec(owner).replicas):
-            homes.setdefault(owner.name, []).append((owner, slot, node))
+    for service, slot, node in bound_slots(view):
+        if slot <= max(1, view.spec(service).replicas, view.scaled_spec(service).replicas):
+            homes.setdefault(service.name, []).append((service, slot, node))
     judged: dict[str, list[tuple[Level, str]]] = {}
+    earlier: dict[str, tuple[_EarlierBackup, ...]] = {}
     for spec in map(view.spec, view.services().values()):
         if is_one_off(spec.labels) or all(map(_is_of_system, list_data_mounts(spec))):
             continue
         owner_name = home_slot(spec.labels, spec.name, 1)[0]
         if owner_name not in judged:
             judged[owner_name] = [_judge(view, *home, now) for home in homes.get(owner_name, ())]
+            earlier[owner_name] = tuple(_list_earlier_backups(view, homes.get(owner_name, []), now))
         verdicts = list(judged[owner_name]) or [(Level.UNSAVED, "it has no backup")]
         verdicts += [
             (Level.UNSAVED, f"backups leave out {mount.target}, which is no named local volume")
@@ -62,7 +76,24 @@ def list_protections(view: View, now: Timestamp) -> Iterator[Protection]:
         ]
         level, reason = min(verdicts, key=lambda verdict: list(Level).index(verdict[0]))
         stack = spec.labels.get(NAMESPACE_LABEL, "")
-        yield Protection(service=spec.name, stack=stack, level=level, reason=reason)
+        owner = view.service_named(owner_name)
+        yield Protection(
+            service=spec.name,
+            stack=stack,
+            level=level,
+            reason=reason,
+            schedule=view.spec(owner).labels.get(BACKUP, "") if owner and location_of(view) else "",
+            earlier_backups=earlier[owner_name],
+        )
+
+
+def _list_earlier_backups(
+    view: View, homes: list[tuple[Service, int, Node]], now: Timestamp
+) -> Iterator[_EarlierBackup]:
+    for owner, slot, node in homes:
+        rebuild = forecast_recovery(view, owner, slot, node, now, disaster=Disaster.ALL_HOSTS_LOST)
+        if rebuild.copy and rebuild.is_of_earlier_volumes:
+            yield _EarlierBackup(slot=f"{owner.name}.{slot}", time=rfc3339(rebuild.copy.at))
 
 
 def _is_of_system(mount: Mount) -> bool:

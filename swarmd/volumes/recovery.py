@@ -34,7 +34,7 @@ from swarmd.model.service import Service
 from swarmd.model.settings import BACKUP, failover_max_loss, home_label
 from swarmd.model.spec import Platform
 from swarmd.model.storage.credentials import is_key_refusal
-from swarmd.model.storage.operation import Action, Backup, Operation, operation_id
+from swarmd.model.storage.operation import Action, Backup, Operation, Phase, operation_id
 from swarmd.ports import Timestamp
 from swarmd.store.homes import may_follow_former_managers
 from swarmd.store.losses import describe_unreachable_mirror, find_newest_copy
@@ -55,6 +55,8 @@ from swarmd.volumes.slots import (
     slot_volumes,
 )
 from swarmd.volumes.status import overdue
+
+_EARLIER_VOLUMES = "its last backup may be of earlier volumes"
 
 
 class Disaster(Enum):
@@ -111,6 +113,11 @@ class Recovery(NamedTuple):
     outdated_backup: str = ""
     #: for a rebuild: the constraints of the slot's services that the first new host does not meet
     unmet_constraints: Sequence[str] = ()
+
+    @property
+    def is_of_earlier_volumes(self) -> bool:
+        """For a rebuild: whether the slot's volumes were made after the backup, and not from one."""
+        return self.outdated_backup == _EARLIER_VOLUMES
 
 
 class _Slot(NamedTuple):
@@ -356,8 +363,16 @@ def _describe_outdated_backup(view: View, slot: _Slot, backup: Backup) -> str:
         record.generation > saved_at for record in view.volumes_of_home(slot.label)
     )
     if backup.at < slot.service.meta.created_at and has_newer_volumes:
-        return "its last backup may be of earlier volumes"
+        return "" if _was_restored(view, slot) else _EARLIER_VOLUMES
     return ""
+
+
+def _was_restored(view: View, slot: _Slot) -> bool:
+    """Return whether the slot has got its data from a backup since its service was created."""
+    restore = _find_operation(view, slot, Action.RESTORE)
+    if restore is None or restore.phase is not Phase.DONE or restore.backup is None:
+        return False
+    return not restore.backup.is_mirror and restore.since >= slot.service.meta.created_at
 
 
 def _describe_unsaved_volume(view: View, slot: _Slot) -> str:

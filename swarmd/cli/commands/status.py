@@ -13,6 +13,7 @@ from swarmd.cli.format.problems import describe_incident
 from swarmd.cli.format.tables import Json, age, json_text, utc_now
 from swarmd.client.http import Client
 from swarmd.client.operations import OPERATIONS
+from swarmd.lib.advice import Advice, NextStep
 from swarmd.lib.golang import size_text
 from swarmd.lib.printable import one_line, quote_word
 from swarmd.model.node_names import choose_reference
@@ -104,7 +105,42 @@ def _describe_old_copies(volumes: Sequence[Json], node: str, *, is_whole: bool) 
 
 
 def describe_missing_backups(client: Client, stack: str = "") -> str:
-    """Return one line on the data without a backup, in one stack or all, or "" if there is none."""
+    """Describe the data without a backup, in one stack or all, or return "" if there is none."""
+    lines = (_describe_unsaved(client, stack), *_describe_earlier_backups(client, stack))
+    return "\n".join(filter(None, lines))
+
+
+def _describe_earlier_backups(client: Client, stack: str) -> list[str]:
+    """Name the backups from before their slots' volumes were made, as after `down --volumes`."""
+    listed = client.find(OPERATIONS, {"protection": "1"}) or {}
+    lines: dict[str, str] = {}
+    for protection in listed.get("Protections", ()):
+        if stack in ("", protection["Stack"]):
+            for backup in protection.get("EarlierBackups", ()):
+                lines[backup["Slot"]] = one_line(str(_advise_on_earlier_backup(protection, backup)))
+    return list(lines.values())[:_MAX_UNSAVED]
+
+
+def _advise_on_earlier_backup(protection: Json, backup: Json) -> Advice:
+    slot = backup["Slot"]
+    cause = (
+        f"The last backup of {slot} was made {age(backup['Time'], utc_now()).lower()}, "
+        "before its present volumes"
+    )
+    restore = NextStep(
+        "bring that backup back, if data is missing",
+        ("swarmd", "volume", "restore", slot),
+        "it replaces what was written since",
+        loses_data=True,
+    )
+    if protection["Schedule"]:
+        return Advice(cause, (restore,))
+    name = protection["Stack"] or protection["Service"]
+    protect = NextStep("start the backups again, after any restore", ("swarmd", "protect", name))
+    return Advice(f"{cause}, and no further one is scheduled", (restore, protect))
+
+
+def _describe_unsaved(client: Client, stack: str) -> str:
     listed = client.find(OPERATIONS, {"unsaved": "1"}) or {}
     unsaved = [entry for entry in listed.get("Unsaved", ()) if stack in ("", entry["Stack"])]
     names = [name for entry in unsaved for name in entry.get("Writers") or [entry["Service"]]]

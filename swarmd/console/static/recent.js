@@ -1,6 +1,6 @@
 // The overview's last deployments, runs of jobs, and backups.
 import { useLoaded } from "./api.js";
-import { Level } from "./applications.js";
+import { Level, levelOf } from "./applications.js";
 import { changedText, Outcome } from "./history.js";
 import { Alert, Badge, bytes, href, html, Replicas, time } from "./ui.js";
 
@@ -58,8 +58,13 @@ function ofBackup({ Slot, Phase, Since, Text, Backup }, swarm) {
   };
 }
 
-const ofUnsaved = ({ Service, Stack }) =>
-  ({ name: Service, link: Stack && href("stacks", Stack, "data"), badge: html`<${Level} level="unsaved" />`, isFailed: true });
+const ofUnsaved = (protection) => ({
+  name: protection.Service,
+  link: protection.Stack && href("stacks", protection.Stack, "data"),
+  at: protection.EarlierBackups?.[0]?.Time,
+  badge: html`<${Level} level=${levelOf(protection)} />`,
+  isFailed: true,
+});
 
 export function Recent({ swarm, protections }) {
   const unsaved = protections.data?.filter((found) => found.Level === "unsaved") ?? [];

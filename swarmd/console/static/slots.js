@@ -7,6 +7,7 @@ import { Alert, Badge, byName, bytes, duration, Empty, html, Loading, NodeLink, 
 const REFRESH_MS = 3000;
 
 export const hasEnded = ({ Phase }) => Phase === "done" || Phase === "failed";
+const MODES = { dump: "a dump", stopped: "a copy of the files at rest", live: "a copy of the files in use" };
 const findService = (swarm, slotName) => swarm.services.find((service) => service.name === slotName.split(".")[0]);
 const describeBackup = ({ Time }) => `${time(Time)} (${duration(Math.max(0, Date.now() - Date.parse(Time)))} ago)`;
 
@@ -49,7 +50,7 @@ function RestorePlan({ swarm, operation, backup, isHomeDown }) {
   return html`<p class="alert">This replaces ${describeData(operation)} with the backup of ${describeBackup(backup)}. ${
       Slot} will lack all that was written since.</p>
     <${Stop} ...${{ swarm, operation }} period="while its volumes are switched" />
-    ${Source === Node ? html`<p>The present data stays on ${Node}, in volumes named <code>NAME-before-TIME</code>.</p>`
+    ${Source === Node ? html`<p>The present data stays on ${Node}, in volumes with “before” and the time of the restore added to their names.</p>`
       : html`<p><b>${Node}</b> becomes its home. ${Source && `The present data stays on ${Source}.`}</p>`}
     ${isHomeDown && html`<p>${Source} is down. If it returns first, the restore is given up.</p>`}`;
 }
@@ -65,7 +66,7 @@ function BackupChoice({ slot }) {
   if (!data) return html`<${Loading} error=${error} />`;
   if (!data.length) return html`<${Empty}>${slot.name} has no backup in the swarm's repository.<//>`;
   return html`<label>Backup<select name="backup">${data.toReversed().map((backup) => html`
-    <option key=${backup.ID} value=${backup.ID}>${describeBackup(backup)}, ${bytes(backup.SizeBytes)}, ${backup.Mode}</option>`)}
+    <option key=${backup.ID} value=${backup.ID}>${describeBackup(backup)}, ${bytes(backup.SizeBytes)}, ${MODES[backup.Mode]}</option>`)}
   </select></label>`;
 }
 
@@ -97,9 +98,9 @@ export function offerBackup(swarm, may, problem) {
   return service && may("deploy", service) && html`<${BackupButton} swarm=${swarm} slot=${{ name }} label="Back up now" />`;
 }
 
-function NamedSlot({ swarm, name, Button }) {
+function NamedSlot({ swarm, name, Button, kind }) {
   const { slots: [slot] } = useSlots(swarm, true, (one) => one.name === name);
-  return html`<${Button} swarm=${swarm} slot=${slot ?? { name }} />`;
+  return html`<${Button} swarm=${swarm} slot=${slot ?? { name }} kind=${kind} />`;
 }
 
 const offerFor = (Button) => (swarm, may, name) => may("deploy", findService(swarm, name))
@@ -108,6 +109,17 @@ const offerFor = (Button) => (swarm, may, name) => may("deploy", findService(swa
 /** The buttons for the steps that restore a slot from a backup, or move it, if the user may. */
 export const offerRestore = offerFor(RestoreButton);
 export const offerMove = offerFor(MoveButton);
+
+/** The backups from before the present volumes were made, as after `down --volumes`. */
+export function EarlierBackups({ swarm, may, protections }) {
+  const backups = new Map(protections.flatMap(({ EarlierBackups = [], Schedule }) => EarlierBackups.map((one) => [one.Slot, { ...one, Schedule }])));
+  return [...backups].map(([name, backup]) => html`<section key=${name} class="card" aria-label="Earlier backup of ${name}">
+    <p><b>${name} has a backup of ${describeBackup(backup)}, from before its present volumes were made.</b></p>
+    <p>If data is missing, Restore brings that backup back, in place of what was written since. ${backup.Schedule
+      ? "Backups still run on their schedule." : "Backups no longer run. After any restore, Protect starts them again."}</p>
+    ${may("deploy", findService(swarm, name)) && html`<div class="row"><${NamedSlot} ...${{ swarm, name }} Button=${RestoreButton} kind="primary" /></div>`}
+  </section>`);
+}
 
 /** For the plan of a drain: a move for each slot that would wait for the node. */
 export function MoveOffer({ swarm, may, slots, onApplied }) {

@@ -1,6 +1,6 @@
 // A stack: its chores, and tabs for its services and revisions, its joint log, its files and its data.
 import { useLoaded } from "./api.js";
-import { DataState, findWorst, Health, isStopped, Level, listAddresses, shortName, useProtections } from "./applications.js";
+import { DataState, findWorst, Health, isStopped, Level, levelOf, listAddresses, shortName, useProtections } from "./applications.js";
 import { useDraft } from "./drafts.js";
 import { draftKeyOf, Files } from "./files.js";
 import { Revisions } from "./history.js";
@@ -9,7 +9,7 @@ import { LogView } from "./logs.js";
 import { Chore, Lines } from "./plan.js";
 import { Problems } from "./problems.js";
 import { Protect } from "./protect.js";
-import { Slots, useSlots } from "./slots.js";
+import { EarlierBackups, Slots, useSlots } from "./slots.js";
 import { Alert, Badge, Empty, Heading, href, html, Loading, Missing, Table, useState } from "./ui.js";
 
 function Status({ swarm, may, id, stack, services, source }) {
@@ -33,14 +33,16 @@ function Data({ swarm, may, stack, source, protections: { data, error } }) {
   if (!data) return html`<${Loading} error=${error} />`;
   const rows = data.filter((found) => found.Stack === stack);
   return html`<${Alert} text=${error && `This is out of date. ${error}`} />
+    <${EarlierBackups} ...${{ swarm, may }} protections=${rows} />
     <${Table} rows=${rows} empty="No service of ${stack} writes to a volume." columns=${{
       Service: (row) => shortName({ name: row.Service, stack }),
-      Protection: (row) => html`<${Level} level=${row.Level} />`,
+      Protection: (row) => html`<${Level} level=${levelOf(row)} />`,
       Status: (row) => html`<p class="sentence">${row.Reason || "it has a backup, and goes on elsewhere if its host dies"}.</p>`,
     }} />
     ${result?.lines.length > 0 && html`<section class="card" role="status"><${Lines} lines=${result.lines} /></section>`}
     ${may("administer") && rows.length > 0 && html`<div class="row">
-      <${Protect} name=${stack} kind="primary" isHidden=${findWorst(rows) === "protected"} onApplied=${setResult} />
+      <${Protect} name=${stack} kind=${rows.some((row) => levelOf(row) === "earlier") ? null : "primary"}
+        isHidden=${findWorst(rows) === "protected"} onApplied=${setResult} />
       <${Chore} stack=${stack} action="trial" verb="Try the copies" title="Try the copies of ${stack}" isHidden=${!source?.hasProtection}
         onApplied=${setResult} effect="It takes some minutes, in which your services keep running." />
       <${Chore} stack=${stack} action="unprotect" verb="End protection" title="End the protection of ${stack}" isDangerous

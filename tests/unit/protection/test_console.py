@@ -9,6 +9,7 @@ from swarmd.errors import SwarmError
 from swarmd.model.storage.credentials import read_credentials
 from swarmd.sim.fakes.volumes import SimArchive
 from swarmd.volumes.repository import find_credentials, location_of
+from tests.advice import find_commands
 from tests.unit.advice.helpers.chores import do, judge, plan
 from tests.unit.protection.conftest import DB, PROTECT, Blog
 
@@ -65,3 +66,24 @@ def test_the_downloaded_file_rebuilds_the_swarm(
     monkeypatch.setattr(rebuild, "asyncio", SimpleNamespace(run=blog.swarm.loop.run_until_complete))
     blog.run(f"swarmd restore --from {BUCKET['location']} --secret-file {file} --nodes 1")
     assert "a row" in blog.read("db", "data")
+
+
+def test_a_backup_of_removed_volumes_is_named_until_it_is_restored(one_host: Blog) -> None:
+    blog = one_host
+    blog.up(db=DB)
+    blog.write("db", "data", "a row")
+    blog.run(PROTECT)
+    blog.run("swarmd down")
+    assert "last backup" not in blog.up(db=DB)
+    blog.run("swarmd down --volumes --yes")
+    hint = "before its present volumes, and no further one is scheduled"
+    assert hint in blog.up(db=DB)
+    blog.user.wait(90)
+    assert judge() == ("unsaved", "its last backup may be of earlier volumes")
+    restore, protect = find_commands(blog.run("swarmd status").partition(hint)[2].split("\n")[0])
+    blog.run(f"{restore} --yes")
+    assert "a row" in blog.read("db", "data")
+    assert hint not in blog.run("swarmd status")
+    assert judge() == ("ageing", "no further backup is scheduled")
+    blog.run(f"{protect} --yes")
+    assert judge()[0] == "saved"

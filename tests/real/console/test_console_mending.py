@@ -1,0 +1,33 @@
+"""What a reader who knows only Compose needs on the pages of a broken project, in Chromium."""
+
+from pathlib import Path
+
+import pytest
+from playwright.sync_api import Page, expect
+
+from tests.browser import follow, press, sees
+from tests.unit.api.backed_up import backed_up
+from tests.unit.console.helpers.projects import deploy_project
+from tests.unit.console.simulated import Simulated
+
+pytestmark = pytest.mark.real
+
+PROTECTION = {"Service": "shop_web", "Stack": "shop", "Level": "unsaved", "Reason": "it is old"}
+
+
+def test_a_backup_of_earlier_volumes_leads_to_its_restore(
+    swarm: Simulated, page: Page, tmp_path: Path
+) -> None:
+    earlier = [{"Slot": "db.1", "Time": "2020-03-04T12:00:00Z"}]
+    listed = [PROTECTION | {"Schedule": "", "EarlierBackups": earlier}]
+    page.route("**/protections", lambda route: route.fulfill(json=listed))
+    swarm.run(backed_up(swarm.api))
+    deploy_project(swarm.host)
+    expect(page.get_by_role("region", name="Last backups")).to_contain_text("earlier dataMar 4")
+    follow(page, "backup of earlier data")
+    sees(page, "db.1 has a backup of Mar 4")
+    sees(page, "Backups no longer run.")
+    expect(page.get_by_role("main").locator("button.primary")).to_have_text(["Restore"])
+    page.screenshot(path=tmp_path / "earlier.png")
+    press(page, "Restore")
+    expect(page.get_by_role("dialog")).to_contain_text("Restore db.1")
