@@ -16,7 +16,7 @@ from swarmd.dispatcher.control.slots import Cleanliness, SlotKey, current_tasks,
 from swarmd.dispatcher.scheduler.filters import Needs, candidate, own_counts, pipeline, priority_of
 from swarmd.dispatcher.scheduler.quota import stack_of, summary, waiting_for_room
 from swarmd.dispatcher.scheduler.readiness import unmet
-from swarmd.dispatcher.scheduler.refusals import Refusal
+from swarmd.dispatcher.scheduler.refusals import Gap, Refusal
 from swarmd.dispatcher.scheduler.stateful import doubt, held_back, homes, is_restorable
 from swarmd.dispatcher.swarm_logins import login_of
 from swarmd.explain._ports import describe_port_holder
@@ -462,8 +462,11 @@ def _list_failures(view: View, service: Service, tasks: Sequence[Task]) -> tuple
 
 
 def cheapest_changes(nodes: Sequence[NodeSays]) -> tuple[str, ...]:
-    """For nodes sorted by cost, the changes that would place a task: one for each kind of obstacle."""
-    found: dict[frozenset[str], str] = {}
+    """For nodes sorted by cost, the changes that would place a task: one for each kind of obstacle.
+
+    A change that affects the data is listed only if there is no other.
+    """
+    found: dict[frozenset[str], tuple[str, bool]] = {}
     for says in nodes:
         if not says.refusals:
             return ()
@@ -472,8 +475,13 @@ def cheapest_changes(nodes: Sequence[NodeSays]) -> tuple[str, ...]:
         if all(refusal.gaps for refusal in says.refusals) and not any(
             seen <= filters for seen in found
         ):
-            found[filters] = f"{says.hostname}: {' and '.join(gap.change for gap in gaps)}"
-    return tuple(found.values())[:_MAX_CHANGES]
+            found[filters] = (_describe_change(says, gaps), any(gap.risks_data for gap in gaps))
+    safe = [text for text, risks_data in found.values() if not risks_data]
+    return tuple(safe or (text for text, _ in found.values()))[:_MAX_CHANGES]
+
+
+def _describe_change(says: NodeSays, gaps: Sequence[Gap]) -> str:
+    return f"{says.hostname}: {' and '.join(gap.change for gap in gaps)}"
 
 
 def shortest_remedy(nodes: Sequence[NodeSays]) -> str:

@@ -39,9 +39,9 @@ function Why({ service }) {
   if (!lines.length && !data?.Remedy) return null;
   return html`<section class="card" aria-label="Why">
     <h2>Why</h2>
-    <ul>${lines.map((line) => html`<li>${line}</li>`)}</ul>${more}
+    <${Lines} lines=${lines} />${more}
     ${data?.Changes.length > 0 && html`<p class="muted">Any one of these changes would place a task:</p>
-      <ul>${data.Changes.map((line) => html`<li>${line}</li>`)}</ul>`}
+      <${Lines} lines=${data.Changes} />`}
     ${data?.Remedy && html`<p class="muted">This would help:</p><pre>${data.Remedy}</pre>`}
   </section>`;
 }

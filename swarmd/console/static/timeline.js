@@ -1,6 +1,7 @@
 // The tasks of each slot along one time axis, and the progress of an update.
 import { useLoaded, useVisibleEffect } from "./api.js";
 import { History } from "./history.js";
+import { Lines, withCode } from "./plan.js";
 import { Badge, Dialog, Empty, html, Loading, NodeLink, Table, TaskState, time, useFirst, useState, useTaskFilter } from "./ui.js";
 
 const MAX_SLOTS = 50;
@@ -10,11 +11,11 @@ export function Explanation({ task, onClose }) {
   const { data, error } = useLoaded(!task.isPast && `/tasks/${task.id}/explain`);
   return html`<${Dialog} title=${task.name} onClose=${onClose}><form method="dialog">
     <p class="facts"><span><code>${task.id}</code></span>${task.image && html`<span>${task.image}</span>`}<span>${stateOf(task)}</span></p>
-    ${task.isPast ? html`<${History} query=${{ object: task.id }} />` : data ? html`<ul>${data.Placement.map((line) => html`<li>${line}</li>`)}</ul>
+    ${task.isPast ? html`<${History} query=${{ object: task.id }} />` : data ? html`<${Lines} lines=${data.Placement} />
       <${Table} rows=${data.Events} empty="No events are recorded." columns=${{
         Time: (event) => html`<time class="muted">${time(event.Time)}</time>`,
         Task: (event) => html`<code class="id">${event.Task.slice(0, 12)}</code>`,
-        Event: (event) => event.Text,
+        Event: (event) => html`<div>${withCode(event.Text)}</div>`,
       }} />` : html`<${Loading} error=${error} />`}
     <footer class="row"><button>Close</button></footer>
   </form><//>`;
@@ -64,7 +65,7 @@ function Slot({ tasks, percent, unknownPercent, onChoose }) {
       return html`<button key=${task.id} class=${barKind(task)} title=${label} aria-label=${label}
         style="left:${left}%;width:${Math.max(0, right - left)}%" onClick=${() => onChoose(task)} />`;
     })}</div>
-    ${failure && html`<small class="muted">${time(failure.since)} ${failure.error || `${failure.node?.name ?? "its node"} went down`}</small>`}
+    ${failure && html`<small class="muted">${time(failure.since)} ${withCode(failure.error || `${failure.node?.name ?? "its node"} went down`)}</small>`}
   </div>`;
 }
 

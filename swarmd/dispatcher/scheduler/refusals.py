@@ -21,6 +21,7 @@ from swarmd.model.spec import Platform, Reservations, kind_of
 from swarmd.store.usage import NodeUsage
 
 _LABEL_PREFIX = "node.labels."
+_HOME_PREFIX = "swarmd.home."
 _NANO = 1_000_000_000
 #: The `Gap.cost` of a change that needs work on the host.
 _HOST_WORK_COST = 2
@@ -43,6 +44,11 @@ class Gap(msgspec.Struct, frozen=True, rename="pascal"):
     resource: str = ""
     #: the constraint that is not met
     constraint: str = ""
+
+    @property
+    def risks_data(self) -> bool:
+        """Whether the change affects which data the task gets."""
+        return self.cost == _DATA_RISK_COST and not self.resource
 
 
 class Refusal(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
@@ -75,10 +81,11 @@ def not_ready(node: Node, reference: str = "") -> Refusal:
 def not_home(label: str, home: str, reference: str = "") -> Refusal:
     """Return the refusal of a node that lacks a slot's data.
 
-    `reference` names the home in the command, if its hostname would not.
+    `reference` names the home, if its hostname would not.
     """
-    release = shlex.join(("swarmd", "node", "update", "--label-rm", label, reference or home))
-    gap = Gap("home", home, "no data", f"start without the data (`{release}`)", _DATA_RISK_COST)
+    move = shlex.join(("swarmd", "volume", "move", label.removeprefix(_HOME_PREFIX)))
+    change = f"move the data away from {reference or home} (`{move}`)"
+    gap = Gap("home", home, "no data", change, _DATA_RISK_COST)
     return Refusal(text=f"lacks the replica's data, which is on {home}", gaps=(gap,))
 
 

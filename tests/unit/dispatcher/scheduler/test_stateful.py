@@ -76,7 +76,10 @@ def test_a_constraint_does_not_separate_a_slot_from_its_data() -> None:
     cluster, homes = started(spec(1))
     cluster.deploy(sticky(1, placement=constraints(f"node.id!={homes[1]}")))
     assert not places(cluster)
-    assert f"--label-rm swarmd.home.web.1 host-{homes[1]}" in cluster.explained()
+    text = cluster.explained()
+    (change,) = text.partition("cheapest first:\n")[2].splitlines()
+    assert "drop the constraint" in change
+    assert "swarmd.home" not in text
 
 
 def test_an_update_proceeds_although_all_tasks_should_keep_running() -> None:
