@@ -481,7 +481,10 @@ def cheapest_changes(nodes: Sequence[NodeSays]) -> tuple[str, ...]:
 
 
 def _describe_change(says: NodeSays, gaps: Sequence[Gap]) -> str:
-    return f"{says.hostname}: {' and '.join(gap.change for gap in gaps)}"
+    change = " and ".join(gap.change for gap in gaps)
+    if all(gap.constraint for gap in gaps):
+        return f"in the service's placement, {change}"
+    return f"{says.hostname}: {change}"
 
 
 def shortest_remedy(nodes: Sequence[NodeSays]) -> str:

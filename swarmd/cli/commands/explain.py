@@ -126,7 +126,10 @@ def _describe_obstacles(found: Json) -> Iterator[str]:
         yield from ("", "Any one of these changes would place a task, cheapest first:")
         yield from (f"  {change}" for change in found["Changes"])
     if found["Remedy"]:
-        yield from ("", f"Try: {found['Remedy']}")
+        yield ""
+        if " --label-" in found["Remedy"]:
+            yield "If the constraint is right, and this node's labels are wrong:"
+        yield f"Try: {found['Remedy']}"
 
 
 def _gap_table(nodes: list[Json]) -> Iterator[str]:

@@ -78,11 +78,11 @@ function Incident({ swarm, may, problem, effects, hasCommands }) {
     </div>
     ${problem.cause && html`<p>${withCode(inLocalTime(problem.cause))}</p>`}
     ${tail && html`<${Tail} path=${tail} />`}
-    <${Steps} ...${{ swarm, may }} steps=${problem.steps} />
+    <${Steps} ...${{ swarm, may }} stack=${problem.stack} steps=${problem.steps} />
     <${Next} ...${{ swarm, may, problem }} />
     <ul aria-label="Effects">${shown.map((one) => html`<li key=${one.key}>
       <${Title} problem=${one} />${one.cause && html`<span class="muted"> · ${withCode(inLocalTime(one.cause))}</span>`}
-      <${Steps} ...${{ swarm, may }} steps=${one.steps.filter(isNew)} />
+      <${Steps} ...${{ swarm, may }} stack=${one.stack} steps=${one.steps.filter(isNew)} />
       ${hasCommands && html`<${Next} ...${{ swarm, may }} problem=${one} />`}
     </li>`)}</ul>${more}
   </article>`;

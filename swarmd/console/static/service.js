@@ -14,6 +14,7 @@ import { Protect } from "./protect.js";
 import { Routes } from "./routes.js";
 import { Runs } from "./runs.js";
 import { Slots, useSlots } from "./slots.js";
+import { FilesLink } from "./steps.js";
 import { taskName } from "./swarm.js";
 import { Terminal } from "./terminal.js";
 import { Timeline } from "./timeline.js";
@@ -28,7 +29,7 @@ function refusals(nodes) {
   });
 }
 
-function Why({ service }) {
+function Why({ service, may }) {
   const { data } = useLoaded(`/services/${service.id}/explain`, { stamp: service.stamp });
   const [lines, more] = useFirst(data ? [
     ...refusals(data.Nodes),
@@ -37,12 +38,15 @@ function Why({ service }) {
       `${one.Count} × ${one.Text}${one.Hostname && `, last on ${one.Hostname}`}${one.IsReplaced ? " (of an earlier version or run)" : ""}`),
   ] : [], 6);
   if (!lines.length && !data?.Remedy) return null;
+  const hasConstraint = data.Nodes.some((node) => node.Refusals.some((one) => one.Gaps?.some((gap) => gap.Constraint)));
+  const condition = data.Remedy.includes(" --label-") ? "If the constraint is right, and this node's labels are wrong:" : "This would help:";
   return html`<section class="card" aria-label="Why">
     <h2>Why</h2>
     <${Lines} lines=${lines} />${more}
     ${data?.Changes.length > 0 && html`<p class="muted">Any one of these changes would place a task:</p>
       <${Lines} lines=${data.Changes} />`}
-    ${data?.Remedy && html`<p class="muted">This would help:</p><pre>${data.Remedy}</pre>`}
+    ${hasConstraint && html`<div class="row"><${FilesLink} may=${may} stack=${service.stack} /></div>`}
+    ${data?.Remedy && html`<p class="muted">${condition}</p><pre>${data.Remedy}</pre>`}
   </section>`;
 }
 
@@ -190,7 +194,7 @@ export function Service(props) {
       ${may("operate") && html`<${Actions} service=${service} may=${may} />`}
     <//>
     <${Problems} swarm=${swarm} may=${may} concerns=${concerns} />
-    ${isExplained && html`<${Why} service=${service} />`}
+    ${isExplained && html`<${Why} service=${service} may=${may} />`}
     ${(service.limits || service.schedule) && html`<${Automation} service=${service} />`}
     <${Tabs} ...${props} service=${service} />`;
 }

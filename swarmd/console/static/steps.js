@@ -1,7 +1,7 @@
 // The next steps of a problem: a button where the console can do what the command does, and else the command to copy.
 import { Action, ChangeButton } from "./plan.js";
 import { offerMove, offerRestore } from "./slots.js";
-import { html, inLocalTime, useState } from "./ui.js";
+import { href, html, inLocalTime, useState } from "./ui.js";
 
 const asSentence = (clause) => `${clause[0].toUpperCase()}${clause.slice(1)}.`;
 
@@ -43,16 +43,22 @@ function Command({ text }) {
     ${navigator.clipboard && html`<button type="button" class="link" onClick=${copy}>${outcome || "Copy"}</button>`}`;
 }
 
-function Step({ swarm, may, step }) {
+export function FilesLink({ may, stack }) {
+  const link = href("stacks", stack, "files");
+  return Boolean(stack) && may("deploy") && location.hash !== link && html`<a class="button" href=${link}>Open the files of ${stack}</a>`;
+}
+
+function Step({ swarm, may, stack, step }) {
   const [, offer] = OFFERS.find(([pattern]) => pattern.test(step.command)) ?? [];
   const service = offer && swarm.services.find(({ name }) => name === step.args[3].split(".")[0]);
   const button = service ? offer({ swarm, may, service, step }) : offerActivation({ swarm, may, step });
   return html`<div class="step" role="listitem">
     <span>${inLocalTime(step.text)}${step.command ? ":" : "."}</span>
     ${button || (step.command && html`<${Command} text=${step.command} />`)}
+    ${/^correct the constraint/i.test(step.text) && html`<${FilesLink} ...${{ may, stack }} />`}
   </div>`;
 }
 
-export const Steps = ({ swarm, may, steps }) => steps.length > 0 && html`<div role="list" aria-label="Next steps">
-  ${steps.map((step) => html`<${Step} key=${step.command || step.text} ...${{ swarm, may, step }} />`)}
+export const Steps = ({ swarm, may, stack, steps }) => steps.length > 0 && html`<div role="list" aria-label="Next steps">
+  ${steps.map((step) => html`<${Step} key=${step.command || step.text} ...${{ swarm, may, stack, step }} />`)}
 </div>`;

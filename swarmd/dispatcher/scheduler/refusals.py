@@ -251,7 +251,8 @@ def _constraint_refusal(failing: str, node: Node, reference: str) -> Refusal:
     needs = {} if others else {"==": term.value, "!=": f"not {term.value}"}
     need = "set" if term.is_topology else needs.get(term.operator, failing)
     have = value_of(term.key, node) or "not set"
-    gaps = (Gap(term.key, need, have, f"drop the constraint {failing}", constraint=failing),)
+    correction = f"correct or drop the constraint {failing}"
+    gaps = (Gap(term.key, need, have, correction, constraint=failing),)
     if term.operator not in needs or not term.key.lower().startswith(_LABEL_PREFIX):
         return Refusal(text=f"does not meet {failing}", gaps=gaps)
     label = term.key[len(_LABEL_PREFIX) :]
@@ -275,9 +276,8 @@ def topology(term: Term, node: Node, count: int) -> Refusal:
     tasks = "1 task" if count == 1 else f"{count} tasks"
     have = f"{tasks} in {value_of(term.key, node)}"
     need = f"{term.operator} {term.value}".rstrip()
-    gap = Gap(
-        f"tasks by {term.key}", need, have, f"drop the constraint {term}", constraint=str(term)
-    )
+    correction = f"correct or drop the constraint {term}"
+    gap = Gap(f"tasks by {term.key}", need, have, correction, constraint=str(term))
     return Refusal(text=f"does not meet {term}: {have}", gaps=(gap,))
 
 

@@ -7,7 +7,7 @@ from playwright.sync_api import Page, expect
 
 from tests.browser import follow, press, sees
 from tests.unit.api.backed_up import backed_up
-from tests.unit.console.helpers.projects import deploy_project
+from tests.unit.console.helpers.projects import COMPOSE, deploy_project, edit_project
 from tests.unit.console.simulated import Simulated
 
 pytestmark = pytest.mark.real
@@ -31,3 +31,22 @@ def test_a_backup_of_earlier_volumes_leads_to_its_restore(
     page.screenshot(path=tmp_path / "earlier.png")
     press(page, "Restore")
     expect(page.get_by_role("dialog")).to_contain_text("Restore db.1")
+
+
+def test_an_unmet_constraint_leads_to_the_files(
+    swarm: Simulated, page: Page, tmp_path: Path
+) -> None:
+    text = COMPOSE + "    deploy: {placement: {constraints: [node.labels.rack == old]}}\n"
+    deploy_project(swarm.host)
+    edit_project(swarm.host, texts={"compose.yaml": text})
+    swarm.run(swarm.cluster.settle())
+    steps = page.get_by_role("list", name="Next steps")
+    expect(steps.get_by_role("link")).to_have_text("Open the files of shop")
+    follow(page, "Services")
+    follow(page, "shop_worker")
+    why = page.get_by_role("region", name="Why")
+    expect(why).to_contain_text("correct or drop the constraint")
+    expect(why).to_contain_text("If the constraint is right")
+    page.screenshot(path=tmp_path / "constraint.png")
+    why.get_by_role("link", name="Open the files of shop").click()
+    expect(page.get_by_label("compose.yaml")).to_have_value(text)

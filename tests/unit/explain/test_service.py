@@ -64,7 +64,7 @@ def test_each_node_says_all_that_it_has_against_a_task_and_the_shortest_way_out_
         ],
     }
     assert found.remedy == "swarmd node update --label-add zone=east host-n2"
-    assert list(told(msgspec.to_builtins(found)))[4:-2] == [
+    assert list(told(msgspec.to_builtins(found)))[4:-1] == [
         "                 free memory   node.labels.zone   status",
         "  a task needs   2GiB          east               ready",
         "  host-n1        1GiB          ok                 ok",
@@ -74,8 +74,10 @@ def test_each_node_says_all_that_it_has_against_a_task_and_the_shortest_way_out_
         "",
         "Any one of these changes would place a task, cheapest first:",
         "  host-n1: free 1GiB of memory",
-        "  host-n2: drop the constraint node.labels.zone==east",
+        "  in the service's placement, correct or drop the constraint node.labels.zone==east",
         "  host-n3: activate the node",
+        "",
+        "If the constraint is right, and this node's labels are wrong:",
     ]
 
 
