@@ -50,7 +50,7 @@ export function RevisionFiles({ stack, number, source, onClose }) {
     else if (!draft) note = "What this shows is the same as what is deployed.";
     else {
       note = `This differs from what is deployed in: ${Object.keys(draft.changes).map(labelOf).join(", ")}.`;
-      start = () => replaceDraft(draftKeyOf(stack), draft) && (location.hash = draft.link);
+      start = () => replaceDraft(draftKeyOf(stack), { ...draft, revision: number }) && (location.hash = draft.link);
     }
   }
   return html`<${Dialog} title="Files of revision ${number}" onClose=${onClose}><section>
@@ -94,7 +94,10 @@ export function Files({ id, stack, services, source, branch }) {
       ${draft && html`<section class="card"><p class="alert warn">Your draft can no longer be deployed here. Copy what you need.</p>
         ${drawEditors(changes)}<div class="row"><${DiscardButton} draftKey=${draftKey} /></div></section>`}`;
   }
-  const edit = (name, text) => setDraft(draftKey, makeDraft(stack, data, { ...changes, [name]: text }, draft?.base));
+  function edit(name, text) {
+    const edited = makeDraft(stack, data, { ...changes, [name]: text }, draft?.base);
+    setDraft(draftKey, edited && { ...edited, revision: draft?.revision });
+  }
   const drawFiles = (texts) => drawEditors(Object.fromEntries(Object.entries(texts).map(([name, text]) => [name, changes[name] ?? text])), edit);
   const { [VARIABLES]: variables, ...texts } = changes;
   function finish() {
@@ -103,7 +106,7 @@ export function Files({ id, stack, services, source, branch }) {
   }
   return html`${data.edited.length > 0 && html`<p class="card">Edited here: ${data.edited.join(", ")}. Copy that into the project's folder.
       ${" "}Until then, <code>swarmd up</code> asks before it deploys.</p>`}
-    ${data.failedRevision && html`<${FailedEdit} ...${{ stack, source }} number=${data.failedRevision} />`}
+    ${data.failedRevision && data.failedRevision !== draft?.revision && html`<${FailedEdit} ...${{ stack, source }} number=${data.failedRevision} />`}
     ${draft && draft.base !== data.base && html`<${Conflict} ...${{ stack, draft }} deployed=${data} />`}
     <details class="card"><summary>Show the variables${Object.keys(listVariables(data)).some((name) => name in changes) && ", which your draft changes"}</summary><section>
       ${drawFiles(listVariables(data))}

@@ -80,7 +80,7 @@ export function Revisions({ stack, stamp, may, source }) {
   const [rows, more] = useFirst(data?.toReversed() ?? [], 6);
   if (!data) return html`<${Loading} error=${error} />`;
   const rollback = (one) => one !== rows[0] && one.Action !== "remove" && !one.IsEmpty &&
-    html`<button class="link" onClick=${() => setTarget({ to: one.Number })}>Roll back to ${one.Number}</button>
+    html`${one.Atomic?.State !== "undone" && html`<button class="link" onClick=${() => setTarget({ to: one.Number })}>Roll back to ${one.Number}</button>`}
       ${one.HasData && html`<button class="link" onClick=${() => setTarget({ to: one.Number, withData: true })}>Roll back with data</button>`}`;
   const files = (one) => one.FileNames?.length > 0 && html`<button class="link" onClick=${() => setOpened(one.Number)}>Show files</button>`;
   const buttons = (one) => (files(one) || rollback(one)) && html`<div class="links">${files(one)}${rollback(one)}</div>`;

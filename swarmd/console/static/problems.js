@@ -3,7 +3,7 @@ import { useLoaded } from "./api.js";
 import { ESCAPES } from "./logs.js";
 import { Action, withCode } from "./plan.js";
 import { offerBackup } from "./slots.js";
-import { Steps } from "./steps.js";
+import { FilesLink, Steps } from "./steps.js";
 import { href, html, inLocalTime, time, useFirst } from "./ui.js";
 
 function Title({ problem: { page, target, text } }) {
@@ -47,8 +47,10 @@ function Next(props) {
   const service = problem.page === "services" && swarm.byId.get(problem.target);
   const action = offerAction(props, service);
   const [label, ...path] = findPage(props, service) ?? [];
-  if (!action && label && location.hash === href(...path)) return null;
-  return html`<div class="next">${action || (label ? html`<a class="button" href=${href(...path)}>${label}</a>`
+  const files = problem.kind === "deployment" && problem.command.startsWith("swarmd stack history")
+    && html`<${FilesLink} may=${props.may} stack=${problem.stack} />`;
+  if (!action && label && location.hash === href(...path)) return files && html`<div class="next row">${files}</div>`;
+  return html`<div class=${files ? "next row" : "next"}>${files}${action || (label ? html`<a class="button" href=${href(...path)}>${label}</a>`
     : html`<span class="muted">${problem.steps.length ? "More:" : "Next:"}</span> <code>${problem.command}</code>`)}</div>`;
 }
 

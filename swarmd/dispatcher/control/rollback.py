@@ -51,7 +51,7 @@ from swarmd.store.view import View
 
 BY_REQUEST = "manually requested rollback"
 #: The advice in the message of a rollback that no failure action has asked for.
-HOW_TO_KEEP = f"to keep failed versions, add the label {AUTO_ROLLBACK}=no"
+HOW_TO_KEEP = f"to turn such rollbacks off, add the label {AUTO_ROLLBACK}=no"
 
 
 class Ruling(NamedTuple):
