@@ -55,6 +55,8 @@ class Chore(StackChange, frozen=True, kw_only=True, forbid_unknown_fields=True):
     service_edit: ServiceEdit | None = None
     #: The repository to create, if a protection is asked for in a swarm that has none.
     repository: NewRepository | None = None
+    #: A protection makes no new pools, like `protect --pool-size 0`.
+    is_without_pools: bool = False
 
 
 def identify_files(deployed: DeployedProject) -> str:

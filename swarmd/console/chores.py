@@ -342,6 +342,8 @@ def _plan_protection(client: Client, chore: Chore) -> _Plan:
             "close this dialog, and press Protect again."
         )
     options = chore.repository.make_options() if chore.repository else Options()
+    if chore.is_without_pools:
+        options = msgspec.structs.replace(options, pool_bytes=0)
     plan = plan_protection(client, chore.stack, options)
 
     def apply() -> list[str]:
@@ -350,14 +352,15 @@ def _plan_protection(client: Client, chore: Chore) -> _Plan:
 
     # A pool's size follows the free space, which changes all the time.
     terms = [[pool.node for pool in plan.pools], plan.new_homes, plan.moves, plan.settings]
-    risks = [*plan.costs, *(f"Without a copy: {gap}" for gap in plan.gaps)]
+    risks = [f"Without a copy: {gap}" for gap in plan.gaps]
     extras = {}
     if plan.creates_repository:
         extras["rebuildFile"] = {"name": f"backups-{swarm['ID']}.env", "text": options.credentials}
     elif not has_repository(swarm):
         risks.insert(0, "This makes no backups. To get them, go back and enter a location.")
     lines = [line.replace(f"in ${KEY_ID}", "that you have entered") for line in plan.lines]
-    return _Plan(risks=risks, lines=lines, extras=extras, terms=[terms, extras], apply=apply)
+    shown = {**extras, "costs": plan.costs}
+    return _Plan(risks=risks, lines=lines, extras=shown, terms=[terms, extras], apply=apply)
 
 
 def _plan_trial(client: Client, chore: Chore) -> _Plan:

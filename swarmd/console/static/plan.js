@@ -45,7 +45,7 @@ function Difference({ one }) {
 }
 
 /** `build` makes the request from the form's values. Without a form the plan is loaded at once.
- * `effect` says what a change does that its plan may not show: a text, or a function that draws it from the plan.
+ * `effect` says what a change does that its plan may not show: a text, or a function that draws it from the plan, and whether that is being applied.
  * `advice` draws a better way, and gets the function that closes the dialog.
  * `consent` adds to the applying request, from the fields that `effect` has drawn.
  * `isBlocked` tells from the plan whether the user has yet to do something that `effect` asks for. */
@@ -86,7 +86,7 @@ export function Change({ title, verb, endpoint, build, effect, describe, advice,
       ${plan.editedFile && html`<p>This also changes the project's <b>${plan.editedFile}</b>. Copy that into its folder afterwards:
         ${" "}until then, <code>swarmd up</code> asks before it deploys.</p>`}
       ${advice?.(onClose)}
-      ${typeof effect === "function" ? effect(plan) : effect && html`<p>${effect}</p>`}
+      ${typeof effect === "function" ? effect(plan, isBusy) : effect && html`<p>${effect}</p>`}
       ${describe?.(plan)}
       ${plan.differences.map((one) => html`<${Difference} one=${one} />`)}
       ${[...new Set(plan.differences.map((one) => one.Quota))].filter(Boolean).map((text) => html`<p>Quota: afterwards, ${text}.</p>`)}

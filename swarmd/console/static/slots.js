@@ -134,9 +134,11 @@ export function MoveOffer({ swarm, may, slots, onApplied }) {
   </section>`;
 }
 
+const isRoutine = ({ Action, Phase, Warnings }) => Action === "prune" || (Action === "trial" && Phase === "done" && !Warnings?.length);
+
 /** An operation that has not ended, or else the newest. */
 function describeLatest({ operations }) {
-  const [latest] = operations.filter((operation) => operation.Action !== "prune")
+  const [latest] = operations.filter((operation) => !isRoutine(operation))
     .sort((a, b) => hasEnded(a) - hasEnded(b) || Date.parse(b.Since) - Date.parse(a.Since));
   if (!latest) return null;
   const tone = { done: latest.Action === "backup" ? "good" : "plain", failed: "bad" }[latest.Phase] ?? "warn";

@@ -27,6 +27,8 @@ function Status({ swarm, may, id, stack, services, source }) {
 const JointLog = ({ id, services }) => html`<${LogView} path="/stacks/${id}/logs" by="service"
   names=${new Map(services.map((service) => [service.id, shortName(service)]))} />`;
 
+const SCHEDULES = { "": "not scheduled", "@hourly": "each hour", "@daily": "each day", "@weekly": "each week" };
+
 function Data({ swarm, may, stack, source, protections: { data, error } }) {
   const [result, setResult] = useState();
   const slots = useSlots(swarm, true, (slot) => slot.service.stack === stack);
@@ -37,6 +39,7 @@ function Data({ swarm, may, stack, source, protections: { data, error } }) {
     <${Table} rows=${rows} empty="No service of ${stack} writes to a volume." columns=${{
       Service: (row) => shortName({ name: row.Service, stack }),
       Protection: (row) => html`<${Level} level=${levelOf(row)} />`,
+      Backups: (row) => row.Schedule !== undefined && (SCHEDULES[row.Schedule] ?? html`<code>${row.Schedule}</code>`),
       Status: (row) => html`<p class="sentence">${row.Reason || "it has a backup, and goes on elsewhere if its host dies"}.</p>`,
     }} />
     ${result?.lines.length > 0 && html`<section class="card" role="status"><${Lines} lines=${result.lines} /></section>`}

@@ -339,7 +339,10 @@ def _describe_pool_costs(pools: Sequence[NewPool]) -> Iterator[str]:
     if any(pool.size_bytes for pool in files):
         yield "A file of a fixed size takes all of it now, and grows only by `swarmd volume pool grow`."
     if files:
-        yield "A database's commits take about three times as long in a file; --pool-device avoids that."
+        yield (
+            "A database's commits take about three times as long in a file as on a disk of its own, "
+            "which `swarmd protect --pool-device HOST=DEVICE` sets up."
+        )
 
 
 def _describe_pools(pools: Sequence[NewPool]) -> Iterator[str]:

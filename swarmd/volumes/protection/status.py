@@ -41,7 +41,7 @@ _COMMANDS = {
     Method.RESTORE: RESTORE_LOST,
     Method.REBUILD: "swarmd restore --from LOCATION --secret-file FILE --nodes 1",
 }
-_RERUN_ADVICE = "and run this command again"
+_RERUN_ADVICE = "and then protect it again"
 
 
 class _Forecasts(NamedTuple):

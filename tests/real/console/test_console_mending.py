@@ -2,9 +2,11 @@
 
 from pathlib import Path
 
+import msgspec
 import pytest
-from playwright.sync_api import Page, expect
+from playwright.sync_api import Page, Route, expect
 
+from swarmd.console.applications import Chore
 from tests.browser import follow, press, sees
 from tests.unit.api.backed_up import backed_up
 from tests.unit.console.helpers.projects import COMPOSE, deploy_project, edit_project
@@ -28,6 +30,7 @@ def test_a_backup_of_earlier_volumes_leads_to_its_restore(
     sees(page, "db.1 has a backup of Mar 4")
     sees(page, "Backups no longer run.")
     expect(page.get_by_role("main").locator("button.primary")).to_have_text(["Restore"])
+    sees(page, "not scheduled")
     page.screenshot(path=tmp_path / "earlier.png")
     press(page, "Restore")
     expect(page.get_by_role("dialog")).to_contain_text("Restore db.1")
@@ -50,3 +53,41 @@ def test_an_unmet_constraint_leads_to_the_files(
     page.screenshot(path=tmp_path / "constraint.png")
     why.get_by_role("link", name="Open the files of shop").click()
     expect(page.get_by_label("compose.yaml")).to_have_value(text)
+
+
+def plan_first_protection(page: Page) -> list[dict]:
+    """Show a prepared plan of backups alone, and return the list of the requests for it."""
+    requests = []
+    file = {"name": "backups.env", "text": "a password"}
+    plan = {"lines": ["Back up."], "costs": ["It stops."], "differences": [], "rebuildFile": file}
+
+    def answer(route: Route) -> None:
+        requests.append(route.request.post_data_json)
+        route.fulfill(json=plan)
+
+    page.route("**/protections", lambda route: route.fulfill(json=[PROTECTION]))
+    page.route("**/chores/plan", answer)
+    page.evaluate("location.hash = '#/stacks/shop/data'")
+    press(page, "Protect")
+    page.get_by_label("Location").fill("/nas")
+    page.get_by_label("Backups only").check()
+    press(page, "Show plan")
+    expect(page.get_by_role("dialog")).to_contain_text("Back up.What it costsIt stops.First")
+    return requests
+
+
+def test_protect_offers_backups_alone_and_asks_for_nothing_while_it_works(
+    swarm: Simulated, page: Page, tmp_path: Path
+) -> None:
+    deploy_project(swarm.host)
+    (request,) = plan_first_protection(page)
+    assert msgspec.convert(request, Chore).is_without_pools
+    page.screenshot(path=tmp_path / "protect.png")
+    press(page, "Download the file")
+    page.get_by_label("I have the file in a safe place").check()
+    held: list[Route] = []
+    page.route("**/chores/apply", lambda route: held.append(route))  # noqa: PLW0108
+    press(page, "Protect")
+    expect(page.get_by_role("dialog")).to_contain_text("This is being carried out.")
+    expect(page.get_by_text("First download the file")).to_be_hidden()
+    held[0].fulfill(json={"lines": []})

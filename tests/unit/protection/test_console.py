@@ -50,6 +50,12 @@ def test_the_first_repository_opens_with_the_file_of_its_plan(blog: Blog) -> Non
         plan("protect", repository=BUCKET)
 
 
+def test_backups_alone_need_no_pool(blog: Blog) -> None:
+    shown = do(blog, "protect", repository=BUCKET, is_without_pools=True)
+    assert "pool" not in str([shown["lines"], shown["costs"]])
+    assert (judge()[0], list(blog.view.mirrors())) == ("saved", [])
+
+
 def test_the_downloaded_file_rebuilds_the_swarm(
     one_host: Blog, monkeypatch: pytest.MonkeyPatch
 ) -> None:
