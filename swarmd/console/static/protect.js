@@ -6,8 +6,9 @@ import { html, useState } from "./ui.js";
 const PASSWORD_BYTES = 32;
 
 const makePassword = () => Array.from(crypto.getRandomValues(new Uint8Array(PASSWORD_BYTES)), (byte) => byte.toString(16).padStart(2, "0")).join("");
-/** The same for each attempt in this tab, since one that has failed may have created the repository. */
-const generatedPassword = makePassword();
+/** The same for each attempt of a session, since one that has failed may have created the repository. */
+let generatedPassword = makePassword();
+addEventListener("sessionend", () => (generatedPassword = makePassword()));
 
 /** `{data: {isSet}, error}`, which only an administrator may load. */
 export const useRepository = (isNeeded) => useLoaded(isNeeded && "/repository", { everyMs: 10000 });

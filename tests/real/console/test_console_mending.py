@@ -4,11 +4,13 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from playwright.sync_api import Page, Route, expect
+from playwright.sync_api import Browser, Page, Route, expect
 
 from swarmd.console.applications import Chore
-from tests.browser import follow, press, sees
+from tests.browser import checked_page, console, follow, press, sees, tls_flags
+from tests.real.swarm import LONGEST_S
 from tests.unit.api.backed_up import backed_up
+from tests.unit.console.helpers.access import PASSWORD, account
 from tests.unit.console.helpers.projects import COMPOSE, deploy_project, edit_project
 from tests.unit.console.simulated import Simulated
 
@@ -91,3 +93,35 @@ def test_protect_offers_backups_alone_and_asks_for_nothing_while_it_works(
     expect(page.get_by_role("dialog")).to_contain_text("This is being carried out.")
     expect(page.get_by_text("First download the file")).to_be_hidden()
     held[0].fulfill(json={"lines": []})
+
+
+def test_a_generated_password_ends_with_its_session(
+    swarm: Simulated, browser: Browser, tmp_path: Path
+) -> None:
+    deploy_project(swarm.host)
+    swarm.run(swarm.api.ask("user_create", body=account("administer") | {"Name": "bob"}))
+    passwords = set()
+    with (
+        console(swarm.host, *tls_flags(tmp_path)) as served,
+        checked_page(browser, LONGEST_S) as page,
+    ):
+        page.goto(served.url)
+        for _ in range(2):
+            page.get_by_label("Name").fill("bob")
+            page.get_by_label("Password", exact=True).fill(PASSWORD)
+            press(page, "Log in")
+            passwords.add(plan_first_protection(page)[0]["repository"]["password"])
+            press(page, "Cancel")
+            press(page, "Log out")
+    assert len(passwords) == 2
+
+
+def test_the_buttons_of_a_draft_leave_the_editors_lines_free(swarm: Simulated, page: Page) -> None:
+    deploy_project(swarm.host)
+    page.set_viewport_size({"width": 1280, "height": 600})
+    page.evaluate("location.hash = '#/stacks/shop/files'")
+    page.get_by_label("compose.yaml").fill(COMPOSE + "# more\n" * 20)
+    expect(page.get_by_role("button", name="Show plan")).to_be_in_viewport()
+    expect(page.locator(".unsaved")).to_have_css("background-color", "rgba(0, 0, 0, 0)")
+    page.evaluate("scrollTo(0, 0)")
+    assert page.evaluate("document.elementFromPoint(200, 580).tagName") == "TEXTAREA"
