@@ -36,6 +36,7 @@ def protect_in_the_console(hosts: RealSwarm, browser: Browser) -> None:
         follow(page, "Services")
         follow(page, "files")
         press(page, "Protect")
+        press(page, "Show plan")
         expect(page.get_by_role("dialog")).to_contain_text("Make files a stack of its own")
         press(page, "Protect")
         main = page.get_by_role("main")

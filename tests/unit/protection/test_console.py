@@ -87,7 +87,7 @@ def test_a_backup_of_removed_volumes_is_named_until_it_is_restored(one_host: Blo
     blog.user.wait(90)
     assert judge() == ("unsaved", "its last backup may be of earlier volumes")
     restore, protect = find_commands(blog.run("swarmd status").partition(hint)[2].split("\n")[0])
-    blog.run(f"{restore} --yes")
+    blog.run(restore)
     assert "a row" in blog.read("db", "data")
     assert hint not in blog.run("swarmd status")
     assert judge() == ("ageing", "no further backup is scheduled")
