@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Browser, Page, expect
 
+from swarmd.health.problem import Problem, Topic
 from tests.browser import checked_page, confirm, console, follow, press, sees, tls_flags
 from tests.real.swarm import LONGEST_S
 from tests.unit.console.helpers.access import PASSWORD, account
@@ -16,6 +17,7 @@ from tests.unit.console.helpers.projects import (
     succeed,
     take_back,
 )
+from tests.unit.console.parts import has_problems
 from tests.unit.console.simulated import Simulated
 
 pytestmark = pytest.mark.real
@@ -121,6 +123,11 @@ def test_a_failed_edit_is_taken_up_again(swarm: Simulated, page: Page, tmp_path:
     failed = COMPOSE.replace("busybox:1", "busybox:typo")
     deploy_project(swarm.host)
     edit_project(swarm.host, texts={"compose.yaml": failed})
+    command = "swarmd stack history shop"
+    problem = Problem(
+        key="x", topic=Topic.DEPLOYMENT, title="undone", command=command, stack="shop"
+    )
+    has_problems(swarm, problem)
     swarm.run(take_back(swarm))
     follow(page, "shop")
     page.get_by_role("row").filter(has_text="2: deploy").get_by_text("Show files").click()

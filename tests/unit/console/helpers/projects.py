@@ -57,6 +57,6 @@ async def take_back(daemon: Daemon) -> None:
     last = revisions(daemon.cluster.view(), "shop")[-1]
     query = {"to": str(last.number - 1)}
     assert (await daemon.api.ask("stack_rollback", id="shop", query=query)).status == 200
-    undone = replace(last.atomic, state=AtomicState.UNDONE, failed_at=daemon.cluster.now)
+    undone = replace(last.atomic, state=AtomicState.UNDONE)
     record = replace(last, atomic=undone, outcome="failed: web exited")
     await daemon.cluster.commit(PutStackRevision(record=record))
