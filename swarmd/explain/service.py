@@ -464,27 +464,29 @@ def _list_failures(view: View, service: Service, tasks: Sequence[Task]) -> tuple
 def cheapest_changes(nodes: Sequence[NodeSays]) -> tuple[str, ...]:
     """For nodes sorted by cost, the changes that would place a task: one for each kind of obstacle.
 
-    A change that affects the data is listed only if there is no other.
+    A node that lacks the slot's data is left out.  A change that affects the data says so.
     """
-    found: dict[frozenset[str], tuple[str, bool]] = {}
+    found: dict[frozenset[str], str] = {}
     for says in nodes:
         if not says.refusals:
             return ()
         gaps = [gap for refusal in says.refusals for gap in refusal.gaps]
+        if any(gap.is_away_from_home for gap in gaps):
+            continue
         filters = frozenset(gap.filter for gap in gaps)
         if all(refusal.gaps for refusal in says.refusals) and not any(
             seen <= filters for seen in found
         ):
-            found[filters] = (_describe_change(says, gaps), any(gap.risks_data for gap in gaps))
-    safe = [text for text, risks_data in found.values() if not risks_data]
-    return tuple(safe or (text for text, _ in found.values()))[:_MAX_CHANGES]
+            found[filters] = _describe_change(says, gaps)
+    return tuple(found.values())[:_MAX_CHANGES]
 
 
 def _describe_change(says: NodeSays, gaps: Sequence[Gap]) -> str:
     change = " and ".join(gap.change for gap in gaps)
     if all(gap.constraint for gap in gaps):
         return f"in the service's placement, {change}"
-    return f"{says.hostname}: {change}"
+    caution = ", with care for the data" if any(gap.risks_data for gap in gaps) else ""
+    return f"{says.hostname}{caution}: {change}"
 
 
 def shortest_remedy(nodes: Sequence[NodeSays]) -> str:

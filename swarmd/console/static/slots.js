@@ -110,7 +110,7 @@ const offerFor = (Button) => (swarm, may, name) => may("deploy", findService(swa
 export const offerRestore = offerFor(RestoreButton);
 export const offerMove = offerFor(MoveButton);
 
-/** The backups from before the present volumes were made, as after `down --volumes`. */
+/** The backups from before the present volumes were made. */
 export function EarlierBackups({ swarm, may, protections }) {
   const backups = new Map(protections.flatMap(({ EarlierBackups = [], Schedule }) => EarlierBackups.map((one) => [one.Slot, { ...one, Schedule }])));
   return [...backups].map(([name, backup]) => html`<section key=${name} class="card" aria-label="Earlier backup of ${name}">

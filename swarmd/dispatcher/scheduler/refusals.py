@@ -17,11 +17,11 @@ from swarmd.model.containers.grants import allow_flags
 from swarmd.model.networking.devices import TUNNEL_REMEDY
 from swarmd.model.node import Availability, Node, NodeState
 from swarmd.model.scheduling.constraints import Term, parse
-from swarmd.model.settings import home_service
 from swarmd.model.spec import Platform, Reservations, kind_of
 from swarmd.store.usage import NodeUsage
 
 _LABEL_PREFIX = "node.labels."
+_NO_DATA = "no data"
 _NANO = 1_000_000_000
 #: The `Gap.cost` of a change that needs work on the host.
 _HOST_WORK_COST = 2
@@ -49,6 +49,11 @@ class Gap(msgspec.Struct, frozen=True, rename="pascal"):
     def risks_data(self) -> bool:
         """Whether the change affects which data the task gets."""
         return self.cost == _DATA_RISK_COST and not self.resource
+
+    @property
+    def is_away_from_home(self) -> bool:
+        """Whether the gap is that the slot's data is on another node."""
+        return self.have == _NO_DATA
 
 
 class Refusal(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
@@ -83,10 +88,8 @@ def not_home(label: str, home: str, reference: str = "") -> Refusal:
 
     `reference` names the home, if its hostname would not.
     """
-    slot = f"{home_service(label)}.{label.rpartition('.')[2]}"
-    move = shlex.join(("swarmd", "volume", "move", slot))
-    change = f"move the data away from {reference or home} (`{move}`)"
-    gap = Gap("home", home, "no data", change, _DATA_RISK_COST)
+    del label  # no advice names it
+    gap = Gap("home", home, _NO_DATA, f"move the data from {reference or home}", _DATA_RISK_COST)
     return Refusal(text=f"lacks the replica's data, which is on {home}", gaps=(gap,))
 
 
