@@ -16,7 +16,7 @@ from swarmd.dispatcher.control.slots import Cleanliness, SlotKey, current_tasks,
 from swarmd.dispatcher.scheduler.filters import Needs, candidate, own_counts, pipeline, priority_of
 from swarmd.dispatcher.scheduler.quota import stack_of, summary, waiting_for_room
 from swarmd.dispatcher.scheduler.readiness import unmet
-from swarmd.dispatcher.scheduler.refusals import Refusal
+from swarmd.dispatcher.scheduler.refusals import Gap, Refusal
 from swarmd.dispatcher.scheduler.stateful import doubt, held_back, homes, is_restorable
 from swarmd.dispatcher.swarm_logins import login_of
 from swarmd.explain._ports import describe_port_holder
@@ -462,18 +462,31 @@ def _list_failures(view: View, service: Service, tasks: Sequence[Task]) -> tuple
 
 
 def cheapest_changes(nodes: Sequence[NodeSays]) -> tuple[str, ...]:
-    """For nodes sorted by cost, the changes that would place a task: one for each kind of obstacle."""
+    """For nodes sorted by cost, the changes that would place a task: one for each kind of obstacle.
+
+    A node that lacks the slot's data is left out.  A change that affects the data says so.
+    """
     found: dict[frozenset[str], str] = {}
     for says in nodes:
         if not says.refusals:
             return ()
         gaps = [gap for refusal in says.refusals for gap in refusal.gaps]
+        if any(gap.is_away_from_home for gap in gaps):
+            continue
         filters = frozenset(gap.filter for gap in gaps)
         if all(refusal.gaps for refusal in says.refusals) and not any(
             seen <= filters for seen in found
         ):
-            found[filters] = f"{says.hostname}: {' and '.join(gap.change for gap in gaps)}"
+            found[filters] = _describe_change(says, gaps)
     return tuple(found.values())[:_MAX_CHANGES]
+
+
+def _describe_change(says: NodeSays, gaps: Sequence[Gap]) -> str:
+    change = " and ".join(gap.change for gap in gaps)
+    if all(gap.constraint for gap in gaps):
+        return f"in the service's placement, {change}"
+    caution = ", with care for the data" if any(gap.risks_data for gap in gaps) else ""
+    return f"{says.hostname}{caution}: {change}"
 
 
 def shortest_remedy(nodes: Sequence[NodeSays]) -> str:

@@ -22,6 +22,7 @@ from swarmd.model.spec import Platform, Reservations, kind_of
 from swarmd.store.usage import NodeUsage
 
 _LABEL_PREFIX = "node.labels."
+_NO_DATA = "no data"
 _NANO = 1_000_000_000
 #: The `Gap.cost` of a change that needs work on the host.
 _HOST_WORK_COST = 2
@@ -44,6 +45,16 @@ class Gap(msgspec.Struct, frozen=True, rename="pascal"):
     resource: str = ""
     #: the constraint that is not met
     constraint: str = ""
+
+    @property
+    def risks_data(self) -> bool:
+        """Whether the change affects which data the task gets."""
+        return self.cost == _DATA_RISK_COST and not self.resource
+
+    @property
+    def is_away_from_home(self) -> bool:
+        """Whether the gap is that the slot's data is on another node."""
+        return self.have == _NO_DATA
 
 
 class Refusal(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
@@ -76,10 +87,10 @@ def not_ready(node: Node, reference: str = "") -> Refusal:
 def not_home(label: str, home: str, reference: str = "") -> Refusal:
     """Return the refusal of a node that lacks a slot's data.
 
-    `reference` names the home in the command, if its hostname would not.
+    `reference` names the home, if its hostname would not.
     """
-    release = shlex.join(("swarmd", "node", "update", "--label-rm", label, reference or home))
-    gap = Gap("home", home, "no data", f"start without the data (`{release}`)", _DATA_RISK_COST)
+    del label  # no advice names it
+    gap = Gap("home", home, _NO_DATA, f"move the data from {reference or home}", _DATA_RISK_COST)
     return Refusal(text=f"lacks the replica's data, which is on {home}", gaps=(gap,))
 
 
@@ -245,7 +256,8 @@ def _constraint_refusal(failing: str, node: Node, reference: str) -> Refusal:
     needs = {} if others else {"==": term.value, "!=": f"not {term.value}"}
     need = "set" if term.is_topology else needs.get(term.operator, failing)
     have = value_of(term.key, node) or "not set"
-    gaps = (Gap(term.key, need, have, f"drop the constraint {failing}", constraint=failing),)
+    correction = f"correct or drop the constraint {failing}"
+    gaps = (Gap(term.key, need, have, correction, constraint=failing),)
     if term.operator not in needs or not term.key.lower().startswith(_LABEL_PREFIX):
         return Refusal(text=f"does not meet {failing}", gaps=gaps)
     label = term.key[len(_LABEL_PREFIX) :]
@@ -269,9 +281,8 @@ def topology(term: Term, node: Node, count: int) -> Refusal:
     tasks = "1 task" if count == 1 else f"{count} tasks"
     have = f"{tasks} in {value_of(term.key, node)}"
     need = f"{term.operator} {term.value}".rstrip()
-    gap = Gap(
-        f"tasks by {term.key}", need, have, f"drop the constraint {term}", constraint=str(term)
-    )
+    correction = f"correct or drop the constraint {term}"
+    gap = Gap(f"tasks by {term.key}", need, have, correction, constraint=str(term))
     return Refusal(text=f"does not meet {term}: {have}", gaps=(gap,))
 
 

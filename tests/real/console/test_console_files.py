@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Browser, Page, expect
 
+from swarmd.health.problem import Problem, Topic
 from tests.browser import checked_page, confirm, console, follow, press, sees, tls_flags
 from tests.real.swarm import LONGEST_S
 from tests.unit.console.helpers.access import PASSWORD, account
@@ -16,6 +17,7 @@ from tests.unit.console.helpers.projects import (
     succeed,
     take_back,
 )
+from tests.unit.console.parts import has_problems
 from tests.unit.console.simulated import Simulated
 
 pytestmark = pytest.mark.real
@@ -121,6 +123,11 @@ def test_a_failed_edit_is_taken_up_again(swarm: Simulated, page: Page, tmp_path:
     failed = COMPOSE.replace("busybox:1", "busybox:typo")
     deploy_project(swarm.host)
     edit_project(swarm.host, texts={"compose.yaml": failed})
+    command = "swarmd stack history shop"
+    problem = Problem(
+        key="x", topic=Topic.DEPLOYMENT, title="undone", command=command, stack="shop"
+    )
+    has_problems(swarm, problem)
     swarm.run(take_back(swarm))
     follow(page, "shop")
     page.get_by_role("row").filter(has_text="2: deploy").get_by_text("Show files").click()
@@ -129,7 +136,9 @@ def test_a_failed_edit_is_taken_up_again(swarm: Simulated, page: Page, tmp_path:
     expect(dialog).to_contain_text("the same as what is deployed")
     press(page, "Close")
     page.screenshot(path=tmp_path / "revisions.png")
-    follow(page, "Files")
+    expect(page.get_by_role("button", name="Roll back to 2")).to_be_visible()
+    expect(page.get_by_role("button", name="Roll back to 3")).to_have_count(0)
+    follow(page, "Open the files of shop")
     page.get_by_label("compose.yaml").fill(DRAFT)
     press(page, "Take it up again")
     expect(dialog).to_contain_text("differs from what is deployed in: compose.yaml")
@@ -138,6 +147,7 @@ def test_a_failed_edit_is_taken_up_again(swarm: Simulated, page: Page, tmp_path:
     expect(dialog).to_have_count(0)
     expect(page.get_by_label("compose.yaml")).to_have_value(failed)
     page.get_by_label("compose.yaml").fill(failed.replace("typo", "2"))
+    expect(page.get_by_role("button", name="Take it up again")).to_have_count(0)
     press(page, "Show plan")
     confirm(page, "busybox:2", "Deploy")
     sees(page, "5: deploy")
