@@ -61,7 +61,8 @@ def test_a_project_in_a_renamed_folder_is_led_back_to_its_data(
     shown = site.user.ok(first, UP)
     (line,) = (line for line in shown.splitlines() if "renamed folder" in line)
     assert "shop_orders still has the data of shop" in line
-    assert "Those of shop are used again" in site.user.run(first, "swarmd volume ls").err
+    assert "Those of shop are used again" in site.user.run(first, "swarmd volume ls --no-size").err
+    assert not site.user.run(first, "swarmd volume ls").err, "an empty orphan needs no advice"
     down, up = find_commands(line)
     site.user.ok(first, down)
     (folder / "compose.yaml").write_text(re.search("`(name: .*?)`", line)[1] + "\n" + text)

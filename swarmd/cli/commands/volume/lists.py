@@ -76,14 +76,16 @@ def ls(
 
 def _explain_orphans(volumes: Sequence[Json]) -> str:
     """Say that the orphans of stacks still count: a renamed project's only data may be among them."""
-    orphans = (volume for volume in volumes if volume["State"] == "orphan")
+    filled = (volume for volume in volumes if volume["SizeBytes"] != 0)
+    orphans = (volume for volume in filled if volume["State"] == "orphan")
     stacks = sorted({volume["Stack"] for volume in orphans if volume.get("Stack")})
     if not stacks:
         return ""
     return (
         f"An orphan keeps its data, but no service mounts it. Those of {', '.join(stacks)} are used "
-        "again by a deployment under that name. If a project's folder was renamed, run `swarmd down`, "
-        "put its former name into its file as `name:`, and deploy it again."
+        "again by a deployment under that name. If a project lacks its data since its folder was "
+        "renamed, run `swarmd down`, which keeps all volumes. Then put the former name into its file "
+        "as `name:`, and deploy it again."
     )
 
 
