@@ -278,6 +278,7 @@ def return_(session: Session, args: list[str]) -> None:
     if former and former != answer["Hostname"]:
         volumes = ", ".join(answer["Volumes"]) or "its folders"
         click.echo(one_line(f"What it wrote on {former} stays there, in {volumes}."))
+        click.echo("Its next task takes a moment to start.")
 
 
 @command("cancel", "SERVICE|SLOT", count=(1, 1))
