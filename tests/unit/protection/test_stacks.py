@@ -114,7 +114,9 @@ def test_the_status_of_a_drained_home_names_the_move(stack: Blog) -> None:
     home = blog.find_host("db")
     blog.run(f"swarmd node update --availability drain {home.name}")
     blog.user.wait(60)
-    blog.run(find_commands(blog.run("swarmd status", 1))[0])
+    activate, move, *_ = find_commands(blog.run("swarmd status", 1))
+    assert activate == f"swarmd node update --availability active {home.name}"
+    blog.run(move)
     host, rows = find_rows(blog, "blog_db", "blog_data")
     assert host is not home
     assert "a row" in rows
@@ -322,7 +324,8 @@ def test_a_service_without_a_task_is_bound_to_its_only_volume(stack: Blog) -> No
     blog.run("swarmd service scale blog_web=0")
     blog.user.wait(20)
     refusal = blog.run(f"{PROTECT} blog", 1)
-    blog.user.follow(blog.swarm.first, refusal, NODE=other.name)
+    (mark,) = (command for command in find_commands(refusal) if command.endswith(other.name))
+    blog.run(mark)
     assert "while it is scaled to 0" in blog.run(f"{PROTECT} blog_web", 1)
     assert "while it is scaled to 0" in blog.run(f"{PROTECT} blog")
     deploy(blog, db=DB, web=WEB)
