@@ -73,8 +73,9 @@ def test_after_a_drain_it_waits_until_the_advice_is_followed(database):
     host = swarm.host(database.home)
     swarm.docker(1, "node", "update", "--availability=drain", host)
     swarm.settled("app_db", 0)
-    status = await_status(database, f"the node with the data of replica 1: {host} (drained)")
-    run_on(swarm, 1, find_commands(" ".join(status.split()))[0])
+    status = await_status(database, f"its data is on {host}, which is drained")
+    _activate, move, *_ = find_commands(status)
+    run_on(swarm, 1, move)
     assert database.runs_elsewhere()
     assert database.count_rows()[1] == rows
     swarm.docker(1, "node", "update", "--availability=active", host)
