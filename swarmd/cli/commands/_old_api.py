@@ -26,5 +26,6 @@ def describe_old_version(version: str) -> str:
     """Return the warning about an old API version for the user of a docker context."""
     return (
         f"The manager's engine has API {version}, for which docker 29.0 to 29.2 are too new. With "
-        f"those, run `export {API_VARIABLE}={version}` first."
+        f"those, run `export {API_VARIABLE}={version}` first. Engines of those versions refuse that "
+        f"API, so run `unset {API_VARIABLE}` before you use one, or build an image with it."
     )

@@ -204,7 +204,9 @@ def test_a_context_is_chosen_when_swarmd_answers(docker: Path, cli: Cli) -> None
 @pytest.mark.usefixtures("docker")
 def test_a_context_of_an_old_engine_comes_with_its_version(cli: Cli) -> None:
     cli.answers({"GET /version": {}, "GET /_ping": Answer(b"OK", api_version="1.41")})
-    assert "`export DOCKER_API_VERSION=1.41`" in cli("context").err
+    warning = cli("context").err
+    assert "`export DOCKER_API_VERSION=1.41`" in warning
+    assert "`unset DOCKER_API_VERSION`" in warning
 
 
 def test_no_context_is_chosen_that_leads_nowhere(
