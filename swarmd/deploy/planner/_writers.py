@@ -94,8 +94,10 @@ def _advise_stopping(plan: DataPlan, stack: str, service: str, task: api.Task) -
             NextStep("learn how to remove a lost node", ("swarmd", "doctor")),
         ]
     args = ("swarmd", "-p", stack, "stop", service.removeprefix(f"{stack}_"))
-    purpose = f"stop {service}, before you deploy with --remove-orphans"
-    return [NextStep(purpose, args, "nothing serves meanwhile")]
+    return [
+        NextStep(f"stop {service}", args, "nothing serves meanwhile"),
+        NextStep("deploy, once it has stopped", ("swarmd", "up", "--remove-orphans")),
+    ]
 
 
 def _find_renamed(plan: DataPlan, specs: StackSpecs) -> Iterator[tuple[str, str, str]]:

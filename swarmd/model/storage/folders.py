@@ -6,9 +6,12 @@ version by the path at which it mounts the store, so a rollback names the former
 
 import posixpath
 from collections.abc import Collection
+from typing import TYPE_CHECKING
 
 from swarmd.errors import InvalidArgumentError
-from swarmd.model.spec import Mount
+
+if TYPE_CHECKING:  # `stack deploy` imports this module, and starts faster without msgspec
+    from swarmd.model.spec import Mount
 
 #: The prefix of a data directory's volume, after the stack's name.
 DATA_DIRECTORY = "dir."
@@ -89,7 +92,7 @@ def make_store_target(volume: str, version: str) -> str:
     return f"/.swarmd/{volume}/{version}"
 
 
-def list_hidden_stores(mounts: Collection[Mount]) -> list[str]:
+def list_hidden_stores(mounts: Collection["Mount"]) -> list[str]:
     """Return the stores whose files a task must not see, since it mounts only parts of their folders."""
     volumes = [mount for mount in mounts if mount.type == "volume"]
     whole = {mount.source for mount in volumes if not get_subpath(mount)}
@@ -98,7 +101,7 @@ def list_hidden_stores(mounts: Collection[Mount]) -> list[str]:
     return [name for name in stores if name in whole and name.removesuffix(STORE_SUFFIX) in divided]
 
 
-def get_subpath(mount: Mount) -> str:
+def get_subpath(mount: "Mount") -> str:
     """The normal path in its volume that is mounted; empty for the whole volume."""
     subpath = posixpath.normpath(mount.volume_options.subpath if mount.volume_options else "")
     return "" if subpath == "." else subpath

@@ -321,10 +321,10 @@ def test_an_image_id_is_shown_by_twelve_digits(site: Site) -> None:
 
 def test_a_renamed_service_starts_only_after_the_former_one_has_stopped(site: Site) -> None:
     write_project(pg=DB)
-    (stop,) = find_commands(run(site, f"{UP} --remove-orphans", 1))
+    stop, up = find_commands(run(site, f"{UP} --remove-orphans", 1))
     run(site, stop)
     assert list_running_images(site, "db") == []
-    assert "starts empty" not in run(site, f"{UP} --remove-orphans")
+    assert "starts empty" not in run(site, f"{up} --pull never")
     assert len(list_running_images(site, "pg")) == 1
 
 

@@ -156,7 +156,7 @@ def test_each_refusal_comes_before_any_change(blog: Blog, monkeypatch: pytest.Mo
     assert "raise --pool-size" in blog.run(f"{PROTECT} --pool-size 1M", 1)
     assert "HOST=/dev/NAME" in blog.run(f"{PROTECT} --pool-device sdb", 1)
     assert "run `swarmd up` first" in blog.run(f"{PROTECT} -p shop", 1)
-    assert "run `swarmd protect blog`" in blog.run("swarmd protect --trial", 1)
+    assert "To make the copies: swarmd protect blog" in blog.run("swarmd protect --trial", 1)
     with monkeypatch.context() as patch:
         patch.setattr(IdleMeters, "disk", measure_full_disk)
         assert "--pool-device h2=DEVICE" in blog.run(PROTECT, 1)

@@ -72,7 +72,8 @@ class Story:
     def check_waits(self, seconds: float, reason: str) -> None:
         self.user.wait(seconds)
         assert self.other not in self.scene.hosts()
-        assert reason in self.read_problems()
+        problems = self.read_problems()
+        assert reason in problems, problems
 
     def read_problems(self) -> str:
         """All but the standing warning that these swarms have one manager."""

@@ -275,7 +275,7 @@ def test_no_task_starts_empty_beside_the_copy_of_a_pruned_volume(
     del engine.directories[engine.links.pop(engine.volumes.pop("data-1").path)]
     story.scene.checks.forget(1)
     story.run("swarmd service scale -d db=1")
-    story.check_waits(120, "volume data-1 was removed, and only its mirror has the data")
+    story.check_waits(120, "data-1 was removed from h2: To restore db.1 from its mirror")
     assert not story.scene.hosts()
     if is_wanted:
         story.user.follow(story.scene.managers[0], story.mirror.problem)
