@@ -4,6 +4,9 @@
 PYTHON ?= python3
 VENV ?= .venv
 BIN = $(VENV)/bin
+# The package bundles the distribution's Python, as one that a host builds does.  The tests use it as their second Python.
+PACKAGE_PYTHON ?= /usr/bin/python3
+PACKAGE_VENV ?= .venv-package
 # The latest release.
 RELEASED = a5a71a0e
 
@@ -21,21 +24,21 @@ demo-down:
 # swarmd with its own Python and restic: a .deb and an archive, in dist.
 package: dist/built
 
-dist/built: $(VENV)/installed $(BIN)/restic tools/package $(shell find swarmd packaging -type f -not -name '*.pyc')
-	@tools/system package
-	tools/package $(VENV) dist
+dist/built: $(PACKAGE_VENV)/bin/restic tools/package $(shell find swarmd packaging -type f -not -name '*.pyc')
+	@PYTHON="$(PACKAGE_PYTHON)" tools/system package
+	tools/package $(PACKAGE_VENV) dist
 	@touch $@
 
 # The same for arm64, on another architecture, under emulation.
-package-arm64: setup
+package-arm64: second-python
 	@tools/system arm64
-	tools/package-arm64 $(VENV) dist
+	tools/package-arm64 $(PACKAGE_VENV) dist
 
 # All files of a release, in dist/release (docs/design/releasing.md).  SIGNING_KEY=FINGERPRINT names a key of gpg.
 ARCHITECTURES = amd64 arm64
 FOREIGN_ARCHITECTURES = $(filter-out $(shell dpkg --print-architecture 2>/dev/null),$(ARCHITECTURES))
 release: releasable package $(if $(filter arm64,$(FOREIGN_ARCHITECTURES)),package-arm64)
-	tools/release build "$(SIGNING_KEY)" $(VENV) $(ARCHITECTURES)
+	tools/release build "$(SIGNING_KEY)" $(PACKAGE_VENV) $(ARCHITECTURES)
 
 # Refuses before the packages are built, which takes minutes.
 releasable:
@@ -63,16 +66,15 @@ test: system setup .engine/bin/docker-compose
 
 # SHARD=N: only that shard of the slow tests, with the upgrade from the release and the unit tests of data.
 # Files that have passed for this source do not run again.  FRESH=1: forget them first.
-test-all: ALSO = $(SECOND_VENV:%=%/bin/python)
+test-all: ALSO = $(PACKAGE_VENV)/bin/python
 test-all: test-tools second-python
 	$(SUITE) --remember $(if $(FRESH),--fresh) $(SHARD:%=--shard %)
 
-# Python 3.13 as well, unless the first one is that.
-SECOND_VENV := $(if $(filter 3.13.%,$(shell $(PYTHON) --version 2>&1)),,.venv-3.13)
-second-python: $(SECOND_VENV:%=%/bin/restic)
-.venv-3.13/bin/restic: pyproject.toml requirements.lock tools/get-restic
-	python=$$(tools/find-python 3.13) && PYTHON=$$python tools/setup .venv-3.13
-	tools/get-restic .venv-3.13
+second-python: $(PACKAGE_VENV)/bin/restic
+$(PACKAGE_VENV)/bin/restic: pyproject.toml requirements.lock tools/get-restic
+	@PYTHON="$(PACKAGE_PYTHON)" tools/system python
+	PYTHON="$(PACKAGE_PYTHON)" tools/setup $(PACKAGE_VENV)
+	tools/get-restic $(PACKAGE_VENV)
 
 test-tools: system setup package .engine/bin/docker-compose .firewalls/fetched .sshd/fetched
 	@tools/system test
@@ -118,7 +120,7 @@ test-tools: .hosts/released/built
 .hosts/released/built: tests/fixtures/$(RELEASED)/packaging.tar.xz | package
 	rm -rf $(@D) && mkdir -p $(@D)
 	for part in swarmd packaging; do tar -C $(@D) -xf $(<D)/$$part.tar.xz; done
-	cd $(@D) && PYTHONPATH=$$PWD tools/package $(abspath $(VENV)) dist
+	cd $(@D) && PYTHONPATH=$$PWD tools/package $(abspath $(PACKAGE_VENV)) dist
 	@touch $@
 
 # The files of hosts with Debian 12 and 13.
@@ -198,4 +200,4 @@ system:
 	@tools/system
 
 clean:
-	rm -rf $(VENV) .venv-3.13 .actionlint .engine .cli .traefik .haproxy .keepalived .rclone .rsync .firewalls .sshd .mirrors .buildx .images .hosts .machine .passed dist
+	rm -rf $(VENV) $(PACKAGE_VENV) .actionlint .engine .cli .traefik .haproxy .keepalived .rclone .rsync .firewalls .sshd .mirrors .buildx .images .hosts .machine .passed dist

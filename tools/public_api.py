@@ -20,7 +20,14 @@ from enum import Enum
 from importlib import import_module
 from multiprocessing import get_context
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
+
+#: From Python 3.14 on, a method named `list` hides the type from annotations that are evaluated.
+_UNEVALUATED: dict[str, Any] = {}
+if sys.version_info >= (3, 14):
+    from annotationlib import Format
+
+    _UNEVALUATED["annotation_format"] = Format.STRING
 
 
 class _Signature(NamedTuple):
@@ -142,7 +149,7 @@ def _inspect_signature(value: object) -> _Signature | None:
     if type in getattr(value, "__mro__", ()):  # only a class statement calls a metaclass
         return None
     try:
-        parameters = inspect.signature(value).parameters.values()
+        parameters = inspect.signature(value, **_UNEVALUATED).parameters.values()
     except ValueError:  # it is written in C
         return None
     stars = {inspect.Parameter.VAR_POSITIONAL: "*args", inspect.Parameter.VAR_KEYWORD: "**kwargs"}

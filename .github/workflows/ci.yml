@@ -23,7 +23,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11"
+          python-version-file: .python-version
       - run: make check
 
   test:
@@ -46,8 +46,5 @@ jobs:
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
-      - name: Install the second Python
-        run: |
-          tools/conda-install /opt/python python=3.13
-          ln -s /opt/python/bin/python3.13 /usr/local/bin/
-      - run: .ci/run
+      - run: tools/conda-install /opt/python "python=$(cat .python-version)"
+      - run: PYTHON=/opt/python/bin/python3 .ci/run

@@ -6,7 +6,7 @@ import logging
 import socket
 import struct
 from pathlib import Path
-from typing import NamedTuple, cast
+from typing import Any, NamedTuple, cast
 
 from aiohttp import web
 from aiohttp.http import StreamWriter
@@ -131,9 +131,8 @@ class Protocols(web.Server):
 
         `remote` is the TLS connection below it, if any.
         """
-        protocol = _Protocol(
-            self, loop=self._loop, **self._kwargs | (_REMOTE_LIMITS if remote else {})
-        )
+        options: dict[str, Any] = self._kwargs | (_REMOTE_LIMITS if remote else {})
+        protocol = _Protocol(self, loop=self._loop, **options)
         protocol.remote = remote
         protocol.token_digest = ""
         return protocol

@@ -5,6 +5,7 @@ headers.  The daemon's responses are simple: a status line, headers, and a body 
 a length, or ends with the connection.
 """
 
+import builtins
 import contextlib
 import itertools
 import json
@@ -208,7 +209,7 @@ class Client:
         found: Json = json.loads(self.call("GET", path, query).read())
         return found
 
-    def list(self, path: str, query: Mapping[str, str] | None = None) -> list[Json]:
+    def list(self, path: str, query: Mapping[str, str] | None = None) -> builtins.list[Json]:
         """The JSON objects at `path`."""
         found: list[Json] | None = json.loads(self.call("GET", path, query).read())
         return found or []

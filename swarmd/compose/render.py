@@ -67,7 +67,7 @@ def to_yaml(value: object) -> str:
 class _Dumper(yaml.SafeDumper):
     """A dumper that resolves plain scalars as the loader does, and uses go-yaml's layout."""
 
-    yaml_implicit_resolvers: dict[str, list[tuple[str, re.Pattern[str]]]] = {}
+    yaml_implicit_resolvers: dict[str | None, list[tuple[str, re.Pattern[str]]]] = {}
 
     def increase_indent(self, flow: bool = False, indentless: bool = False) -> None:
         """Indents lists below their key."""

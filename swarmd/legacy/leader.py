@@ -82,7 +82,8 @@ def make_failure(*, text: str, count: int, hostname: str) -> Failure:
 
 def make_autoscaled(**fields: Any) -> Autoscaled:
     """Make a decision that names no bound."""
-    return Autoscaled(**{"bound": ""} | fields)
+    fields.setdefault("bound", "")
+    return Autoscaled(**fields)
 
 
 def down(hostname: str, node_id: str, *, is_manager: bool) -> Finding:

@@ -21,7 +21,7 @@ import dns.tsig
 import dns.update
 import msgspec
 import requests
-from lexicon._private.discovery import find_providers
+from lexicon._private.discovery import find_missing_extras, find_providers
 from lexicon.client import Client
 from lexicon.config import ConfigResolver, DictConfigSource
 from lexicon.exceptions import AuthenticationError, ProviderNotAvailableError
@@ -103,17 +103,17 @@ def _run(call: ProviderCall) -> None:
 
 def _check_installed(name: str) -> None:
     """Raise AcmeError unless this swarmd has the provider and the libraries that it needs."""
-    has_libraries = find_providers()
+    providers = find_providers()
     by_cname = (
         "lead _acme-challenge by a CNAME record to a zone at another provider, and write "
         "--acme-dns DOMAIN=cname --acme-dns ZONE=PROVIDER"
     )
-    if name not in has_libraries:
+    if name not in providers:
         remedy = f"write its name in dns-lexicon, such as cloudflare or ddns, or {by_cname}"
-        if similar := difflib.get_close_matches(name, has_libraries, n=1, cutoff=0.7):
+        if similar := difflib.get_close_matches(name, providers, n=1, cutoff=0.7):
             remedy = f"did you mean {similar[0]}?"
         raise AcmeError(f"this swarmd has no DNS provider {name}: {remedy}")
-    if not has_libraries[name]:
+    if find_missing_extras(name):
         remedy = by_cname
         if sys.prefix != sys.base_prefix:  # a virtual environment; the packages have no pip
             remedy = (

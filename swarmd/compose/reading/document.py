@@ -381,10 +381,11 @@ class _Constructor:
 
     def _sources(self, node: yaml.Node, path: Path) -> list[yaml.MappingNode]:
         nodes = node.value if isinstance(node, yaml.SequenceNode) else [node]
-        if not all(isinstance(source, yaml.MappingNode) for source in nodes):
+        sources = [source for source in nodes if isinstance(source, yaml.MappingNode)]
+        if len(sources) < len(nodes):
             problem = "yaml: map merge requires map or sequence of maps as the value"
             raise self._error(node, problem, path)
-        return list(nodes)
+        return sources
 
     def _key(self, node: yaml.Node, path: Path) -> str:
         if isinstance(node, yaml.ScalarNode) and node.tag in _KEY_TAGS:

@@ -346,9 +346,9 @@ class _GroupPlacer:
         """Return the branch's candidates as one heap per domain, cached for this sweep."""
         domains = self._queues.setdefault(branch[0].node.id, {})
         if not domains:
-            for position, candidate in enumerate(branch):
-                rows = domains.setdefault(self._domain(candidate), [])
-                heapq.heappush(rows, (self._rank(candidate), position, candidate))
+            for position, member in enumerate(branch):
+                rows = domains.setdefault(self._domain(member), [])
+                heapq.heappush(rows, (self._rank(member), position, member))
         return domains
 
     def _domain(self, candidate: Candidate) -> tuple[str, ...]:

@@ -213,7 +213,7 @@ class _Client(NamedTuple):
 class _UdpSession(msgspec.Struct):
     """The upstream socket of one UDP client, and when that client last sent."""
 
-    socket: socket.socket
+    upstream: socket.socket
     active_at: float
 
 
@@ -272,7 +272,7 @@ class Datagrams:
             session.active_at = self._loop.time()
             self._sessions[client] = session
             with self._closing_on_error(client):
-                session.socket.send(data)
+                session.upstream.send(data)
 
     @contextmanager
     def _closing_on_error(self, client: _Client) -> Iterator[None]:
@@ -312,5 +312,5 @@ class Datagrams:
 
     def _close_session(self, client: _Client) -> None:
         session = self._sessions.pop(client)
-        self._loop.remove_reader(session.socket)
-        session.socket.close()
+        self._loop.remove_reader(session.upstream)
+        session.upstream.close()

@@ -4,7 +4,6 @@ import csv
 import os
 import shutil
 import subprocess
-import sys
 import tarfile
 import tempfile
 import zipfile
@@ -51,7 +50,8 @@ def commit(checkout):
 def make_release(checkout, *variables):
     """Run the target on the packages that are in dist."""
     command = ["make", "--old-file=package", "--old-file=package-arm64", "release"]
-    command += [f"VENV={sys.prefix}", f"SIGNING_KEY={KEY}", f"ARCHITECTURES={get_architecture()}"]
+    command += [f"PACKAGE_VENV={ROOT / '.venv-package'}", f"SIGNING_KEY={KEY}"]
+    command += [f"ARCHITECTURES={get_architecture()}"]
     return subprocess.run(
         [*command, *variables], cwd=checkout, capture_output=True, text=True, check=False
     )

@@ -86,7 +86,7 @@ def test_what_is_not_yaml_is_refused_with_its_line(text: str, line: int, problem
 
 
 def test_a_hundred_thousand_brackets_do_not_end_the_process() -> None:
-    with pytest.raises(ComposeError, match="excessive aliasing or nesting"):
+    with pytest.raises(ComposeError, match="exceeded maximum nesting depth"):
         parse("f.yml", "a: " + "[" * 100_000)
 
 

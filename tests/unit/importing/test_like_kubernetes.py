@@ -42,7 +42,7 @@ def test_an_octal_mode_of_yaml_1_2() -> None:
 
 
 def test_deep_yaml_does_not_reach_the_c_composer() -> None:
-    with pytest.raises(InvalidArgumentError, match="nested too deeply"):
+    with pytest.raises(InvalidArgumentError, match="exceeded maximum nesting depth"):
         imported("a: " + "[" * 200_000)
 
 

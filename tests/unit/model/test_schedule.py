@@ -94,7 +94,7 @@ def _check(labels: dict[str, str]) -> None:
         ({"schedule": "@daily", "time-zone": "Mars"}, "as in Europe/Berlin"),
         ({"schedule": "@daily", "concurrency": "queue"}, "write forbid, replace or allow"),
         ({"schedule": "@daily", "time-zone": "localtime"}, "as in Europe/Berlin"),
-        ({"timetable": "@daily=1", "time-zone": "right/UTC"}, "not a name that all nodes know"),
+        ({"timetable": "@daily=1", "time-zone": "right/UTC"}, "as in Europe/Berlin"),
         ({"time-zone": "UTC"}, "needs a schedule"),
     ],
 )

@@ -108,6 +108,7 @@ def test_a_host_without_an_engine_is_taken_if_it_may_get_one() -> None:
 
 def installed_from(url: str, site: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (site / "swarmd-1.dist-info").mkdir()
+    (site / "swarmd-1.dist-info/METADATA").write_text("Name: swarmd\nVersion: 1\n")
     (site / "swarmd-1.dist-info/direct_url.json").write_text(json.dumps({"url": url}))
     monkeypatch.syspath_prepend(site)
 

@@ -38,7 +38,8 @@ def calls(nodes: int, event: Callable[[Cluster], object]) -> int:
     with cProfile.Profile(builtins=False) as profile:
         event(cluster)
         cluster.think()
-    return sum(one.callcount for one in profile.getstats())
+    # Python 3.15 lists methods in C despite `builtins=False`, with a text for their code.
+    return sum(entry.callcount for entry in profile.getstats() if not isinstance(entry.code, str))
 
 
 @pytest.mark.parametrize("event", EVENTS)
