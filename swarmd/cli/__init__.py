@@ -14,6 +14,7 @@ Commands raise errors, and `main` turns them into a message and an exit status.
     registry      reads the credentials of `docker login`
     board         redraws lines of progress in place
     wait          waits until a service runs
+    warning_log   prints each warning of an engine once during a wait
     remove        holds what all `rm` commands have in common
 
     bundle/    the archive for a bug report

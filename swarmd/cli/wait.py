@@ -6,10 +6,12 @@ before 0.4.
 """
 
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 
 from swarmd.cli.board import Board
 from swarmd.cli.format.progress import Line, Progress, given_up, progress, run_of, run_progress
 from swarmd.cli.format.tables import Json
+from swarmd.cli.warning_log import WarningLog
 from swarmd.client.http import ApiError, Client, filters, path
 from swarmd.client.polling import poll
 from swarmd.errors import PreconditionError
@@ -48,6 +50,7 @@ def wait_on_service(
 
     try:
         for service, current in poll(fetch, advice=advice):
+            display.warn(service["Spec"]["Name"], current.warnings)
             _show(display, service_id, current, is_job="JobStatus" in service)
             if current.is_done:
                 break
@@ -69,14 +72,25 @@ def _fetch_progress(
         return service, Progress((), is_done=True)
     own = {"service": [service["ID"]]}
     if run is not None and run != run_of(service.get("JobStatus")):
-        return service, run_progress(service, client.list("/tasks", filters(own)), run)
+        tasks = client.list("/tasks", filters(own))
+        return service, _add_run_warnings(run_progress(service, tasks, run), tasks, run)
     tasks = client.list("/tasks", filters({**own, "_up-to-date": ["true"]}))
     drawn = progress(service, tasks, client.list("/nodes"))
     if verdict and "JobStatus" not in service:
-        return service, _apply_verdict(drawn, verdict, service["Spec"]["Name"])
+        judged = _apply_verdict(drawn, verdict, service["Spec"]["Name"])
+        return service, replace(judged, warnings=tuple(verdict.get("EngineWarnings", ())))
     if lost := given_up(service, tasks):
         _check_replaced(service, lost, client.list("/tasks", filters(own)))
+    if "JobStatus" in service:
+        drawn = _add_run_warnings(drawn, tasks, run_of(service["JobStatus"]))
     return service, drawn
+
+
+def _add_run_warnings(drawn: Progress, tasks: Sequence[Json], run: int) -> Progress:
+    """Take a job's warnings from its tasks, because those may have ended since the verdict."""
+    statuses = (task["Status"] for task in tasks if run_of(task) == run)
+    texts = {text for status in statuses for text in status.get("Warnings", ())}
+    return replace(drawn, warnings=tuple(sorted(texts)))
 
 
 def _fetch_verdict(client: Client, service_id: str, query: Mapping[str, str]) -> Json | None:
@@ -137,11 +151,16 @@ class Display:
     def __init__(self, *, is_quiet: bool) -> None:
         self._board = Board(is_quiet=is_quiet)
         self._lines: dict[str, str] = {}
+        self._warnings = WarningLog()
 
     def show(self, lines: Sequence[Line]) -> None:
         """Bring the display up to date."""
         self._lines = self._lines | {line.name: str(line).rstrip() for line in lines}
         self._board.show(self._lines)
+
+    def warn(self, service: str, warnings: Sequence[str]) -> None:
+        """Print those of the engines' warnings that are new."""
+        self._warnings.print_new(self._board, service, warnings)
 
     def message(self, text: str) -> None:
         """Print a line below the others, unless the display is quiet.  Later lines go below it."""

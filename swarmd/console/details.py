@@ -48,6 +48,7 @@ async def tasks(client: Client, service: str) -> list[Json]:
             "error": task.status.err,
             "isPlannedEnd": task.status.err in _PLANNED_ENDS,
             "isUnready": task.is_unready,
+            "warnings": task.status.warnings if task.is_wanted else (),
             "upToDate": task.id in current,
             "phase": phases.get(task.id, ""),
         }

@@ -53,6 +53,7 @@ class _Status(_Part, frozen=True):
     state: TaskState
     timestamp: str
     err: str = ""
+    warnings: tuple[str, ...] = ()
 
 
 class _Version(_Part, frozen=True):

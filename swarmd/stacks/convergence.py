@@ -31,6 +31,8 @@ class Convergence(msgspec.Struct, frozen=True, kw_only=True, rename=docker_name)
     version: int = 0
     #: Whether a client has since replaced the awaited version with one that needs other tasks.
     is_superseded: bool = False
+    #: The engines' warnings about the containers of the current version, each once.
+    engine_warnings: tuple[str, ...] = ()
 
 
 def judge_convergence(view: View, service: Service, now: Timestamp, since: int = 0) -> Convergence:
@@ -53,6 +55,7 @@ def judge_convergence(view: View, service: Service, now: Timestamp, since: int =
         is_rolled_back=is_rolled_back,
         version=service.spec_version,
         is_superseded=is_superseded,
+        engine_warnings=progress.engine_warnings,
     )
 
 

@@ -91,6 +91,8 @@ class Progress(msgspec.Struct, frozen=True, kw_only=True, rename=docker_name):
     has_bad_answers: bool = False
     #: For a working service, how the task `task_id` ended, and for how long it will be retried.
     retry: str = ""
+    #: The engines' warnings about the containers of the current version, each once.
+    engine_warnings: tuple[str, ...] = ()
 
     @property
     def has_failed(self) -> bool:
@@ -188,7 +190,12 @@ class _ServiceJudge:
             is_stopped=self._service.is_stopped,
             has_bad_answers=bool(failure and failure.has_bad_answers),
             stopped_slots=len(find_stopped_servers(self._view, self._service, self._judge.now)),
+            engine_warnings=self._list_engine_warnings(),
         )
+
+    def _list_engine_warnings(self) -> tuple[str, ...]:
+        tasks = (*self._wanted_tasks, *self._completed_tasks)
+        return tuple(sorted({text for task in tasks for text in task.status.warnings}))
 
     def progress(self) -> Progress:
         if self._service.is_stopped:

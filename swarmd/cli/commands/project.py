@@ -22,6 +22,7 @@ from swarmd.cli.flags.parse import positive_duration
 from swarmd.cli.flags.project import project_flags
 from swarmd.cli.plan.project import ProjectPrinter, verbose_flag
 from swarmd.cli.registry import auth_header
+from swarmd.cli.warning_log import WarningLog
 from swarmd.client.http import Client, Json
 from swarmd.client.polling import Deadline, retry
 from swarmd.compose.dialects.relations import name_in
@@ -168,6 +169,9 @@ def _deploy(
     print_addresses_once = functools.cache(lambda: _print_addresses(client, project.name))
     moves = PoolMoves(client, plan.data.swarm.services, {} if is_detached else plan.specs.services)
     deadline = functools.cache(lambda: Deadline(timeout / 1e9 or math.inf))
+    wait_for_project = functools.partial(
+        wait_for, client, timeout=timeout, is_brief=not printer.is_verbose, warnings=WarningLog()
+    )
 
     def wait(sent: Deployment, copies: PendingCopies) -> None:
         deadline()  # The first call starts the timeout.
@@ -178,14 +182,11 @@ def _deploy(
             copies.end_head_start()  # many people press Ctrl-C once they see the address
             print_addresses_once()
 
-        wait_for(
-            client,
+        wait_for_project(
             sent,
             is_quiet=False,
-            timeout=timeout,
             is_start_enough=is_detached,
             on_started=None if is_for_run or is_detached else on_started,
-            is_brief=not printer.is_verbose,
         )
 
     terms += ttl.terms
@@ -200,7 +201,7 @@ def _deploy(
     ttl.finish()
     if moves.wait(printer.messages, deadline()):
         restarted = replace(sent, revision=None)
-        wait_for(client, restarted, is_quiet=True, timeout=timeout, is_brief=not printer.is_verbose)
+        wait_for_project(restarted, is_quiet=True)
         click.echo("The data is in the pool, and the services run again.")
     if sent.revision:  # The plan has already warned about the images that it could inspect.
         _warn_of_unnamed_volumes(client, plan.specs, sent.unknown_images, printer)

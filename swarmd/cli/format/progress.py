@@ -65,6 +65,7 @@ class Progress:
         error: why the wait has failed; empty if it has not.
         is_rolled_back: the service runs again as it did before its last update.
         notice: why the wait is over although the service has not converged.
+        warnings: the engines' warnings about the awaited containers.
     """
 
     lines: tuple[Line, ...]
@@ -72,6 +73,7 @@ class Progress:
     error: str = ""
     is_rolled_back: bool = False
     notice: str = ""
+    warnings: tuple[str, ...] = ()
 
 
 def progress(service: Json, tasks: Sequence[Json], nodes: Sequence[Json]) -> Progress:

@@ -20,13 +20,20 @@ import { Terminal } from "./terminal.js";
 import { Timeline } from "./timeline.js";
 import { Alert, byName, Heading, href, html, Loading, Missing, Replicas, useFirst, useRef, useState } from "./ui.js";
 
-/** One line for all nodes with the same reason. */
-function refusals(nodes) {
-  const all = nodes.flatMap((node) => node.Refusals.map((one) => ({ name: node.Hostname, text: one.Text })));
+/** One line for all names with the same text. */
+function groupByText(all) {
   return [...Map.groupBy(all, (one) => one.text)].map(([text, same]) => {
     const names = same.sort(byName).slice(0, 3).map((one) => one.name).join(", ");
     return `${names}${same.length > 3 ? ` and ${same.length - 3} more` : ""}: ${text}`;
   });
+}
+
+const refusals = (nodes) =>
+  groupByText(nodes.flatMap((node) => node.Refusals.map((one) => ({ name: node.Hostname, text: one.Text }))));
+
+function EngineWarnings({ tasks }) {
+  const lines = groupByText(tasks.flatMap(({ name, warnings }) => warnings.map((text) => ({ name, text }))));
+  return lines.map((line) => html`<p class="alert warn">Warning of the engine about ${line}</p>`);
 }
 
 function Why({ service, may }) {
@@ -177,7 +184,8 @@ function Tabs({ swarm, service, may, tab }) {
   const tabs = TABS.filter((one) => may(one.role, service) && (service.jobState || !one.isOfJobs));
   const current = tabs.find((one) => one.path === tab) ?? tabs[0];
   const tasks = data?.map((task) => linkTask(swarm, service, task)).sort(byName);
-  return html`<nav class="tabs" aria-label="Service">${tabs.map((one) => html`
+  return html`<${EngineWarnings} tasks=${tasks ?? []} />
+    <nav class="tabs" aria-label="Service">${tabs.map((one) => html`
       <a href=${href("services", service.id, one.path)} aria-current=${one === current && "page"}>${one.title}</a>`)}
     </nav>
     ${tasks ? html`<${current.View} ...${{ swarm, may, service, tasks }} />` : html`<${Loading} error=${error} />`}`;

@@ -132,6 +132,22 @@ def test_a_service_shows_its_day_and_why_a_task_ended(swarm: Simulated, page: Pa
     expect(page.get_by_role("dialog")).to_contain_text("<b>exit 3</b>")
 
 
+def test_a_service_shows_each_warning_of_the_engine_once(swarm: Simulated, page: Page) -> None:
+    swarm.create("web", 2)
+    follow(page, "web")
+    for task in swarm.cluster.view().tasks():
+        warned = replace(task.status, warnings=("<b>Limitation</b> discarded.",))
+        swarm.run(swarm.cluster.commit(PatchTask(id=task.id, status=warned)))
+    warnings = page.get_by_text("Warning of the engine")
+    expect(warnings).to_have_text(
+        ["Warning of the engine about web.1, web.2: <b>Limitation</b> discarded."]
+    )
+    for task in swarm.cluster.view().tasks():
+        stopped = replace(task, desired_state=TaskState.SHUTDOWN)
+        swarm.run(swarm.cluster.commit(PutTask(record=stopped)))
+    expect(warnings).to_have_count(0)
+
+
 def test_charts_show_the_limit_and_leave_out_what_was_not_measured(
     swarm: Simulated, page: Page, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -8,6 +8,7 @@ from tests.unit.stacks.simulated import simulated
 
 DISCARDED = "Limitation discarded."
 CREATE = "service create --detach --no-resolve-image --name web --constraint node.hostname==h3"
+UP = "up --pull never -p shop -f {}"
 
 
 def test_a_warning_quotes_no_secret() -> None:
@@ -40,3 +41,45 @@ def test_a_warning_is_shown_once_for_as_long_as_a_current_task_has_it(tmp_path) 
         shop.ok("service update --detach --force web")
         shop.wait(25)
         assert DISCARDED not in shop("service ps web").err + shop.ok("service explain web")
+
+
+@pytest.mark.slow
+def test_a_waiting_service_command_warns_once_of_the_new_tasks(tmp_path) -> None:
+    told = f"Warning of the engine about web: {DISCARDED}\n"
+    create = "service create --no-resolve-image --constraint node.hostname==h3"
+    with simulated(1, tmp_path) as shop:
+        engine = shop.swarm.third.engine
+        engine.warnings = (DISCARDED,)
+        assert shop(f"{create} --name web --replicas 2 busybox").err == told
+        assert shop("service update --quiet --force web").err == told
+        job = shop(f"{create} --name job --mode replicated-job --replicas 2 script")
+        assert job.err == told.replace("web", "job")
+        engine.warnings = ()
+        assert not shop("service update --force web").err
+        assert not shop("service run job").err
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("command", "name"),
+    [("stack deploy --detach=false --resolve-image never -c {} shop", "shop_web"), (UP, "web")],
+)
+def test_a_waiting_deployment_warns_once_of_the_services_that_it_changes(
+    tmp_path, command: str, name: str
+) -> None:
+    with simulated(1, tmp_path) as shop:
+
+        def deploy(version: str) -> list[str]:
+            placement = {"constraints": ["node.hostname==h3"]}
+            web = {"hostname": version, "deploy": {"replicas": 2, "placement": placement}}
+            shop.write({"web": web})
+            ran = shop(command.format(tmp_path / "shop.yml"))
+            assert ran.code == 0, ran
+            assert DISCARDED not in ran.out
+            return [line for line in ran.err.splitlines() if DISCARDED in line]
+
+        shop.swarm.third.engine.warnings = (DISCARDED,)
+        assert deploy("v1") == [f"Warning of the engine about {name}: {DISCARDED}"]
+        assert deploy("v1") == []
+        shop.swarm.third.engine.warnings = ()
+        assert deploy("v2") == []

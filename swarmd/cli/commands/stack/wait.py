@@ -15,6 +15,7 @@ import click
 from swarmd.cli.board import Board
 from swarmd.cli.command import SeveralError
 from swarmd.cli.format.tables import Json
+from swarmd.cli.warning_log import WarningLog
 from swarmd.client.http import Client, path
 from swarmd.client.polling import Deadline, poll, retry
 from swarmd.client.services import is_scheduled
@@ -51,13 +52,14 @@ def wait_for(  # noqa: PLR0913 - options, by keyword
     is_start_enough: bool = False,
     on_started: Callable[[], None] | None = None,
     is_brief: bool = False,
+    warnings: WarningLog | None = None,
 ) -> None:
     """Return when the deployment has succeeded; `timeout` is in nanoseconds, 0 for none.
 
     With `is_start_enough`, it returns once all new tasks run, while the leader still watches them.
     Otherwise it calls `on_started` at that point, unless the deployment has already ended.  That
     function may print.  With `is_brief`, services have their names from the Compose file, and a
-    line never returns to an earlier stage.
+    line never returns to an earlier stage.  A command that waits twice passes the same `warnings`.
 
     Raises:
         PreconditionError: it has failed; the message is the whole report.
@@ -76,6 +78,8 @@ def wait_for(  # noqa: PLR0913 - options, by keyword
         is_start_enough=is_start_enough,
         pause_s=_LONG_POLL_PAUSE_S if "Index" in progress else _OLD_LEADER_PAUSE_S,
     )
+    if warnings:
+        wait.warnings = warnings
     if is_brief:
         wait.names = FileNames(sent.stack, {service["Name"] for service in progress["Services"]})
     try:
@@ -151,6 +155,7 @@ class _Wait:
         self._board = Board(is_quiet=is_quiet)
         #: Translates to the Compose file's names.  If it is None, the swarm's names are shown.
         self.names: FileNames | None = None
+        self.warnings = WarningLog()
         #: For each service's id, the texts that it has had while working.  The last is current.
         self._texts: dict[str, list[str]] = {}
 
@@ -198,6 +203,7 @@ class _Wait:
         self._index = ""
         self._texts = {}
         for _ in poll(self._refresh, interval_s=self._pause_s, advice=self.goes_on()):
+            self._print_engine_warnings()
             if has_ended():
                 return
             if on_started and self._is_only_watching():
@@ -208,6 +214,11 @@ class _Wait:
                 click.echo("The new tasks run.  Watching them for their monitor period.")
             self._explain_retries()
             self._board.show(self._format_lines())
+
+    def _print_engine_warnings(self) -> None:
+        for service in self._services:
+            if service["ID"] in self._shown and (texts := service.get("EngineWarnings")):
+                self.warnings.print_new(self._board, self._reword(service["Name"]), texts)
 
     def _explain_retries(self) -> None:
         for service in self._services:
