@@ -34,7 +34,7 @@ from swarmd.model.service import Service
 from swarmd.model.settings import BACKUP, failover_max_loss, home_label
 from swarmd.model.spec import Platform
 from swarmd.model.storage.credentials import is_key_refusal
-from swarmd.model.storage.operation import Action, Backup, Operation, Phase, operation_id
+from swarmd.model.storage.operation import Action, Backup, Mode, Operation, Phase, operation_id
 from swarmd.ports import Timestamp
 from swarmd.store.homes import may_follow_former_managers
 from swarmd.store.losses import describe_unreachable_mirror, find_newest_copy
@@ -49,6 +49,7 @@ from swarmd.volumes.repository import (
     location_of,
 )
 from swarmd.volumes.slots import (
+    describe_dump_refusal,
     has_new_home,
     list_placed_members,
     list_read_only_volumes,
@@ -234,7 +235,7 @@ def _describe_copy_limit(view: View, slot: _Slot, copy: Backup) -> str:
         return ""
     members = sharers(view, slot.service, slot.number)
     images = (describe_missing_image(view, member, slot.home.id) for member in members)
-    return _describe_unsaved_volume(view, slot) or next(filter(None, images), "")
+    return _describe_backup_limit(view, slot, copy) or next(filter(None, images), "")
 
 
 def _describe_lack_of_nodes(view: View, slot: _Slot) -> str:
@@ -282,7 +283,7 @@ def _forecast_rebuild(view: View, slot: _Slot, now: Timestamp) -> Recovery:
         backup,
         expected_loss=age,
         max_loss=age,
-        risk=failure or _describe_unsaved_volume(view, slot),
+        risk=failure or _describe_backup_limit(view, slot, backup),
         ageing=_describe_backup_ageing(view, slot, now),
         is_broken=bool(failure),
         outdated_backup=_describe_outdated_backup(view, slot, backup),
@@ -375,7 +376,10 @@ def _was_restored(view: View, slot: _Slot) -> bool:
     return not restore.backup.is_mirror and restore.since >= slot.service.meta.created_at
 
 
-def _describe_unsaved_volume(view: View, slot: _Slot) -> str:
+def _describe_backup_limit(view: View, slot: _Slot, backup: Backup) -> str:
+    """Return what in the services' specs keeps the backup from bringing all data back, or ""."""
+    if backup.mode is Mode.DUMP and (refusal := describe_dump_refusal(view, slot.service)):
+        return str(refusal)
     for name in list_read_only_volumes(view, slot.service):
         return f"backups leave out volume {name}, which is only mounted read-only"
     return ""

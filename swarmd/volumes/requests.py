@@ -23,7 +23,6 @@ from swarmd.model.settings import (
     mirror_interval,
     value,
 )
-from swarmd.model.storage.coverage import describe_unloadable_dump
 from swarmd.model.storage.operation import (
     CHECK_PARTS,
     KEPT_SUFFIX,
@@ -47,8 +46,8 @@ from swarmd.volumes._leases import find_confirmed_fence
 from swarmd.volumes.lookups import absence, homes_of, is_lost, name_of, sharers
 from swarmd.volumes.repository import NO_REPOSITORY, SNAPSHOT_ID, last_good, location_of
 from swarmd.volumes.slots import (
-    advise_on_dump,
     best_node,
+    describe_dump_refusal,
     find_slot,
     is_home_serving,
     list_divided_volumes,
@@ -465,17 +464,10 @@ def volumes_for(view: View, operation: Operation, service: Service) -> tuple[Slo
     is_dump = operation.reads_dump
     if action is Action.TRIAL and operation.backup is None:
         raise PreconditionError(f"{operation.subject} has no backup yet")
-    if action is Action.RESTORE and is_dump and not value(labels, RESTORE_COMMAND):
-        raise PreconditionError(
-            "this backup is a dump, and nothing says how to load it: run "
-            f"`swarmd service update --restore-command COMMAND {service.name}`"
-        )
     is_only_read = action is Action.TRIAL and is_dump and not value(labels, RESTORE_COMMAND)
     if action is Action.PRUNE or is_only_read:
         return ()
-    if is_dump and (reason := describe_unloadable_dump(view.spec(service))):
-        raise PreconditionError(reason)
-    if is_dump and (advice := advise_on_dump(view, service)):
+    if is_dump and (advice := describe_dump_refusal(view, service)):
         raise PreconditionError().with_advice(advice)
     nodes = filter(None, (view.node(operation.node_id), view.node(operation.source)))
     uses_backup = action is not Action.MOVE or operation.is_in_place

@@ -17,9 +17,21 @@ from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.node import Node, NodeState, PoolState
 from swarmd.model.scheduling.autoscale import scaled
 from swarmd.model.service import Service
-from swarmd.model.settings import BACKUP_COMMAND, home_label, home_service, is_one_off, is_sticky
+from swarmd.model.settings import (
+    BACKUP_COMMAND,
+    RESTORE_COMMAND,
+    home_label,
+    home_service,
+    is_one_off,
+    is_sticky,
+    value,
+)
 from swarmd.model.spec import Mount, ServiceSpec
-from swarmd.model.storage.coverage import describe_unsaved_mounts, list_dumped_mounts
+from swarmd.model.storage.coverage import (
+    describe_unloadable_dump,
+    describe_unsaved_mounts,
+    list_dumped_mounts,
+)
 from swarmd.model.storage.dumped_parts import (
     DumpedParts,
     advise_on_unknown_parts,
@@ -322,6 +334,19 @@ def list_divided_volumes(
 def advise_on_dump(view: View, service: Service) -> Advice | None:
     """Say why the service's dumps cannot be restored until it names what they cover."""
     return advise_on_unknown_parts(view.spec(service), map(view.spec, sharers(view, service, 1)))
+
+
+def describe_dump_refusal(view: View, service: Service) -> Advice | None:
+    """Say why a restore of the service's dumps would be refused."""
+    spec = view.spec(service)
+    if not value(spec.labels, RESTORE_COMMAND):
+        return Advice(
+            "the backup is a dump, and nothing says how to load it: run "
+            f"`swarmd service update --restore-command COMMAND {service.name}`"
+        )
+    if reason := describe_unloadable_dump(spec):
+        return Advice(reason)
+    return advise_on_dump(view, service)
 
 
 def describe_unsaved_data(view: View, service: Service) -> Iterator[str]:

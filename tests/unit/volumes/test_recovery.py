@@ -15,8 +15,10 @@ from swarmd.health.protection import Level, list_protections
 from swarmd.health.upkeep import examine_last_backups
 from swarmd.model.cluster import RepositoryFailures
 from swarmd.model.node import Availability, PoolState
-from swarmd.model.spec import SECOND
-from swarmd.model.storage.operation import Action, Phase
+from swarmd.model.settings import BACKUP_COMMAND, RESTORE_COMMAND
+from swarmd.model.spec import SECOND, Mount, VolumeOptions
+from swarmd.model.storage.operation import Action, Mode, Phase
+from swarmd.model.storage.volumes import DUMP_COVERS
 from swarmd.store.entry import PutCluster, PutSpec
 from swarmd.volumes.failover import plan_failovers
 from swarmd.volumes.messages import ImageReport
@@ -283,3 +285,46 @@ def test_a_failed_backup_leaves_the_one_before(cluster: ProtectedCluster) -> Non
     recovery = forecast(cluster, Disaster.ALL_HOSTS_LOST)
     assert (recovery.method, recovery.max_loss // SECOND) == (Method.REBUILD, 600)
     assert recovery.ageing == "its last backup has failed"
+
+
+LOADS = {RESTORE_COMMAND: "load"}
+PART = Mount(
+    type="volume", source="p1_db", target="/data", volume_options=VolumeOptions(subpath="rows")
+)
+
+
+@pytest.mark.parametrize(
+    ("labels", "mount", "mode", "words"),
+    [
+        (LOADS, PART, Mode.DUMP, "`swarmd service update --dump-covers /data p1_db`"),
+        ({}, PART, Mode.DUMP, "`swarmd service update --restore-command COMMAND p1_db`"),
+        (LOADS, Mount(type="bind", source="/srv", target="/data"), Mode.DUMP, "named volumes"),
+        (LOADS | {DUMP_COVERS: "/data"}, PART, Mode.DUMP, ""),
+        (LOADS, PART, Mode.STOPPED, ""),
+    ],
+)
+def test_no_restore_is_promised_from_a_dump_that_would_be_refused(
+    cluster: ProtectedCluster, labels: dict[str, str], mount: Mount, mode: Mode, words: str
+) -> None:
+    view = cluster.tables.view()
+    stored = view.current(view.service_named("p1_db"))
+    template = stored.spec.task_template
+    container = replace(template.container_spec, mounts=(mount,))
+    spec = replace(
+        stored.spec,
+        labels={**stored.spec.labels, BACKUP_COMMAND: "dump", **labels},
+        task_template=replace(template, container_spec=container),
+    )
+    cluster.commit(PutSpec(record=replace(stored, spec=spec)))
+    (backup,) = (op.backup for op in cluster.tables.operations().values() if op.service)
+    cluster.record(Action.BACKUP, backup=replace(backup, mode=mode))
+    cluster.now += SECOND
+    age_mirror(cluster, 0)
+    assert not forecast(cluster).risk  # the mirror has files
+
+    cluster.change_mirror(copy=None)
+    status = assess(cluster.tables.view(), "p1", cluster.now)
+    for text in (status.outcomes[0], status.details[-1]):
+        assert words in text
+        assert ("may not come back" in text) == bool(words)
+    check_copies("p1", status)  # nothing has failed
