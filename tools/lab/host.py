@@ -96,7 +96,8 @@ def start_engine() -> None:
     null = os.open("/dev/null", os.O_RDONLY | os.O_CLOEXEC)
     streams = [(os.POSIX_SPAWN_DUP2, null, 0)]
     streams += [(os.POSIX_SPAWN_DUP2, log, stream) for stream in (1, 2)]
-    os.posix_spawn(argv[0], argv, environment, setsid=True, file_actions=streams)
+    # A Python that was built for an old C library, as conda's is, refuses `setsid=True`.
+    os.posix_spawnp("setsid", ["setsid", *argv], environment, file_actions=streams)
     os.close(log)
     os.close(null)
 

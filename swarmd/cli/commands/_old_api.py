@@ -18,8 +18,14 @@ def fetch_old_version(client: Client) -> str:
         response.read()
     except SwarmError:  # Docker reports the failure itself, unless it is only asked for help.
         return ""
-    offered = parse_version(response.headers.get("api-version", ""))
-    return str(offered) if offered and offered < _OLDEST_NEGOTIATED else ""
+    offered = response.headers.get("api-version", "")
+    return offered if is_old_version(offered) else ""
+
+
+def is_old_version(text: str) -> bool:
+    """Whether the text is an API version that docker cannot negotiate."""
+    version = parse_version(text)
+    return version is not None and version < _OLDEST_NEGOTIATED
 
 
 def describe_old_version(version: str) -> str:

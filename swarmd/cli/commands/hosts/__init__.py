@@ -10,6 +10,7 @@ installed repacks the Debian package that this command was installed from, for t
 source    bundles this command's code, from which a host builds the package if none fits
 joining   decides which hosts can join, by which address, and which become managers
 _first_address  chooses the address of a host that forms a swarm alone
+_links          a host's network interfaces, and whether one certainly leads to other hosts
 turns     decides the order of hosts, and whether the swarm can spare one
 remote    runs scripts on a host as root, and waits
 add       `node add`

@@ -3,14 +3,13 @@
 from collections.abc import Sequence
 from ipaddress import IPv4Interface, IPv6Interface, ip_interface
 
+from swarmd.cli.commands.hosts._links import is_wired
 from swarmd.cli.commands.hosts.facts import Facts
 from swarmd.errors import PreconditionError
 
 _Address = IPv4Interface | IPv6Interface
 #: Name prefixes of the interfaces that lead to the host's own containers or virtual machines.
 _GUEST_BRIDGES = ("lxdbr", "lxcbr", "incusbr", "mpqemubr", "podman", "cni", "vboxnet", "vmnet")
-#: Name prefixes of VPN interfaces, whose other ends may be servers or laptops.
-_TUNNELS = ("wg", "tun", "tap", "zt", "nebula")
 
 
 def may_be_local(host: Facts, address: _Address) -> bool:
@@ -19,13 +18,13 @@ def may_be_local(host: Facts, address: _Address) -> bool:
     A private address on the same interface as a public one may belong to the hosting provider, as
     DigitalOcean's anchor IP does.
     """
-    interface = _name_interface(host, address)
+    interface = host.name_interface(address)
     if not (interface and address.ip.is_private):
         return False
     return interface.startswith(_GUEST_BRIDGES) or any(
         other.version == address.version
         and other.ip.is_global
-        and _name_interface(host, other) == interface
+        and host.name_interface(other) == interface
         for other in map(ip_interface, host.addresses)
     )
 
@@ -40,19 +39,9 @@ def choose_first_address(host: Facts, offered: Sequence[str]) -> str:
     if not usable:
         return offered[0]
     best = usable[0]
-    is_tunnel = _name_interface(host, best).startswith(_TUNNELS)
-    alternatives = [
-        address
-        for address in usable
-        if address.version == best.version
-        and address.ip not in best.network
-        and (address.ip.is_private or is_tunnel)
-    ]
+    alternatives = [address for address in usable[1:] if _is_alternative(host, address, best)]
     if alternatives:
-        choices = (
-            f"\n    --subnet {address.network} for {address.ip} on {_name_interface(host, address)}"
-            for address in (best, *alternatives)
-        )
+        choices = (f"\n    {_describe_choice(host, address)}" for address in (best, *alternatives))
         raise PreconditionError(
             f"{host.name} is in several networks. Name a second host as well, or say in which "
             f"network later hosts will reach this one:{''.join(choices)}\nNothing was changed."
@@ -60,6 +49,21 @@ def choose_first_address(host: Facts, offered: Sequence[str]) -> str:
     return str(best.ip)
 
 
-def _name_interface(host: Facts, address: _Address) -> str:
-    names = dict(zip(map(ip_interface, host.addresses), host.interfaces, strict=False))
-    return names.get(address, "")
+def _is_alternative(host: Facts, address: _Address, best: _Address) -> bool:
+    """Whether later hosts may reach this address although they do not reach the best one."""
+    is_best_wired = is_wired(host.links, host.name_interface(best))
+    if address.version != best.version:
+        return not is_best_wired and is_wired(host.links, host.name_interface(address))
+    return address.ip not in best.network and (address.ip.is_private or not is_best_wired)
+
+
+def _describe_choice(host: Facts, address: _Address) -> str:
+    network = host.find_network(address)
+    others = (other for other in map(ip_interface, host.addresses) if other != address)
+    if any(other.ip in network for other in others):  # the answer could choose that one instead
+        network = address.network
+    choice = f"--subnet {network} for {address.ip} on {host.name_interface(address)}"
+    # Other hosts have no address in a subnet of one, and need not be in a hoster's public range.
+    if network.num_addresses == 1 or address.ip.is_global:
+        return f"{choice} (leave the flag out when you add later hosts)"
+    return choice

@@ -2,7 +2,16 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from ipaddress import (
+    IPv4Interface,
+    IPv4Network,
+    IPv6Interface,
+    IPv6Network,
+    ip_interface,
+    ip_network,
+)
 
+from swarmd.cli.commands.hosts._links import Link, parse_links
 from swarmd.errors import InvalidArgumentError
 
 ARCHITECTURES = ("amd64", "arm64")
@@ -11,6 +20,8 @@ _OLDEST_FOR_BUILD = {"debian": 12, "ubuntu": 24}
 #: A .deb is an ar archive with three members: its version, its control files and its data.
 _AR_MAGIC = b"!<arch>\n"
 _AR_HEADER_BYTES = 60
+#: A route with a shorter prefix is no network, but a part of a default route, as VPNs add them.
+_SHORTEST_PREFIX = 8
 #: Prints a line for each fact, and changes nothing.  A login script may print other lines.
 SURVEY = r"""
 say() { key=$1; shift; echo "swarmd.$key=$*"; }
@@ -26,6 +37,7 @@ say boot $(cat /proc/sys/kernel/random/boot_id)
 [ -d /run/systemd/system ] && say systemd yes
 { command -v dockerd || command -v docker; } >/dev/null && say docker yes
 say engine $(info /var/run/docker.sock '{{if .ServerVersion}}{{.Swarm.LocalNodeState}}{{end}}')
+say api $(timeout 60 "$docker" -H unix:///var/run/docker.sock version --format '{{.Server.APIVersion}}' 2>/dev/null)
 say version $(dpkg-query -Wf '${db:Status-Status} ${Version}' swarmd 2>/dev/null | sed -n 's/^installed //p')
 [ -e /var/lib/swarmd/node.json ] && say stored yes
 swarm=$(info /run/swarmd.sock '{{.Swarm.LocalNodeState}} {{.Swarm.NodeID}}')
@@ -35,6 +47,10 @@ case $swarm in pending* | error*)
   say managers $(info /run/swarmd.sock '{{range .Swarm.RemoteManagers}}{{.NodeID}} {{end}}')
 esac
 say members $(timeout 60 swarmd -H unix:///run/swarmd.sock node ls --quiet 2>/dev/null)
+ip -d -o link | sed 's/^/swarmd.link=/'
+say routes $(ip -4 -o addr show up scope global | awk '$4 ~ /\/32$/ {print $4, $2}' | while read -r address link; do
+  ip -o route show to match "$address" dev "$link" | awk -v link="$link" '$1 ~ /\// {print $1 "@" link}'
+done)
 say addresses $(ip -o addr show up scope global | awk '$2 !~ /^(docker|br-|virbr|veth)/ && !/temporary/ {print $4 "@" $2}')
 """
 
@@ -73,6 +89,33 @@ class Facts:
     interfaces: tuple[str, ...] = ()
     #: The data directory of Docker's snap.  It is empty unless the snap is in use.
     snap_root: str = ""
+    links: tuple[Link, ...] = ()
+    #: The routes that contain an IPv4 address without a subnet, each as PREFIX@INTERFACE.
+    routes: tuple[str, ...] = ()
+    #: The newest version of the API that the engine serves.  It is empty if that does not answer.
+    engine_api: str = ""
+
+    def name_interface(self, address: IPv4Interface | IPv6Interface) -> str:
+        """Return the name of the interface that has the address, or "" if it is not known."""
+        names = dict(zip(map(ip_interface, self.addresses), self.interfaces, strict=False))
+        return names.get(address, "")
+
+    def find_network(self, address: IPv4Interface | IPv6Interface) -> IPv4Network | IPv6Network:
+        """Return the network of one of its addresses.
+
+        Hosters such as Hetzner give an address the prefix /32, and only a route names its network.
+        """
+        if address.network.num_addresses > 1:
+            return address.network
+        interface = self.name_interface(address)
+        routes = (route.partition("@") for route in self.routes)
+        networks = (ip_network(prefix) for prefix, _, name in routes if name == interface)
+        around = (
+            network
+            for network in networks
+            if address.ip in network and network.prefixlen >= _SHORTEST_PREFIX
+        )
+        return max(around, key=lambda network: network.prefixlen, default=address.network)
 
     @property
     def can_run_package(self) -> bool:
@@ -96,7 +139,7 @@ class Facts:
 
 def facts_of(name: str, output: str) -> Facts:
     """Read what `SURVEY` printed."""
-    lines = (line.partition("swarmd.")[2].partition("=") for line in output.splitlines())
+    lines = [line.partition("swarmd.")[2].partition("=") for line in output.splitlines()]
     values = {key: value.strip() for key, _, value in lines}
     state, _, node_id = values.get("swarm", "").partition(" ")
     addresses = [word.partition("@") for word in values.get("addresses", "").split()]
@@ -118,6 +161,9 @@ def facts_of(name: str, output: str) -> Facts:
         managers=tuple(values.get("managers", "").split()),
         interfaces=tuple(interface for _, _, interface in addresses),
         snap_root=values.get("snap", ""),
+        links=parse_links(value for key, _, value in lines if key == "link"),
+        routes=tuple(values.get("routes", "").split()),
+        engine_api=values.get("api", ""),
     )
 
 

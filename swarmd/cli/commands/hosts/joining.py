@@ -3,7 +3,9 @@
 from collections.abc import Collection, Mapping, Sequence
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_interface
 
+from swarmd.cli.commands._old_api import API_VARIABLE, is_old_version
 from swarmd.cli.commands.hosts._first_address import may_be_local
+from swarmd.cli.commands.hosts._links import is_wired
 from swarmd.cli.commands.hosts.facts import ARCHITECTURES, Facts, Package, package_for
 from swarmd.client.http import Json
 from swarmd.client.nodes import refer_to_node
@@ -132,7 +134,13 @@ def _was_removed(host: Facts, members: Collection[str]) -> bool:
 
 
 def describe_old_engine(host: Facts) -> str:
-    """Return a warning if `--install-engine` would install an engine too old for some clients."""
+    """Return a warning if the engine that the host has, or would get, is too old for some clients."""
+    if is_old_version(host.engine_api):
+        return (
+            f"{host.name}: its engine is older than Docker 25. swarmd works with it, but docker 29.0 "
+            f"to 29.2 reach it only with {API_VARIABLE}={host.engine_api}, and other new clients may "
+            "not at all."
+        )
     if host.has_docker or host.system != "debian 12":
         return ""
     return (
@@ -149,8 +157,8 @@ def candidates(
 
     The best address shares a subnet with a manager.  After that, IPv4 comes before IPv6, and
     private addresses before public ones, since overlay networks are not encrypted.  Public ones
-    come first if the managers have no others.  Then the subnet with the most other hosts wins.  An
-    address that two hosts have is left out.
+    come first if the managers have no others.  Then the subnet with the most other hosts wins, and
+    then a physical network.  An address that two hosts have is left out.
 
     The address by which ssh reaches the host comes last.  It serves hosts in different private
     networks.
@@ -171,11 +179,12 @@ def candidates(
         ]
         own.sort(
             key=lambda interface: (
-                not any(ip_address(address) in interface.network for address in known),
+                not any(ip_address(address) in host.find_network(interface) for address in known),
                 interface.version,
                 not (interface.ip.is_global if is_public_swarm else interface.ip.is_private),
-                -sum(address in interface.network for address in others),
+                -sum(address in host.find_network(interface) for address in others),
                 may_be_local(host, interface),
+                not is_wired(host.links, host.name_interface(interface)),
             )
         )
         taken = {*map(str, others), *known, *(str(interface.ip) for interface in own)}

@@ -56,7 +56,8 @@ command -v {program} >/dev/null || add --no-install-recommends {package} ||
 """
 #: HAProxy is only recommended, and some clouds' images leave such packages out.
 _INSTALL = "add --reinstall --install-recommends"
-_PACKAGE = f"""folder=$(mktemp -d -p /var/tmp); trap 'rm -rf "$folder"' EXIT; chmod 755 "$folder"
+_PACKAGE = f"""folder=$(mktemp -d -p "${{TMPDIR:-/var/tmp}}")
+trap 'rm -rf "$folder"' EXIT; chmod 755 "$folder"
 cat >"$folder/swarmd.deb"; {_INSTALL} "$folder/swarmd.deb" """
 #: The build avoids /tmp, which may be mounted noexec.  Only the package is left here afterwards.
 _BUILD_FOLDER = "/var/cache/swarmd-build"

@@ -92,6 +92,8 @@ def take_over(session: Session, logins: Sequence[str], flags: Json) -> int:
     remote.refuse(list(_check_ports(survey)))
     for line in survey.plan.lines:
         remote.say(line)
+    for warning in filter(None, map(joining.describe_old_engine, facts)):
+        remote.say(warning)
     if flags["dry_run"]:
         click.echo(remote.UNCHANGED)
         return 0

@@ -1,9 +1,11 @@
 """What `node add` says about a host's engine."""
 
+import os
 import re
 import subprocess
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -13,6 +15,7 @@ from swarmd.cli.commands.swarm_mode import take_over
 from swarmd.client import ssh
 from swarmd.errors import SwarmError
 from tests.unit.cli.commands.helpers.hosts import BARE
+from tests.unit.cli.commands.swarm_mode.helpers.listed import Listed
 
 SNAP_ROOT = "/var/snap/docker/common/var-lib-docker"
 
@@ -48,7 +51,7 @@ def test_the_survey_finds_the_snap_and_asks_swarmd_by_an_unconfined_command(
     docker: str, unit_states: str, setting: str, root: str, asked: str
 ) -> None:
     host = survey(docker, unit_states, setting)
-    assert (host.snap_root, host.state) == (root, asked)
+    assert (host.snap_root, host.state, host.engine_api) == (root, asked, asked)
 
 
 @pytest.mark.parametrize("has_other_engine", [False, True])
@@ -96,3 +99,40 @@ def test_an_old_engine_is_named_before_it_is_installed(
     monkeypatch.setattr(ssh, "find_address", lambda _: "")
     ran = cli("node", "add", "--install-engine", "--dry-run", "h")
     assert (ran.code, "Docker 20.10" in ran.out) == (0, is_warned)
+
+
+@pytest.mark.parametrize("flags", [(), ("--take-over",)])
+@pytest.mark.parametrize(("api", "is_warned"), [("1.41", True), ("1.43", True), ("1.44", False)])
+def test_an_old_engine_that_a_host_has_is_named(
+    cli, monkeypatch, flags: tuple[str, ...], api: str, is_warned: bool
+) -> None:
+    host = replace(BARE, has_docker=True, engine_api=api, addresses=("10.0.0.1/24",))
+    monkeypatch.setattr(add, "_find_current_manager", lambda *_: None)
+    monkeypatch.setattr(add, "_check_hosts", lambda *_: ([host], {}))
+    monkeypatch.setattr(ssh, "find_address", lambda _: "")
+    monkeypatch.setattr(remote, "survey_all", lambda _: ([host], []))
+    monkeypatch.setattr(take_over, "read_newest_record", lambda _: None)
+    monkeypatch.setattr(take_over, "_choose_packages", lambda *_: {})
+    monkeypatch.setattr(take_over, "_survey", lambda _: SimpleNamespace(plan=Listed().plan_move()))
+    monkeypatch.setattr(take_over, "_check_ports", lambda _: ())
+    ran = cli("node", "add", *flags, "--dry-run", "h")
+    assert (ran.code, f"DOCKER_API_VERSION={api}" in ran.out) == (0, is_warned)
+
+
+@pytest.mark.parametrize("is_set", [True, False])
+def test_a_package_waits_in_the_hosts_tmpdir(tmp_path: Path, is_set: bool) -> None:
+    chosen = tmp_path / "large disk"
+    chosen.mkdir()
+    script = 'add() { echo "$3"; cat "$3"; }\n' + remote._PACKAGE
+    environment = {"PATH": os.defpath, "TMPDIR": str(chosen) if is_set else ""}
+    done = subprocess.run(
+        ["sh", "-c", script],
+        input="deb",
+        env=environment,
+        capture_output=True,
+        text=True,
+        check=True,
+    )
+    file, content = done.stdout.splitlines()
+    assert (Path(file).parents[1], content) == (chosen if is_set else Path("/var/tmp"), "deb")
+    assert not Path(file).parent.exists()
