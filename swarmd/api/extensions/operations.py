@@ -2,7 +2,7 @@
 
 import asyncio
 import contextlib
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Any
 
@@ -32,7 +32,7 @@ from swarmd.errors import (
     PreconditionError,
     SwarmError,
 )
-from swarmd.health.protection import list_protections
+from swarmd.health.protection import Protection, list_protections
 from swarmd.health.stranded import assess_slots, is_coming_back
 from swarmd.lib.advice import NextStep
 from swarmd.model.deployment.project import is_compose
@@ -85,12 +85,7 @@ async def list_operations(call: Call) -> Response:
     view = call.view
     is_seen = partial(sees_named, view, call.rights, Kind.SERVICE)
     if call.request.flag("protection"):
-        protections = []
-        for found in list_protections(view, now):
-            if is_seen(found.service):
-                protections.append(found)
-            await asyncio.sleep(0)  # the leader does its other work between the services
-        return respond.json({"Protections": protections})
+        return respond.json({"Protections": await _list_seen_protections(view, now, is_seen)})
     operations = sorted(
         view.operations().values(), key=lambda operation: (operation.queued_at, operation.id)
     )
@@ -120,6 +115,10 @@ async def list_operations(call: Call) -> Response:
         for service in unsaved_services
         if is_seen(service.name) and stack_of(view.spec(service)) not in view.expiries()
     ]
+    outdated = []
+    if call.request.flag("unsaved") and location_of(view):
+        protections = await _list_seen_protections(view, now, is_seen)
+        outdated = [protection for protection in protections if protection.earlier_backups]
     mirrors = [
         shown_mirror(view, mirror, now)
         for _, mirror in sorted(view.mirrors().items())
@@ -138,8 +137,20 @@ async def list_operations(call: Call) -> Response:
             ],
             **({"Mirrors": mirrors} if mirrors else {}),
             **({"Unsaved": unsaved, "HasRepository": bool(location_of(view))} if unsaved else {}),
+            **({"Outdated": outdated} if outdated else {}),
         }
     )
+
+
+async def _list_seen_protections(
+    view: View, now: Timestamp, is_seen: Callable[[str], bool]
+) -> list[Protection]:
+    protections = []
+    for found in list_protections(view, now):
+        if is_seen(found.service):
+            protections.append(found)
+        await asyncio.sleep(0)  # the leader does its other work between the services
+    return protections
 
 
 def _list_losses(view: View, now: Timestamp) -> Iterator[dict[str, Any]]:

@@ -106,15 +106,15 @@ def _describe_old_copies(volumes: Sequence[Json], node: str, *, is_whole: bool) 
 
 def describe_missing_backups(client: Client, stack: str = "") -> str:
     """Describe the data without a backup, in one stack or all, or return "" if there is none."""
-    lines = (_describe_unsaved(client, stack), *_describe_earlier_backups(client, stack))
+    listed = client.find(OPERATIONS, {"unsaved": "1"}) or {}
+    lines = (_describe_unsaved(listed, stack), *_describe_earlier_backups(listed, stack))
     return "\n".join(filter(None, lines))
 
 
-def _describe_earlier_backups(client: Client, stack: str) -> list[str]:
+def _describe_earlier_backups(listed: Json, stack: str) -> list[str]:
     """Name the backups from before their slots' volumes were made, as after `down --volumes`."""
-    listed = client.find(OPERATIONS, {"protection": "1"}) or {}
     lines: dict[str, str] = {}
-    for protection in listed.get("Protections", ()):
+    for protection in listed.get("Outdated", ()):
         if stack in ("", protection["Stack"]):
             for backup in protection.get("EarlierBackups", ()):
                 lines[backup["Slot"]] = one_line(str(_advise_on_earlier_backup(protection, backup)))
@@ -140,8 +140,7 @@ def _advise_on_earlier_backup(protection: Json, backup: Json) -> Advice:
     return Advice(f"{cause}, and no further one is scheduled", (restore, protect))
 
 
-def _describe_unsaved(client: Client, stack: str) -> str:
-    listed = client.find(OPERATIONS, {"unsaved": "1"}) or {}
+def _describe_unsaved(listed: Json, stack: str) -> str:
     unsaved = [entry for entry in listed.get("Unsaved", ()) if stack in ("", entry["Stack"])]
     names = [name for entry in unsaved for name in entry.get("Writers") or [entry["Service"]]]
     if not names:
