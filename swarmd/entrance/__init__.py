@@ -6,7 +6,7 @@ elect the holder among themselves, and swarmd only tells each router how fit its
 
 draining   sends clients to other nodes before planned work
 floating   a node's loop around its VRRP router
-_claimant  decides which of several holders runs the program that moves the address
+_claimant  decides which of several holders runs the program that moves the address, and when
 _reach     finds out whether a node reaches the tasks that its clients need
 obstacles  finds what keeps a node from holding the address
 """

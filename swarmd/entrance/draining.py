@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iter
 from functools import partial
 
 from swarmd.entrance._reach import Reach, ReadPlanes
-from swarmd.entrance.floating import CallNode, FloatingLoop
+from swarmd.entrance.floating import CallHost, CallNode, FloatingLoop
 from swarmd.model.assignment import SessionMessage
 from swarmd.model.containers.grants import find_floating_program
 from swarmd.model.faults import Fault
@@ -33,7 +33,7 @@ _MAX_VACANCY_S: Seconds = 60.0
 class Entrance:
     """One node's health path and floating address."""
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - the first six are released
         self,
         ports: Ports,
         proxy: ProxyLoop,
@@ -41,6 +41,8 @@ class Entrance:
         node_id: NodeID,
         grants: Collection[str],
         read_planes: ReadPlanes | None = None,
+        *,
+        call_host: CallHost | None = None,
     ) -> None:
         self._ports = ports
         self._proxy = proxy
@@ -53,10 +55,11 @@ class Entrance:
         if floating := self._floating:
             floating.check_config = ports.check_vrrp_config
             floating.reach = Reach(ports.probe, read_planes) if read_planes else None
+            floating.call_host = call_host
             self.handlers[methods.CHECK_FLOATING] = floating.answer_check
             self.handlers[methods.RELAY_FLOATING] = floating.answer_relay
             self.handlers[methods.FLOATING_STANDING] = floating.answer_standing
-            proxy.holds_address = lambda: floating.is_holder
+            proxy.holds_address = lambda: floating.gets_clients
             proxy.may_hand_over = lambda: floating.may_hand_over
         #: the arguments of `start`, until the loop runs
         self._pending: tuple[asyncio.TaskGroup, Callable[[], bool]] | None = None

@@ -5,13 +5,14 @@ router that it has.
 """
 
 import asyncio
+import contextlib
 import logging
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from functools import partial
 
 from msgspec.structs import replace
 
-from swarmd.entrance._claimant import Standing, choose_claimant
+from swarmd.entrance._claimant import CLAIM_INTERVAL_S, RETRY_INTERVAL_S, Claim, Standing
 from swarmd.entrance._reach import Reach
 from swarmd.entrance.obstacles import check_start, check_unused, configure
 from swarmd.errors import PreconditionError, ProgramError, SwarmError
@@ -29,15 +30,11 @@ from swarmd.wire.packed import pack, unpack
 log = logging.getLogger(__name__)
 
 _CHECK_INTERVAL_S: Seconds = 1.0
-#: The holder repeats its program, because a second holder may have run its own meanwhile.
-_CLAIM_INTERVAL_S: Seconds = 60.0
-_RETRY_INTERVAL_S: Seconds = 5.0
-#: How often a holder asks the others while there are several.
-_RIVALS_INTERVAL_S: Seconds = 2.0
+#: How often a holder with a program asks the others, and how long it waits for their answers.  So
+#: it notices a death within twice this time.
+_ASK_INTERVAL_S: Seconds = 2.0
 #: A router that hears nobody has taken the address within this time from its start.
 _LISTENING_S: Seconds = 10.0
-#: How long a swarmd that has just started waits for the plan, which names the other candidates.
-_PLAN_TIMEOUT_S: Seconds = 5.0
 #: The time-outs of the three steps of a hand-over.  Together they must be less than
 #: `RELAY_LIFETIME_S`.
 _CALL_TIMEOUT_S: Seconds = 3.0
@@ -54,6 +51,8 @@ _FORMER_PEER_S: Seconds = 2 * FITNESS_LIFETIME_S
 
 #: Calls a method of another node without a payload, and returns the answer.  Raises SwarmError or OSError.
 CallNode = Callable[[NodeID, str], Awaitable[bytes]]
+#: The same for the node at an IP address, which needs no word from a leader.
+CallHost = Callable[[str, str], Awaitable[bytes]]
 
 
 class FloatingLoop:
@@ -96,11 +95,7 @@ class FloatingLoop:
         #: True if the address has just come from a holder that the router heard, which proves that
         #: VRRP passes.
         self._is_elected = False
-        #: True if this node has run the program, and no other holder has taken that over since.
-        self._is_claimant = False
-        self._has_rivals = False
-        #: when the program is due again
-        self._claim_at: Seconds = 0.0
+        self._claim = Claim(0.0)
         #: when each peer that the plan no longer has is dropped
         self._former_peers: dict[str, Seconds] = {}
         self._router_problem = ""
@@ -114,6 +109,8 @@ class FloatingLoop:
         self.check_config: CheckVrrpConfig | None = None
         #: With None, all tasks count as reachable.
         self.reach: Reach | None = None
+        #: With None, no other holder is asked before a leader has named the nodes.
+        self.call_host: CallHost | None = None
 
     @property
     def is_needed(self) -> bool:
@@ -124,6 +121,11 @@ class FloatingLoop:
     def is_holder(self) -> bool:
         """Whether the host had the address at the last check."""
         return self._held is not None
+
+    @property
+    def gets_clients(self) -> bool:
+        """Whether this node is a holder, and has not left the program to another."""
+        return self.is_holder and not self._claim.has_yielded
 
     @property
     def may_hand_over(self) -> bool:
@@ -185,9 +187,15 @@ class FloatingLoop:
 
     async def answer_standing(self, peer: Peer | None, _payload: bytes) -> bytes:
         """Answer another candidate with this node's `Standing`.  Raises PreconditionError."""
-        if not (self._plan and peer and peer.node_id in self._plan.candidates):
+        if not (peer and self._is_candidate(peer)):
             raise PreconditionError("only candidates ask each other about the floating address")
         return pack(self._describe_standing())
+
+    def _is_candidate(self, peer: Peer) -> bool:
+        if self._plan:
+            return peer.node_id in self._plan.candidates
+        # The router has outlived the last swarmd, and knows the addresses of its plan.
+        return self._held is not None and peer.host in self._held.peers
 
     async def run(self, is_removed: Callable[[], bool]) -> None:
         """Supervise the router until cancelled.  The router keeps running afterwards."""
@@ -284,7 +292,7 @@ class FloatingLoop:
             self._restart_at = now + (_HOLDER_RESTART_DELAY_S if self.is_holder else 0)
         if now < self._restart_at:
             return False
-        self._restart_at = now + _RETRY_INTERVAL_S
+        self._restart_at = now + RETRY_INTERVAL_S
         problem = await self._prepare_restart(config, now - self._outdated_since)
         if problem and problem != self._restart_problem:
             log.warning(
@@ -328,7 +336,7 @@ class FloatingLoop:
         is_answering = self._proxy.is_answering
         if is_answering is False:
             return Fitness.FAILING
-        shortfall = self.reach.judge(is_holder=self.is_holder) if self.reach else 0
+        shortfall = self.reach.judge(is_holder=self.gets_clients) if self.reach else 0
         if self._proxy.is_draining:
             return Fitness.FAILING if shortfall else Fitness.DRAINING
         if is_answering and shortfall is not None:
@@ -355,6 +363,9 @@ class FloatingLoop:
                 has_returned = await self._wait_for_move(config, _FINISH_REQUESTS_S)
                 if not has_returned:
                     await self._vrrp.reset_connections(config.address)
+            elif config.is_routed:
+                # Without VRRP the address stays, but another holder has begun its program by now.
+                await asyncio.sleep(_FINISH_REQUESTS_S)
         finally:
             self._is_retaining = False
             await self._vrrp.end_retention(config)
@@ -387,10 +398,9 @@ class FloatingLoop:
         self._held = config
         if self.is_holder != was_holder:
             log.info("the floating address has moved", extra={"is_here": self.is_holder})
-            listened_s = asyncio.get_running_loop().time() - self._supervised_since
-            self._is_elected = self.is_holder and listened_s > _LISTENING_S
-            self._is_claimant = False
-            self._has_rivals = False
+            now = asyncio.get_running_loop().time()
+            self._is_elected = self.is_holder and now - self._supervised_since > _LISTENING_S
+            self._claim = Claim(now)
             self._claim_bell.ring()
 
     async def _claim_while_holding(self) -> None:
@@ -398,73 +408,86 @@ class FloatingLoop:
 
         This runs beside the rounds, because a provider may take long.
         """
+        loop = asyncio.get_running_loop()
         while True:
+            began_at = loop.time()
+            config = self._held
             try:
-                if (config := self._held) and self._program:
-                    await self._claim(config.address)
-                elif config:
-                    await check_unused(self._vrrp, config, await self._kernel.list_links())
-                self._claim_problem = ""
+                if config and self._program:
+                    await self._run_program_if_due(config)
+                else:
+                    if config:
+                        await check_unused(self._vrrp, config, await self._kernel.list_links())
+                    self._claim_problem = ""
             except (OSError, SwarmError) as error:
                 if str(error) != self._claim_problem:
                     log.warning("the floating address may not lead here", extra={"reason": error})
                 self._claim_problem = str(error)
-            interval_s = _RIVALS_INTERVAL_S if self._has_rivals else _CLAIM_INTERVAL_S
-            await self._claim_bell.wait(_RETRY_INTERVAL_S if self._claim_problem else interval_s)
+            if config and self._program:
+                pause_s = max(0.0, began_at + _ASK_INTERVAL_S - loop.time())
+            else:
+                pause_s = RETRY_INTERVAL_S if self._claim_problem else CLAIM_INTERVAL_S
+            await self._claim_bell.wait(pause_s)
 
-    async def _claim(self, address: str) -> None:
-        """Run the program if it is due, unless that falls to another holder."""
-        # Ask no other node just after an election, or while retrying a failed program without
-        # rivals.  The question would only wait for the dead holder.
-        is_alone = self._is_elected or (bool(self._claim_problem) and not self._has_rivals)
+    async def _run_program_if_due(self, config: VrrpConfig) -> None:
+        """Compare this node with the other holders, and run the program if that falls to it."""
+        loop = asyncio.get_running_loop()
+        claim = self._claim
+        # Just after an election, a question would only wait for the dead holder.
+        is_alone = self._is_elected
         self._is_elected = False
-        rivals = {} if is_alone else await self._find_rivals(address)
-        self._has_rivals = bool(rivals)
-        own = self._describe_standing()
-        claimant = choose_claimant({**rivals, self._node_id: own})
-        if own.address != address or claimant != self._node_id:
-            self._is_claimant = False
+        rivals = {} if is_alone else await self._find_rivals(config)
+        if claim is not self._claim:  # the address has left meanwhile
             return
-        now = asyncio.get_running_loop().time()
-        if not (self._is_claimant and rivals) or now >= self._claim_at:
-            self._is_claimant = True
-            self._claim_at = now
-            await self._vrrp.run_program(self._program, address)
-            self._claim_at = now + _CLAIM_INTERVAL_S
+        claim.compare(config.source, self._describe_standing(), rivals, loop.time())
+        if claim.has_yielded:
+            self._claim_problem = ""
+        if not claim.is_due(loop.time()):
+            return
+        try:
+            await self._vrrp.run_program(self._program, config.address)
+        except (OSError, SwarmError):
+            self._claim.end_run(loop.time(), has_succeeded=False)
+            raise
+        self._claim.end_run(loop.time(), has_succeeded=True)
+        self._claim_problem = ""
 
     def _describe_standing(self) -> Standing:
-        return Standing(
-            address=self._held.address if self._held else "",
-            fitness=int(self._judge_fitness() or Fitness.FAILING),
-            is_claimant=self._is_claimant,
-        )
+        fitness = self._judge_fitness()
+        if fitness is Fitness.DRAINING and not self._knows_plan:
+            # The host is about to stop, and must not outrank a rival that does not know its fitness.
+            fitness = Fitness.FAILING
+        return self._claim.describe(self._held.address if self._held else "", fitness)
 
-    async def _find_rivals(self, address: str) -> dict[NodeID, Standing]:
-        """Return the other nodes that answer and also hold the address."""
-        loop = asyncio.get_running_loop()
-        while not self._knows_plan and loop.time() < self._supervised_since + _PLAN_TIMEOUT_S:  # noqa: ASYNC110 - only after a start
-            await asyncio.sleep(_POLL_INTERVAL_S)
-        candidates = self._plan.candidates if self._plan else ()
+    async def _find_rivals(self, config: VrrpConfig) -> dict[str, Standing]:
+        """Return the router's peers that answer and also hold the address."""
         async with asyncio.TaskGroup() as group:
-            asked = {
-                node_id: group.create_task(self._ask_standing(node_id))
-                for node_id in candidates
-                if node_id != self._node_id
-            }
-        standings = {node_id: task.result() for node_id, task in asked.items()}
-        return {key: standing for key, standing in standings.items() if standing.address == address}
+            asked = {host: group.create_task(self._ask_standing(host)) for host in config.peers}
+        standings = {host: task.result() for host, task in asked.items()}
+        return {host: found for host, found in standings.items() if found.address == config.address}
 
-    async def _ask_standing(self, node_id: NodeID) -> Standing:
-        """Ask a node for its standing.
+    async def _ask_standing(self, host: str) -> Standing:
+        """Ask a peer for its standing.
 
         A node that does not answer counts as holding nothing, because two claimants do less harm
         than none.
         """
         try:
-            async with asyncio.timeout(_CALL_TIMEOUT_S):
-                return unpack(await self._call_node(node_id, methods.FLOATING_STANDING), Standing)
+            async with asyncio.timeout(_ASK_INTERVAL_S):
+                return unpack(await self._call_peer(host, methods.FLOATING_STANDING), Standing)
         except (OSError, SwarmError):
             return Standing()
+
+    async def _call_peer(self, host: str, method: str) -> bytes:
+        """Call a peer of the router, by its id if possible, because only that tells its port."""
+        candidates = self._plan.candidates if self._plan else {}
+        for node_id, source in candidates.items():
+            if source == host:
+                with contextlib.suppress(ConnectionError):  # the data plane follows the plan
+                    return await self._call_node(node_id, method)
+        if self.call_host is None:
+            raise ConnectionError(f"the node at {host} is not known yet")
+        return await self.call_host(host, method)
 
 
 def _has_address(links: Sequence[Link], config: VrrpConfig) -> bool:

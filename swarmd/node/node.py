@@ -120,6 +120,7 @@ class Node:
             identity.node_id,
             settings.facts.grants,
             self.planes.read_planes,
+            call_host=self._call_host,
         )
         self.sampler = Sampler(ports, *self.planes.counters, lambda: self.agent.oom_kills.totals)
         self.collector = Collector(own, self.peers, self.sampler)
@@ -493,6 +494,10 @@ class Node:
         if (node := self.planes.node(node_id)) is None:
             raise ConnectionError("its address is not known yet")
         return await self.peers.call(self._address_of(node), method, b"", timeout_s=None)
+
+    async def _call_host(self, host: str, method: str) -> bytes:
+        address = locate_port(self.identity, host, None)
+        return await self.peers.call(address, method, b"", timeout_s=None)
 
     async def _answers(self, node_id: NodeID) -> bool:
         """Return whether the node answers at its address in the data plane."""

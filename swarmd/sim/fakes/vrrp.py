@@ -34,6 +34,8 @@ class Router:
         self.is_blocked = False
         #: A fault: the operator's program fails.
         self.program_fails = False
+        #: How long the hoster takes to obey or refuse that program.
+        self.program_s = 0.0
         #: A fault: the error with which it refuses every configuration.
         self.refusal = ""
 
@@ -211,6 +213,7 @@ class SimVrrp:
 
     async def run_program(self, path: str, _address: str) -> None:
         """See `Vrrp`."""
+        await asyncio.sleep(self._router.program_s)
         if self._router.program_fails:
             raise ProgramError(f"{path} ended with 1")
         if self._is_alive():

@@ -287,6 +287,83 @@ def test_without_vrrp_one_holder_alone_runs_its_program_and_needs_no_leader(shop
     assert world.segment.routed_to == third
 
 
+@pytest.fixture
+def claimant(shop, world, claims):
+    """Blocks VRRP, and gives the machine to which the address leads."""
+    for router in world.segment.routers.values():
+        router.is_blocked = True
+    do(shop, f"{SET} 192.0.2.10", wait_s=20)
+    return next(machine for machine in world.machines if machine.name == claims[-1])
+
+
+@pytest.mark.parametrize("dies", [False, True])
+def test_after_a_lost_question_the_address_leads_to_the_claimant_again(
+    shop, world, claimant, monkeypatch, dies
+):
+    async def lose(*_):
+        raise PreconditionError("lost")
+
+    world.segment.routers[claimant.name].program_s = 0.5
+    handlers = claimant.daemon.node.entrance.handlers
+    with monkeypatch.context() as patch:
+        patch.setitem(handlers, methods.FLOATING_STANDING, lose)
+        moving = world.until(lambda: world.segment.routed_to != claimant.name, 5)
+        assert world.loop.run_until_complete(moving)
+    (second,) = (machine for machine in world.machines if machine.name == world.segment.routed_to)
+    if dies:
+        world.kill(second, power=True)
+    shop.wait(5)
+    assert world.segment.routed_to in {machine.name for machine in world.live()}
+    (named,) = (m for m in world.live() if m.daemon.node.planes.proxy.holds_address())
+    assert named.name == world.segment.routed_to
+
+
+@pytest.mark.parametrize("restarted", [1, 2])
+def test_holders_that_restart_without_a_leader_still_agree(shop, world, claims, restarted):
+    do(shop, "node demote h3", "node demote h1", wait_s=10)
+    for router in world.segment.routers.values():
+        router.is_blocked = True
+    do(shop, f"{SET} 192.0.2.10", wait_s=30)
+    first, manager, third = world.machines
+    world.kill(manager, power=True)
+    for machine in (third, first)[:restarted]:
+        world.kill(machine)
+        shop.revive(machine)
+    shop.wait(20)
+    claims.clear()
+    shop.wait(65)
+    (name,) = set(claims)
+    assert restarted == 2 or name == first.name
+    world.kill(first if name == first.name else third, power=True)
+    shop.wait(5)
+    assert [world.segment.routed_to] == [machine.name for machine in world.live()]
+
+
+@pytest.mark.parametrize("index", [0, 1])
+def test_another_holder_tries_when_the_program_fails(shop, world, claimant, index):
+    others = [machine.name for machine in world.machines if machine is not claimant]
+    world.segment.routers[others.pop(index)].program_fails = True
+    world.kill(claimant, power=True)
+    shop.wait(9)
+    assert [world.segment.routed_to] == others
+
+
+@pytest.mark.parametrize("work", ["drain", "shutdown"])
+def test_without_vrrp_the_hoster_has_eight_seconds_too(shop, world, claimant, work):
+    async def note_switch():
+        await world.until(lambda: world.segment.routed_to != claimant.name, 5)
+        return world.loop.now
+
+    switch = world.loop.create_task(note_switch())
+    if work == "drain":
+        ran = shop(f"node drain {claimant.name}")
+    else:
+        world.loop.run_until_complete(claimant.daemon.vacate(is_engine_only=False))
+    assert world.segment.routed_to != claimant.name
+    assert world.loop.now - switch.result() >= 8
+    assert work != "drain" or (ran.code, "keeps the floating address" in ran.err) == (0, False)
+
+
 def test_an_elected_holder_runs_its_program_at_once_without_a_leader(shop, world, claims):
     do(shop, f"{SET} 192.0.2.10", wait_s=30)
     old = holder(world)
