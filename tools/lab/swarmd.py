@@ -16,6 +16,8 @@ from tools.lab.processes import comes_up, end, find
 from tools.lab.shell import LabError
 from tools.lab.unix_http import answers, call
 
+#: It has Debian's Python.  Released versions run with that, because the first ones fail with others.
+PACKAGE_VENV = Path(__file__).resolve().parents[2] / ".venv-package"
 _START_S = 60.0
 _END_S = 30.0
 _CALL_S = 30.0
@@ -67,10 +69,11 @@ class HostSwarmd:
 
     def _program(self) -> list[str]:
         variables = dict(self.clock.environment()) if self.clock else {}
+        python = [sys.executable, "-m", "swarmd"]
         if self.source:
             variables["PYTHONPATH"] = str(self.source)
-        # -P: without the present folder, in which there may be this version.
-        python = [sys.executable, *(["-P"] if self.source else []), "-m", "swarmd"]
+            # -P: without the present folder, in which there may be this version.
+            python = [str(PACKAGE_VENV / "bin/python"), "-P", "-m", "swarmd"]
         env = ["env", *(f"{name}={value}" for name, value in variables.items())]
         return [*(env if variables else []), *([str(self.binary)] if self.binary else python)]
 

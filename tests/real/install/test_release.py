@@ -16,6 +16,7 @@ from tests.real.booted import booted
 from tests.real.install.helpers.package import SLEEP, container, form_swarm, nodes, running
 from tests.real.packages import newest
 from tools import components
+from tools.lab.swarmd import PACKAGE_VENV
 from tools.tiers import ROOT
 
 pytestmark = pytest.mark.real
@@ -50,7 +51,7 @@ def commit(checkout):
 def make_release(checkout, *variables):
     """Run the target on the packages that are in dist."""
     command = ["make", "--old-file=package", "--old-file=package-arm64", "release"]
-    command += [f"PACKAGE_VENV={ROOT / '.venv-package'}", f"SIGNING_KEY={KEY}"]
+    command += [f"PACKAGE_VENV={PACKAGE_VENV}", f"SIGNING_KEY={KEY}"]
     command += [f"ARCHITECTURES={get_architecture()}"]
     return subprocess.run(
         [*command, *variables], cwd=checkout, capture_output=True, text=True, check=False
