@@ -20,6 +20,8 @@ def _remove_names() -> None:
         if hasattr(module, "__all__"):
             module.__all__ = [member for member in module.__all__ if member not in members]
     sys.modules.update(dict.fromkeys(missing["modules"]))
+    if hasattr(os, "process_cpu_count"):  # as `os` defines it where `sched_getaffinity` is missing
+        os.process_cpu_count = os.cpu_count
 
 
 def _change_platform() -> None:
