@@ -123,7 +123,7 @@ def test_a_witness_is_missed_like_a_node_that_is_not_drained(shop):
 @pytest.mark.parametrize(("uploaded_to", "kept_on"), [("h1", "h1 h2"), ("h3", "h1 h2 h3")])
 def test_a_witness_gets_no_built_image_but_passes_an_upload_on(shop, uploaded_to, kept_on):
     class Copying(Keeping):
-        async def _lists(self, _view, nodes, only):
+        async def _list_on_nodes(self, _view, nodes, only):
             return {node.id: {only} if node.hostname == uploaded_to else set() for node in nodes}
 
         async def _copy(self, *_):
