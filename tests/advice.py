@@ -76,7 +76,7 @@ def check_steps(body: bytes) -> None:
         assert advice is not None, answered
         costs = [step.loses_data for step in advice.steps]
         assert costs == sorted(costs), advice
-        for step in advice.steps:
+        for step in (part for first in advice.steps for part in (first, *first.then)):
             if step.args:
                 try:
                     parse_command(step.args)

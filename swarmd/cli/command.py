@@ -212,6 +212,7 @@ class Command(click.Command):
 
 def _add_project_flags(step: NextStep, flags: Mapping[str, Any]) -> NextStep:
     """Let an advised `up` or `down` find the same files and project as the refused command."""
+    step = step._replace(then=tuple(_add_project_flags(part, flags) for part in step.then))
     match step.args:
         case ("swarmd", "up" | "down" as verb, *rest):
             words: list[str] = []

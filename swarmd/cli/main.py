@@ -483,7 +483,8 @@ def run(args: list[str]) -> int:
         return _report_failure(error.format_message(), 125)
     except SwarmError as error:
         cause, steps = error.advice
-        return _report_failure("\n  ".join((cause, *map(format_step, steps))), 1)
+        lines = [line for step in steps for line in format_step(step)]
+        return _report_failure("\n  ".join((cause, *lines)), 1)
     except OSError as error:
         from swarmd.client.files import explained  # noqa: PLC0415 - most commands meet no such error
 

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from swarmd.console.client import Client, HttpError, Json
-from swarmd.lib.advice import Advice, NextStep, decode_advice, introduce_step
+from swarmd.lib.advice import Advice, NextStep, decode_advice, list_parts
 from swarmd.model.user import Rights
 from swarmd.old_errors import drop_rpc_prefix
 
@@ -71,16 +71,29 @@ def table(listed: Sequence[Json], rights: Rights) -> dict[str, Json]:
 
 
 def _describe_step(step: NextStep, rights: Rights) -> Json:
-    if step.needs_administrator and not rights.is_root:  # without a command it gets no button
-        purpose = f"ask an administrator to {step.purpose} with `{step.command}`"
-        step = step._replace(purpose=purpose, args=())
-    return {
-        "text": introduce_step(step),
-        "args": step.args,
-        "command": step.command,
-        "cost": step.cost,
-        "losesData": step.loses_data,
-    }
+    if not rights.is_root:
+        step = _leave_to_administrator(step)._replace(
+            then=[_leave_to_administrator(part) for part in step.then]
+        )
+    first, *later = (
+        {
+            "text": words,
+            "args": part.args,
+            "command": part.command,
+            "cost": part.cost,
+            "losesData": part.loses_data,
+        }
+        for words, part in list_parts(step)
+    )
+    return {**first, "then": later}
+
+
+def _leave_to_administrator(step: NextStep) -> NextStep:
+    """Move a command that needs an administrator into the words, so that it gets no button."""
+    if not step.needs_administrator:
+        return step
+    purpose = f"ask an administrator to {step.purpose} with `{step.command}`"
+    return step._replace(purpose=purpose, args=())
 
 
 def _target(problem: Json) -> tuple[str, str]:

@@ -1,6 +1,7 @@
 """Advice as data: the next steps of an error or a problem, their words, and their JSON.
 
-Steps are alternatives, and the safe one comes first.  Nothing else words a step.
+Steps are alternatives, and the safe one comes first.  A way that takes several commands is one step,
+with the later ones in its `then`.  Nothing else words a step.
 """
 
 from collections.abc import Iterable, Sequence
@@ -20,12 +21,14 @@ class NextStep(NamedTuple):
     args: Sequence[str] = ()
     #: what it costs, as a clause: "it loses the later writes"; empty if nothing
     cost: str = ""
-    #: afterwards a service lacks data that it once had, or may
+    #: afterwards, or after those of `then`, a service lacks data that it once had, or may
     loses_data: bool = False
     #: the command has to run on this host
     host: str = ""
     #: no other role may run the command
     needs_administrator: bool = False
+    #: all of these have to follow, in this order; they have no `then` of their own
+    then: Sequence["NextStep"] = ()
 
     @property
     def command(self) -> str:
@@ -41,7 +44,9 @@ class Advice(NamedTuple):
     steps: Sequence[NextStep] = ()
 
     def __str__(self) -> str:
-        sentences = ". ".join(map(_format_sentence, self.steps))
+        sentences = ". ".join(
+            _format_sentence(words, part) for step in self.steps for words, part in list_parts(step)
+        )
         if not (self.cause and sentences):
             return self.cause or sentences
         if "\n" in self.cause:
@@ -49,22 +54,30 @@ class Advice(NamedTuple):
         return f"{self.cause.removesuffix('.')}. {sentences}"
 
 
-def format_step(step: NextStep) -> str:
-    """One line for a terminal.  The command ends it, so that it is easy to copy."""
-    return f"{introduce_step(step)}: {step.command}" if step.args else introduce_step(step)
+def format_step(step: NextStep) -> list[str]:
+    """Return a terminal's line for each part of a step.  A command ends it, to be easy to copy."""
+    first, *later = (
+        f"{words}: {part.command}" if part.args else words for words, part in list_parts(step)
+    )
+    return [first, *(f"  {line}" for line in later)]
 
 
-def introduce_step(step: NextStep) -> str:
-    """The words of a step without its command."""
-    words = f"To {step.purpose}" if step.args else step.purpose[:1].upper() + step.purpose[1:]
-    return one_line(f"{words} ({step.cost})" if step.cost else words)
+def list_parts(step: NextStep) -> list[tuple[str, NextStep]]:
+    """Return the step and those that follow it, each with the words before its command."""
+    opening = f"To {step.purpose}" if step.args else step.purpose[:1].upper() + step.purpose[1:]
+    parts = [(opening, step)]
+    for part in step.then:
+        parts.append((f"Then, to {part.purpose}" if part.args else f"Then {part.purpose}", part))
+    return [
+        (one_line(f"{words} ({part.cost})" if part.cost else words), part) for words, part in parts
+    ]
 
 
-def _format_sentence(step: NextStep) -> str:
+def _format_sentence(words: str, step: NextStep) -> str:
     if not step.args:
-        return introduce_step(step)
+        return words
     place = f" on {one_line(step.host)}" if step.host else ""
-    return f"{introduce_step(step)}, run `{step._replace(host='').command}`{place}"
+    return f"{words}, run `{step._replace(host='').command}`{place}"
 
 
 def merge_steps(steps: Iterable[NextStep]) -> list[NextStep]:
@@ -77,37 +90,47 @@ def merge_steps(steps: Iterable[NextStep]) -> list[NextStep]:
 
 def name_administrator(steps: Iterable[NextStep]) -> list[NextStep]:
     """The steps for a reader who may be no administrator: those that need one say so."""
-    return [
-        step._replace(purpose=step.purpose.removesuffix(_AS_ADMINISTRATOR) + _AS_ADMINISTRATOR)
-        if step.needs_administrator
-        else step
-        for step in steps
-    ]
+    return [_name_administrator(step) for step in steps]
+
+
+def _name_administrator(step: NextStep) -> NextStep:
+    purpose = step.purpose
+    if step.needs_administrator:
+        purpose = purpose.removesuffix(_AS_ADMINISTRATOR) + _AS_ADMINISTRATOR
+    return step._replace(purpose=purpose, then=tuple(name_administrator(step.then)))
 
 
 def encode_advice(advice: Advice) -> dict[str, Any]:
     """The fields that the API adds to an error or a problem."""
-    steps = [
-        {
-            "Purpose": step.purpose,
-            "Args": list(step.args),
-            "Cost": step.cost,
-            "LosesData": step.loses_data,
-            "Host": step.host,
-            "NeedsAdministrator": step.needs_administrator,
-        }
-        for step in advice.steps
-    ]
-    return {"Reason": advice.cause, "Steps": steps}
+    return {"Reason": advice.cause, "Steps": [_encode_step(step) for step in advice.steps]}
+
+
+def _encode_step(step: NextStep) -> dict[str, Any]:
+    return {
+        "Purpose": step.purpose,
+        "Args": list(step.args),
+        "Cost": step.cost,
+        "LosesData": step.loses_data,
+        "Host": step.host,
+        "NeedsAdministrator": step.needs_administrator,
+        "Then": [_encode_step(part) for part in step.then],
+    }
 
 
 def decode_advice(fields: object) -> Advice | None:
     """Read what `encode_advice` has made.  None if an older daemon sent none, or it is malformed."""
     match fields:
         case {"Reason": str(cause), "Steps": list(listed)}:
-            steps = tuple(filter(None, map(_decode_step, listed)))
-            return Advice(cause, steps) if len(steps) == len(listed) else None
+            steps = _decode_steps(listed)
+            return None if steps is None else Advice(cause, steps)
     return None
+
+
+def _decode_steps(listed: object) -> tuple[NextStep, ...] | None:
+    if not isinstance(listed, list):
+        return None
+    steps = tuple(filter(None, map(_decode_step, listed)))
+    return steps if len(steps) == len(listed) else None
 
 
 def _decode_step(fields: object) -> NextStep | None:
@@ -121,5 +144,8 @@ def _decode_step(fields: object) -> NextStep | None:
             **others,
         } if all(isinstance(word, str) for word in args):
             needs_administrator = others.get("NeedsAdministrator") is True
-            return NextStep(purpose, tuple(args), cost, loses_data, host, needs_administrator)
+            then = _decode_steps(others.get("Then", []))
+            if then is None:
+                return None
+            return NextStep(purpose, tuple(args), cost, loses_data, host, needs_administrator, then)
     return None

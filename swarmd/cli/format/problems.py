@@ -44,7 +44,9 @@ def _list_steps(problem: Json, effects: Sequence[Json]) -> list[str]:
     own = _read_advice(problem).steps
     further = (step for effect in effects for step in _read_advice(effect).steps if step.args)
     steps = merge_steps((*own, *further))
-    lines = [format_step(step._replace(purpose=_reword(step.purpose))) for step in steps]
+    lines = [
+        line for step in steps for line in format_step(step._replace(purpose=_reword(step.purpose)))
+    ]
     if any(step.command == problem["Command"] for step in steps):
         return lines
     if own:

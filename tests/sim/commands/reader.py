@@ -85,7 +85,7 @@ def record_steps() -> Iterator[list]:
     """The steps that the command line prints meanwhile."""
     printed = []
 
-    def record(step) -> str:
+    def record(step) -> list[str]:
         printed.append(step)
         return import_module("swarmd.lib.advice").format_step(step)
 
@@ -252,6 +252,8 @@ class Reader(User):
             self._terminal.wait(_LOOK_INTERVAL_S)
             if is_over():
                 return
+        for part in step.then:
+            self._take_step(part, is_over)
 
     def _follow_sentence(self, text: str) -> bool:
         """Advice that is no step has not said that it loses anything."""

@@ -10,7 +10,7 @@ import pytest
 from swarmd.cli.commands.status import problem_lines
 from swarmd.cli.main import run
 from swarmd.client import http
-from swarmd.lib.advice import Advice, NextStep, encode_advice
+from swarmd.lib.advice import Advice, NextStep, decode_advice, encode_advice
 from swarmd.model.grant_advice import advise_granting
 from tests.advice import parse_command
 
@@ -56,6 +56,21 @@ def test_an_incident_has_each_step_once_and_the_safe_ones_first() -> None:
         "To restore db.1 (it loses rows): swarmd volume restore db.1",
         "more: swarmd doctor",
     ]
+
+
+def test_a_way_of_several_commands_is_one_step() -> None:
+    way = LOGS._replace(then=(NextStep("wait for h3"), RESTORE))
+    advice = Advice("no heartbeat", (way,))
+    assert decode_advice(encode_advice(advice)) == advice
+    assert print_status({**OLD, **encode_advice(advice)})[2:-1] == [
+        "To read its log: swarmd node logs    # on h3",
+        "Then wait for h3",
+        "Then, to restore db.1 (it loses rows): swarmd volume restore db.1",
+    ]
+    assert str(advice) == (
+        "no heartbeat. To read its log, run `swarmd node logs` on h3. Then wait for h3. "
+        "Then, to restore db.1 (it loses rows), run `swarmd volume restore db.1`"
+    )
 
 
 @pytest.mark.usefixtures("_in_tokyo")
