@@ -163,6 +163,13 @@ class Project:
                 return info.st_mode & 0o755 | (0o555 if info.st_uid or info.st_gid else 0)
         return None
 
+    def stat_file(self, path: str, /) -> os.stat_result | None:
+        """Return a file's owner and mode, or None if it is missing or has none, as in a commit."""
+        if self.root is None:
+            with contextlib.suppress(OSError):
+                return Path(path).stat()
+        return None
+
     def scan(
         self, folder: Folder, owner: tuple[int, int] | None, parts: Collection[str] = (), /
     ) -> "Scan | None":

@@ -90,6 +90,9 @@ class _StoredProject(Project):
     def read_folder_mode(self, _path: str, /) -> None:
         return None
 
+    def stat_file(self, _path: str, /) -> None:
+        return None
+
     def scan(
         self, _folder: Folder, _owner: tuple[int, int] | None, _parts: Collection[str] = (), /
     ) -> None:

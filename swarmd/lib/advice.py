@@ -65,9 +65,11 @@ def format_step(step: NextStep) -> list[str]:
 def list_parts(step: NextStep) -> list[tuple[str, NextStep]]:
     """Return the step and those that follow it, each with the words before its command."""
     opening = f"To {step.purpose}" if step.args else step.purpose[:1].upper() + step.purpose[1:]
-    parts = [(opening, step)]
-    for part in step.then:
-        parts.append((f"Then, to {part.purpose}" if part.args else f"Then {part.purpose}", part))
+    later = [
+        (f"Then, to {part.purpose}" if part.args else f"Then {part.purpose}", part)
+        for part in step.then
+    ]
+    parts = [(opening, step), *later]
     return [
         (one_line(f"{words} ({part.cost})" if part.cost else words), part) for words, part in parts
     ]

@@ -35,6 +35,11 @@ from swarmd.model.storage.folders import (
 )
 from swarmd.model.storage.writers import is_within
 
+_ON_A_NODE = (
+    "To use the files where they are, or a copy on another node, write the absolute path that they "
+    "have on that node, and add --node NODE"
+)
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Disk:
@@ -296,14 +301,10 @@ class PathFacts:
         at = (writer or tree.uses[0]).at
         files = self._look(tree.path)
         if isinstance(files, InvalidArgumentError):
-            advice = f". {FOR_DATA}, or move the folder away to start empty" if writer else ""
-            if writer and self.is_inside(tree):
-                command = f"swarmd volume import SERVICE {shlex.quote(shown)}"
-                advice += f". To bring a folder's data along, run `{command}` first"
-            raise at.refusal(f"{shown} {files}{advice}") from files
+            raise at.refusal(f"{shown} {files}{self._advise_on_data(tree)}") from files
         if files and self.has_content(tree):
             if refusal := explain_no_upload(shown, files, is_written=tree.is_written):
-                raise at.refusal(refusal)
+                raise at.refusal(refusal if self.is_inside(tree) else f"{refusal}. {_ON_A_NODE}")
             return files
         if not self.is_inside(tree):
             raise at.refusal(
@@ -311,3 +312,16 @@ class PathFacts:
                 "volume, or write the absolute path that it has on the node"
             )
         return ()
+
+    def _advise_on_data(self, tree: Tree) -> str:
+        """Return the sentences that follow the refusal of a path whose files cannot be read."""
+        if not self.is_inside(tree):
+            # Other programs may use it, so nobody is told to move it away.
+            return f". {_ON_A_NODE}" + (f". {FOR_DATA} to start empty" if tree.is_written else "")
+        if not tree.is_written:
+            return ""
+        command = f"swarmd volume import SERVICE {shlex.quote(show_path(self._loaded, tree.path))}"
+        return (
+            f". {FOR_DATA}, or move the folder away to start empty. To bring a folder's data along, "
+            f"run `{command}` first"
+        )

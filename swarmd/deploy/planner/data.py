@@ -29,6 +29,7 @@ from swarmd.compose.project.mounts import (
     show_path,
 )
 from swarmd.compose.project.path_facts import Disk
+from swarmd.compose.project.payload_modes import note_lost_modes
 from swarmd.compose.project.private_files import convert_private_configs
 from swarmd.compose.project.protection import keep_protection
 from swarmd.compose.project.trees import get_bound_device, mount_devices
@@ -206,11 +207,13 @@ def plan_data(
     # These are sent by a scan, which confines nothing, and no mount may have named them.
     for path in (*layout.payloads, *(folder.path for folder in layout.folders)):
         confine(project.root, path)
-    choose_mode = functools.partial(_choose_mode, project, DeployedMounts(project.name, swarm))
+    deployed = DeployedMounts(project.name, swarm)
+    choose_mode = functools.partial(_choose_mode, project, deployed)
 
     def make_plan(source: compose.Loaded) -> DataPlan:
         files = carry_paths(source, project.name, layout, project.is_private, choose_mode)
         kept = keep_finder_files(files.loaded, project.name, swarm.services)
+        kept = note_lost_modes(kept, deployed, project.stat_file)
         kept = convert_private_configs(kept, project.is_private)
         return DataPlan(
             project.name, swarm, replace(files, loaded=kept), root=project.root, project=project

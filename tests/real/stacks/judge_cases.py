@@ -68,6 +68,13 @@ def make_data_directory(runner: Runner) -> None:
     os.chown(runner.folder / "data", 1000, 1000)
 
 
+def make_private_token(runner: Runner) -> None:
+    token = runner.folder / "token"
+    token.write_text("token")
+    token.chmod(0o600)
+    os.chown(token, 1000, 1000)
+
+
 def stop_server(runner: Runner) -> None:
     runner.shell("server", "echo 0 > /exit")
     runner.await_exit("server")
@@ -246,7 +253,7 @@ CASES = {
     ),
     "your edit of a mounted file": Case(
         """
-        reader: {volumes: ["./motd:/motd:ro", "./ini:/ini"]}
+        reader: {volumes: ["./motd:/motd:ro", "./ini:/ini"], secrets: [token]}
         """,
         shell("reader", "cat /motd"),
         {"up": "1", "edit": "2"},
@@ -272,6 +279,13 @@ CASES = {
         {"up": "664"},
         {"up": lambda runner: (runner.folder / "ini").chmod(0o664)},
         difference=Difference("ini", {"up": "444"}),
+    ),
+    "the owner and mode of a secret or config": Case(
+        "",
+        shell("reader", "stat -c %u:%a /run/secrets/token"),
+        {"up": "1000:600"},
+        {"up": make_private_token},
+        difference=Difference("token", {"up": "0:444"}),
     ),
     "a failed service without `restart`": Case(
         f"""

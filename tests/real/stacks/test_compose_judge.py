@@ -64,7 +64,10 @@ def write_project(folder: Path) -> None:
     services = list_services()
     mounts = (mount for service in services.values() for mount in service.get("volumes", ()))
     volumes = {mount.partition(":")[0]: None for mount in mounts if mount[0].isalpha()}
-    (folder / "compose.yaml").write_text(yaml.safe_dump({"services": services, "volumes": volumes}))
+    used = (name for service in services.values() for name in service.get("secrets", ()))
+    secrets = {name: {"file": f"./{name}"} for name in used}
+    project = {"services": services, "volumes": volumes, "secrets": secrets}
+    (folder / "compose.yaml").write_text(yaml.safe_dump(project))
 
 
 def await_observations(runner: Runner, expected: Mapping[str, object]) -> dict[str, object]:

@@ -116,6 +116,49 @@ def test_a_secret_in_a_written_folder_is_that_file(folder: Path, is_missing: boo
     assert made.files.parts == {"s_dir.keys": [("token", is_missing)]}
 
 
+@pytest.mark.parametrize("section", ["secrets", "configs"])
+@pytest.mark.parametrize(
+    ("mode", "effect"),
+    [(0o600, "every user"), (0o750, "every user"), (0o755, "it is not executable")],
+)
+def test_the_first_plan_says_how_a_copy_keeps_its_mode(
+    folder: Path, section: str, mode: int, effect: str
+) -> None:
+    file = folder / "keys/token"
+    file.chmod(mode)
+    top = {section: TOKEN["secrets"]}
+    made = plan(folder, top=top, a={section: ["token"]})
+    assert f"./keys/token gets mode 444 in place of {mode:o}, so {effect}" in list_notes(made)
+    deployed = make_swarm(made.specs(made.files.loaded).services)
+    assert list_notes(plan(folder, deployed, top, a={section: ["token"]})) == ""
+
+    keys = list_notes(made).split("`")[1]
+    text = f"""
+        services: {{a: {{image: a, {section}: [{{source: token, {keys}}}]}}}}
+        {section}: {{token: {{file: ./keys/token}}}}
+    """
+    project = Project(name="s", folder=folder, texts={"c.yml": text}, variables={})
+    followed = plan_data(project, project.load()[0], make_swarm())
+    (reference,) = container(followed, "s_a")[section.capitalize()]
+    assert reference["File"]["Mode"] == mode & 0o555
+    assert mode & 0o004 or reference["File"]["UID"] == str(file.stat().st_uid)
+    assert list_notes(followed) == ""
+
+
+@pytest.mark.parametrize("option", ["", ":ro"])
+@pytest.mark.parametrize("files", [{f"{n}.jpg": b"a" for n in range(101)}, {"a": b"a" * 1_500_000}])
+def test_a_large_folder_outside_the_project_can_stay_on_its_node(
+    folder: Path, option: str, files: dict[str, bytes]
+) -> None:
+    pictures = folder.parent / "Pictures"
+    fill(pictures, files)
+    with pytest.raises(ComposeError, match=r"absolute path .* and add --node") as refusal:
+        plan(folder, a=f"../Pictures:/photos{option}")
+    assert "move the folder away" not in str(refusal.value)
+    (mount,) = container(plan(folder, a=f"{pictures}:/photos{option}"), "s_a")["Mounts"]
+    assert (mount["Type"], mount["Source"]) == ("bind", str(pictures))
+
+
 def test_a_missing_secret_that_nothing_can_have_created_is_refused(folder: Path) -> None:
     (folder / "keys/token").unlink()
     with pytest.raises(ComposeError, match=r"secrets\.token\.file: .*keys/token"):
