@@ -5,7 +5,9 @@ known to be unassigned, whenever swarmd or the engine crashes.  `task` derives e
 desired, observed and saved state alone, so a restart needs no special path.  `worker` holds back an
 action that must not be repeated until its decision is on disk.  `executor` reports a call without
 an answer as lost, and the container is then inspected instead of guessed at.  Containers keep
-running without a leader, except those whose slot may move elsewhere, which `leases` stops in time.
+running without a leader.  The exception is a task whose slot (one replica of a service, with its
+data) the managers may move to another node.  It runs under a lease, and `leases` stops it when that
+expires.
 
 These modules decide, and do no I/O:
 
@@ -27,7 +29,7 @@ These modules decide, and do no I/O:
     faults       selects the node's faults to report
     description  builds the node's description
     records      the formats of the state files
-    saving       converts tasks to those records and back
+    saving       converts tasks to the content of the state files, and back
 
 These modules act:
 
@@ -36,7 +38,7 @@ These modules act:
     executor     carries out orders as calls to the engine
     pulls        pulls images
     node_local   creates node-local networks
-    files        keeps secrets and configs in memory
+    files        fetches secrets and configs, and keeps them on a file system in memory
     folders/     brings a project's files into their volumes
     observe      follows the engine's events and health
     _inspection  finds out which of a container's volumes are remote
@@ -46,8 +48,8 @@ These modules act:
     logs         serves log subscriptions
     state        reads and writes the state files
     homes        remembers which slots have their data here
-    leases       stops a slot that has been without the leader for too long
-    fences       makes the kernel cut off such a slot, even if swarmd hangs
+    leases       stops the tasks whose lease the leader has not renewed in time
+    fences       makes the kernel drop those tasks' packets, even if swarmd hangs
     _renewals    renews the leases outside the session
-    waiting      a steady clock, and helpers for waiting
+    waiting      a clock that never jumps, and helpers for waiting
 """

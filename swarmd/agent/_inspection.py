@@ -1,6 +1,8 @@
 """Inspects a task's container, and finds out which of its volumes other nodes may share.
 
-The spec does not say that for an `external` volume, which the user has created on each node.
+The service's spec does not tell whether an `external` volume is remote, because the user has created
+that volume on each node.  So the engine is asked: a volume counts as remote if its driver is a
+plug-in, or if it has driver options, as an NFS mount does.
 """
 
 from msgspec.structs import replace
@@ -16,7 +18,7 @@ async def inspect_with_volumes(engine: Engine, reference: str) -> Container | No
     remote = [
         name
         for name, driver in sorted(container.volume_drivers.items())
-        # A plug-in is not asked, because it may be slow to answer.
+        # A plug-in's volume is not inspected, because the plug-in may be slow to answer.
         if driver != "local" or await _has_options(engine, name)
     ]
     return replace(container, remote_volumes=tuple(remote))

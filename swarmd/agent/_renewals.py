@@ -1,4 +1,4 @@
-"""Renews this node's leases outside its session, when that is silent or swarmd is about to stop."""
+"""Renews this node's leases by separate requests, if heartbeats fail or swarmd is about to stop."""
 
 import asyncio
 import contextlib
@@ -26,7 +26,7 @@ AskRenewal: TypeAlias = Callable[[LeaseRenewal], Awaitable[int]]
 _OVERDUE_DIVISOR = 3
 _RETRY_INTERVAL_S = 1.0
 _EXTENSION_TIMEOUT_S = 3.0
-#: A lease below this length could expire before systemd's usual watchdog restarts a hung swarmd.
+#: A lease shorter than this could expire before systemd's usual watchdog restarts a hung swarmd.
 _SHORT_LEASE = 90 * SECOND
 _POLL_INTERVAL_S = 0.02
 
@@ -46,9 +46,9 @@ class LeaseRenewer:
         wake: Callable[[], None],
     ) -> None:
         self._leases = leases
-        self._ask = ask
+        self._ask_leader = ask
         self._may_serve = may_serve
-        self._wake = wake
+        self._wake_agent = wake
         #: rung when the node's leases have changed
         self.learned = Bell()
         #: whether the leader has renewed the leases since this process started
@@ -63,7 +63,8 @@ class LeaseRenewer:
     def on_answer(self, sent_at: Timestamp) -> None:
         """Renew the leases from a message that the leader has answered.
 
-        If slots may fail over, this happens only while the node may serve.
+        If a slot of this node may fail over, nothing is renewed while `may_serve` returns False:
+        the leader then counts the node as down, and may be moving the slot.
         """
         if not self._leases.has_fences:
             self._leases.renew(sent_at)
@@ -74,31 +75,33 @@ class LeaseRenewer:
         """Renew the leases, whatever the state of the engine."""
         self._has_renewed = True
         self._leases.renew(sent_at, extension)
-        self._wake()
+        self._wake_agent()
 
     async def run(self, clock: SteadyClock) -> None:
         """Ask other managers while the leases are overdue and have not expired, until cancelled."""
-        while self._ask:
-            length = self._leases.find_shortest()
-            if not length:
+        while self._ask_leader:
+            shortest_lease = self._leases.find_shortest()
+            if not shortest_lease:
                 await self.learned.wait()
                 continue
             age = clock.now() - self._leases.renewed_at
-            overdue_age = length // _OVERDUE_DIVISOR
+            overdue_age = shortest_lease // _OVERDUE_DIVISOR
             if age < overdue_age:
                 await self.learned.wait((overdue_age - age) / SECOND + _POLL_INTERVAL_S)
-            elif age >= length or not await self._request(clock, is_stopping=False):
+                continue
+            has_expired = age >= shortest_lease
+            if has_expired or not await self._request(clock, is_stopping=False):
                 await asyncio.sleep(_RETRY_INTERVAL_S)
 
     async def extend(self, clock: SteadyClock, fences: FenceKeeper) -> None:
-        """Extend the leases for a restart, and wait until that is on disk and in the fences."""
+        """Extend the leases for a restart, and wait until the disk and the fences have the new time."""
         if not self._leases.find_shortest():
             return
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(_EXTENSION_TIMEOUT_S):
                 if await self._request(clock, is_stopping=True):
-                    end = self._leases.renewed_at
-                    while self._leases.saved_at < end or not fences.is_renewed(end):  # noqa: ASYNC110
+                    renewed_at = self._leases.renewed_at
+                    while self._leases.saved_at < renewed_at or not fences.is_renewed(renewed_at):  # noqa: ASYNC110
                         await asyncio.sleep(_POLL_INTERVAL_S)
                     return
         if self._may_serve():
@@ -107,11 +110,12 @@ class LeaseRenewer:
     async def _request(self, clock: SteadyClock, *, is_stopping: bool) -> bool:
         """Ask the leader for a renewal, and return whether it was granted."""
         sent_at = clock.now()
-        if self._ask and self._may_serve():
+        if self._ask_leader and self._may_serve():
             # If this fails, the lease expires, and the task's status reports that.
             with contextlib.suppress(SwarmError):
                 request = LeaseRenewal(labels=self._leases.labels, is_stopping=is_stopping)
-                self.renew(sent_at, await self._ask(request))
+                extension = await self._ask_leader(request)
+                self.renew(sent_at, extension)
                 self._leases.save()
                 log.debug("renewed the leases outside the session")
                 return True

@@ -38,8 +38,8 @@ class Pull(_Tagged, frozen=True, kw_only=True):
     image: str
     #: the spec version that names the image
     version: SpecKey
-    #: whether the node has no image of that name; if False, the task does not wait for a silent
-    #: registry
+    #: whether the node has no image of that name, so that the task must wait for the pull.  If
+    #: False, the task goes ahead with the local image when the registry does not answer in time
     is_needed: bool = False
     #: value of X-Registry-Auth, or empty
     registry_auth: str = ""
@@ -97,13 +97,14 @@ class Start(_Tagged, frozen=True, kw_only=True):
     """Start a container that has never run."""
 
     container_id: str
-    #: the service's labels, if the start must wait while a foreign container writes to its data
+    #: the service's labels, if the start must wait while a container outside the swarm writes to the
+    #: service's data; None to skip that check
     guarded_labels: Labels | None = None
-    #: the volumes of a project's folders → the versions to merge into them first
+    #: volume name → the version of a project's folder to merge into that volume before the start
     folders: Labels = {}
     #: the copies that the task's volumes must be; see `Task.copies`
     copies: tuple[ExpectedCopy, ...] = ()
-    #: the stores of which the task mounts only an empty directory
+    #: the stores of folders (see `folders.store`) of which the task mounts only an empty directory
     hidden_stores: tuple[str, ...] = ()
 
 
@@ -196,7 +197,7 @@ class Created(_Tagged, frozen=True, kw_only=True):
     """The container was created, with all its endpoints."""
 
     container_id: str
-    #: the id of the version's local image, if that is gone and the tag was used instead
+    #: `Create.local_image`, if that image no longer exists and the tag was used instead
     lost_image: str = ""
     #: the engine's warnings, such as that it has discarded a limit
     warnings: tuple[str, ...] = ()

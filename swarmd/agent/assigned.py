@@ -1,8 +1,10 @@
 """Tracks this node's assignments, which arrive as complete sets and as differences.
 
 A message with a lower term than the highest one seen comes from a deposed leader, and is ignored.
-This survives a restart, because the term is on disk.  A deposed leader steps down within seconds.
-So if no other leader appears for minutes, the managers have lost the later terms, because their
+The highest term is saved on disk, so this also holds after a restart.
+
+There is one exception.  A deposed leader steps down within seconds.  So if only a leader of a lower
+term is heard for minutes, it is the real one: the managers have lost the later terms, because their
 disks were rolled back, for example to a snapshot.  The lower term is then accepted.
 
 A difference applies only on top of the previous message of the same term; otherwise the agent
@@ -28,7 +30,8 @@ SpecKey = tuple[ServiceID, Version]
 
 #: The agent accepts a leader of a lower term after this time without any other leader.
 SET_BACK: Timestamp = 120 * SECOND
-#: A longer gap between stale messages may hide another leader: this node was cut off, or down.
+#: After a longer gap between stale messages, the wait for `SET_BACK` starts again.  This node may
+#: have been cut off or down, and so have missed a leader of a higher term.
 _MAX_MESSAGE_GAP: Timestamp = 30 * SECOND
 
 
@@ -73,9 +76,11 @@ class AssignedSet:
         if message.term < self.term and not self._detect_term_rollback(now):
             return Difference(taken=Taken.STALE)
         is_next = message.term == self.term and message.sequence == self._sequence + 1
-        if not message.is_complete and not (self._sequence and is_next):
+        can_apply_difference = self._sequence != 0 and is_next
+        if not message.is_complete and not can_apply_difference:
             return Difference(taken=Taken.GAP)
-        specs = {**self.specs, **{(spec.service_id, spec.version): spec for spec in message.specs}}
+        new_specs = {(spec.service_id, spec.version): spec for spec in message.specs}
+        specs = self.specs | new_specs
         if any((task.service_id, task.spec_version) not in specs for task in message.tasks):
             return Difference(taken=Taken.GAP)
         tasks = {} if message.is_complete else dict(self.tasks)
@@ -103,11 +108,11 @@ class AssignedSet:
 
     def _detect_term_rollback(self, now: Timestamp) -> bool:
         """Record a stale message, and return whether only stale ones came for `SET_BACK`."""
-        since, last = self._stale_period or (now, now)
-        if now - last > _MAX_MESSAGE_GAP:
-            since = now
-        self._stale_period = (since, now)
-        return now - since >= SET_BACK
+        first_stale_at, last_stale_at = self._stale_period or (now, now)
+        if now - last_stale_at > _MAX_MESSAGE_GAP:
+            first_stale_at = now
+        self._stale_period = (first_stale_at, now)
+        return now - first_stale_at >= SET_BACK
 
     def restore(self, term: int, tasks: tuple[Task, ...], specs: tuple[StoredSpec, ...]) -> None:
         """Load the set that the previous process saved.  The next message must be a full set."""
@@ -122,13 +127,16 @@ class AssignedSet:
 
     def _store(self, tasks: dict[TaskID, Task], specs: dict[SpecKey, StoredSpec]) -> None:
         """Store the tasks, and only the specs that they use."""
-        used = dict.fromkeys((task.service_id, task.spec_version) for task in tasks.values())
+        used_keys = dict.fromkeys((task.service_id, task.spec_version) for task in tasks.values())
         self.tasks = tasks
-        self.specs = {key: specs[key] for key in used}
+        self.specs = {key: specs[key] for key in used_keys}
 
 
 def _keep_higher_desired_state(previous: Task | None, task: Task) -> Task:
-    """Return `task` with the higher desired state.  That only rises, so a lower one is stale."""
+    """Return `task`, but with the previous desired state if that is higher.
+
+    A task's desired state only ever rises, so a lower one comes from a stale message.
+    """
     if previous is not None and task.desired_state.rank < previous.desired_state.rank:
         return msgspec.structs.replace(task, desired_state=previous.desired_state)
     return task

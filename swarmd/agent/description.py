@@ -36,7 +36,7 @@ class NodeFacts(msgspec.Struct, frozen=True, kw_only=True):
     data_path_address: str = ""
     #: the subnets of the host's own interfaces
     subnets: tuple[str, ...] = ()
-    #: what this swarmd can do for a task
+    #: the feature level of this swarmd, which tells the leader what tasks the node can run
     feature_level: int = FIRST_LEVEL
     #: the public WireGuard key; empty if this node has no encrypted networks
     tunnel_key: str = ""
@@ -49,7 +49,8 @@ class NodeFacts(msgspec.Struct, frozen=True, kw_only=True):
     other_addresses: tuple[str, ...] = ()
     swarmd_version: str = ""
     pool: PoolState = PoolState.NONE
-    #: the nanoseconds that it took to find that the pool takes no writes, or 0
+    #: a duration in nanoseconds: how long it took to detect that the storage pool refuses writes;
+    #: 0 if it has not failed
     pool_failure: int = 0
     #: whether a new image may not fit on the engine's disk
     is_disk_filling: bool = False

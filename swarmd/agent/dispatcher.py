@@ -37,7 +37,11 @@ class DispatcherClient(Protocol):
         ...
 
     async def heartbeat(self, beat: Heartbeat) -> bool:
-        """Prolong the session and report the node's health; return True for the answer `STAYS_UP`."""
+        """Prolong the session and report the node's health.
+
+        Returns True if the leader answers `STAYS_UP`: it has not marked the node as down, and will
+        wait for the task that the node is stopping (`Heartbeat.is_stopping`).
+        """
         ...
 
     async def goodbye(self, beat: Heartbeat) -> None:

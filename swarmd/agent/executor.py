@@ -1,8 +1,8 @@
 """Carries out actions as engine calls, and turns the responses into outcomes.
 
-Semaphores, called lanes, limit concurrent calls.  Creates and starts share a lane, because more of
-them at once is no faster.  Inspections, signals, kills and removals have their own, so a stop never
-queues behind a deployment.
+Semaphores, called lanes, limit concurrent calls.  Creates and starts share one lane, because the
+engine gets no faster with more of them at once.  Inspections, signals, kills and removals share
+another lane, so that a stop never queues behind a deployment.
 
 Every call has a deadline; a call that misses it has the outcome `Lost`.
 """
@@ -92,8 +92,8 @@ class NodeNetworks(msgspec.Struct, metaclass=RenamedFields, frozen=True, kw_only
     local: LocalNetworks
     #: awaited after `drained`; returns when no proxy has an open request to the task
     requests_ended: Callable[[Task], Awaitable[None]] | None = None
-    #: asked after both; returns whether the task has no clients and no other task of its service
-    #: serves
+    #: awaited last before a stop; returns whether the task has no clients, and no other task of its
+    #: service is serving
     is_last_and_idle: Callable[[Task], Awaitable[bool]] | None = None
     #: awaited before `ready`; returns when the node's proxy has released the spec's host ports
     ports_released: Callable[[ServiceSpec], Awaitable[None]] | None = None
@@ -115,14 +115,15 @@ class Executor:
         admit: Admit | None = None,
     ) -> None:
         self._guard_start = guard_start
-        self._admit = admit
+        self._check_copies = admit
         self._engine = engine
         self._config = config
         self._folders = folders
         self._networks = networks
         self._files = files
         self._pulls = pulls
-        #: returns the host's facts, or None until the engine's id is known
+        #: `place` returns the facts of the host on which containers are created, or None until the
+        #: engine's id is known
         self._get_host = place
         self._engine_lane = asyncio.Semaphore(config.engine_calls)
         self._quick_lane = asyncio.Semaphore(config.quick_calls)
@@ -146,9 +147,9 @@ class Executor:
                 outcome = await self._files.hide_secrets(TaskID(order.key), order.spec, outcome)
         except Exception as error:
             # A bug in one task's action must not crash the agent for all other tasks.
-            if isinstance(order.action, BringFiles) or (
-                order.spec and fills_in_secrets(order.spec)
-            ):
+            is_fetch = isinstance(order.action, BringFiles)
+            may_involve_secrets = is_fetch or (order.spec and fills_in_secrets(order.spec))
+            if may_involve_secrets:
                 # The message may contain part of a secret; the traceback does not.
                 traceback = error.__traceback__
                 error = RuntimeError(type(error).__name__).with_traceback(traceback)
@@ -169,6 +170,8 @@ class Executor:
                 if order.key in self._cancelled:
                     return Lost(message="no longer wanted")
                 async with lane:
+                    # The timeout starts once the lane is free.  `cut` may have removed and expired
+                    # the deadline meanwhile, which must not be undone.
                     if order.key in self._deadlines:
                         deadline.reschedule(asyncio.get_running_loop().time() + timeout_s)
                     await self._await_host_ports(order)
@@ -290,10 +293,10 @@ class Executor:
 
     async def _check_stamps(self, action: Start) -> Blocked | Lost | None:
         """Return the outcome if a volume may not be the current copy; otherwise None."""
-        if not (action.copies and self._admit):
+        if not (action.copies and self._check_copies):
             return None
         try:
-            message = await self._admit(action.copies)
+            message = await self._check_copies(action.copies)
         except EngineError as error:  # that is not the task's fault
             return Lost(message=error.message)
         return Blocked(message=message, summary=WAITING_FOR_DATA) if message else None
@@ -308,9 +311,9 @@ class Executor:
             deadline.reschedule(asyncio.get_running_loop().time() + action.request_limit / 1e9)
             await self._networks.requests_ended(action.task)
         is_last_and_idle = self._networks.is_last_and_idle
-        return Done(
-            skips_signal_delay=is_last_and_idle is not None and await is_last_and_idle(action.task)
-        )
+        if is_last_and_idle is None:
+            return Done()
+        return Done(skips_signal_delay=await is_last_and_idle(action.task))
 
     async def _advance_hook(self, action: PrepareHook | RunHook) -> Outcome:
         """Create, start or poll a hook's exec, whichever is next."""
@@ -374,8 +377,10 @@ class Executor:
             existing = await self._engine.inspect_volume(mount.source)
             if existing is not None and (conflict := volume_conflict(mount, existing)):
                 raise PreconditionError(conflict)
-        # The leader refuses these too, but a template can hide the name from it.
-        for name in (name for name in request.volume_names if INCOMING_INFIX in name):
+        # A volume that an operation is still filling may be mounted only by that operation's own
+        # tasks.  The leader checks this too, but cannot if the name comes from a template.
+        incoming_volumes = [name for name in request.volume_names if INCOMING_INFIX in name]
+        for name in incoming_volumes:
             volume = await self._engine.inspect_volume(name)
             operation = volume and volume.labels.get(OPERATION_LABEL)
             if operation and operation != action.spec.labels.get(OPERATION_LABEL):

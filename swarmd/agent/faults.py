@@ -18,27 +18,30 @@ from swarmd.ports import Seconds
 _MIN_AGE_S: Seconds = 9.0
 #: After a task's last OOM kill, the fault lasts for twice the longest pause between its kills, but
 #: at least this long.
-_MIN_OOM_S = 90.0
+_MIN_OOM_FAULT_S = 90.0
 #: A task's OOM kills are forgotten this long after the last one.
-_MAX_OOM_S = 3600.0
+_FORGET_OOM_AFTER_S = 3600.0
 #: The times of this many kills are kept per task.
 _MAX_KILL_TIMES = 100
 
 
 class StandingFaults:
-    """Tracks how long each fault has lasted, so that a new leader need not wait for it again."""
+    """Tracks how long each fault has lasted.
+
+    The node does this, and not the leader, so that a fault keeps its age when the leader changes.
+    """
 
     def __init__(self) -> None:
-        self._since: dict[tuple[str, str], Seconds] = {}
+        self._first_seen_at: dict[tuple[str, str], Seconds] = {}
 
     def select(self, faults: Iterable[Fault], now: Seconds) -> tuple[Fault, ...]:
         """Record all current faults, and return those that have lasted long enough to report."""
         current = {(fault.kind, fault.subject): fault for fault in faults}
-        self._since = {key: self._since.get(key, now) for key in current}
+        self._first_seen_at = {key: self._first_seen_at.get(key, now) for key in current}
         selected = []
         counts = Counter[str]()
         for key, fault in current.items():
-            age_s = now - self._since[key]
+            age_s = now - self._first_seen_at[key]
             if age_s >= _MIN_AGE_S and counts[fault.kind] < MAX_FAULTS_PER_KIND:
                 counts[fault.kind] += 1
                 detail = fault.detail[:MAX_DETAIL_CHARS]
@@ -69,9 +72,10 @@ class OomKills:
     def list_faults(self, now: Seconds) -> Iterator[Fault]:
         """Yield a fault for each task whose last OOM kill is recent enough that more may follow."""
         for task_id, times in list(self._times.items()):
-            quiet_s = now - times[-1]
-            pause_s = max((last - first for first, last in itertools.pairwise(times)), default=0)
-            if quiet_s >= _MAX_OOM_S:
+            since_last_kill_s = now - times[-1]
+            pauses_s = (later - earlier for earlier, later in itertools.pairwise(times))
+            longest_pause_s = max(pauses_s, default=0)
+            if since_last_kill_s >= _FORGET_OOM_AFTER_S:
                 self.forget(task_id)
-            elif quiet_s < max(_MIN_OOM_S, 2 * pause_s):
+            elif since_last_kill_s < max(_MIN_OOM_FAULT_S, 2 * longest_pause_s):
                 yield Fault(kind=FaultKind.OOM_KILLS, subject=task_id, count=self._counts[task_id])

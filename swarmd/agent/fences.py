@@ -48,8 +48,8 @@ class Fences:
     """Tracks which containers have a fence, and for which lease it was written.  It does no I/O."""
 
     def __init__(self) -> None:
-        #: all running containers, because a spec may date from before its service became sticky;
-        #: None until they have been inspected
+        #: the running containers; None until they have been inspected.  Containers of all services
+        #: are tracked, because a task's spec may date from before its service became sticky
         self.containers: Mapping[TaskID, LocalContainer] | None = None
         #: the tasks that may have a fence
         self._fenced: set[TaskID] = set()
@@ -64,7 +64,11 @@ class Fences:
             if container.pid and not container.state.is_terminal
         }
         if self.containers is None:  # an earlier process may have fenced them
-            self._fenced = {key for key in running if is_sticky(running[key].spec.labels)}
+            self._fenced = {
+                task_id
+                for task_id, container in running.items()
+                if is_sticky(container.spec.labels)
+            }
         self._fenced &= running.keys()
         self._written = {key: fence for key, fence in self._written.items() if key in running}
         self.containers = running
@@ -83,14 +87,17 @@ class Fences:
         self._written.pop(task_id, None)
 
     def has_fence(self, container: LocalContainer, fence_id: str, now: Timestamp) -> bool:
-        """Return whether an earlier fence of this lease can stand in for one that failed."""
+        """Return whether the container still has a usable fence of this lease, after a failed write.
+
+        A fence that has closed is good enough only for a container that serves no traffic.
+        """
         written_id, closes_at = self._written.get(container.task.id, ("", 0))
         return written_id == fence_id and (now < closes_at or not container.is_serving)
 
     def needs_removal(self, task_id: TaskID, list_tasks: Callable[[], Iterable[Local]]) -> bool:
         """Return whether to remove the fence of a task that has no lease.
 
-        A stopping task keeps its fence, because it may have a successor.
+        A stopping task keeps its fence, because its replacement may already run on another node.
         """
         return task_id in self._fenced and any(
             local.task.id == task_id and local.is_wanted and not local.memory.stopping
@@ -101,7 +108,9 @@ class Fences:
 class FenceKeeper:
     """Keeps the fences of this node's containers in step with their leases.
 
-    Until the containers are known, the leases that the previous process confirmed stay confirmed.
+    A lease is *confirmed* once it is on disk and all its containers have a fence.  The node's
+    description tells the leader which leases are confirmed.  Until the containers have been
+    inspected, the leases that the previous process confirmed stay confirmed.
     """
 
     def __init__(self, kernel: Kernel | None, leases: LeaseKeeper) -> None:
@@ -111,11 +120,13 @@ class FenceKeeper:
         self._bell = Bell()
         leases.on_change = self._bell.ring
         #: the time of the renewal that the last complete round has written
-        self._written_at: Timestamp = 0
+        self._written_renewal: Timestamp = 0
 
     def is_renewed(self, renewed_at: Timestamp) -> bool:
         """Return whether writing this renewal has been attempted for all fences."""
-        return not (self._kernel and self._leases.has_fences) or self._written_at >= renewed_at
+        if not (self._kernel and self._leases.has_fences):
+            return True
+        return self._written_renewal >= renewed_at
 
     def follow(self, containers: Iterable[LocalContainer]) -> None:
         """Update the tracked containers, and schedule a check of their fences."""
@@ -130,17 +141,17 @@ class FenceKeeper:
             await self._bell.wait()
             if self._fences.containers is None:
                 continue
-            fence_ids = self._leases.list_saved_fences()
+            confirmed_ids = self._leases.list_saved_fences()
             renewed_at = self._leases.renewed_at
             for task_id, container in self._fences.containers.items():
                 lease = self._leases.find(container.spec, container.task.slot)
                 if lease and lease.fence_id:
                     if not await self._renew(container, lease, now()):
-                        fence_ids -= self._leases.list_fence_ids(lease)
+                        confirmed_ids -= self._leases.list_fence_ids(lease)
                 elif self._fences.needs_removal(task_id, worker.tasks):
                     await self._remove(container)
-            self._written_at = renewed_at
-            if self._leases.confirm(tuple(sorted(fence_ids))):
+            self._written_renewal = renewed_at
+            if self._leases.confirm(tuple(sorted(confirmed_ids))):
                 on_change()
 
     async def _renew(self, container: LocalContainer, lease: Lease, now: Timestamp) -> bool:

@@ -61,7 +61,7 @@ class TaskFiles:
         means that the task cannot get them.
         """
         info = self._get_engine_info()
-        assert info is not None, "its place is made of what the engine says"
+        assert info is not None, "the host's facts exist only once the engine has answered"
         uid, gid = container_root(info)
         if not await self._memory.has(task.id):
             container = spec.task_template.container_spec or ContainerSpec()
@@ -85,7 +85,10 @@ class TaskFiles:
         return self._memory.path(task.id)
 
     async def for_variables(self, task: Task, spec: ServiceSpec) -> dict[str, bytes]:
-        """Read the task's secrets, by target, if its spec uses any.  Raises SwarmError."""
+        """Read the secrets to fill into the task's variables or commands, by target name.
+
+        The result is empty if the spec fills in none.  Raises SwarmError.
+        """
         if not fills_in_secrets(spec):
             return {}
         try:
@@ -95,7 +98,7 @@ class TaskFiles:
             raise EngineError(0, f"cannot read the task's secrets: {error}") from error
 
     async def hide_secrets(self, task_id: TaskID, spec: ServiceSpec, outcome: Outcome) -> Outcome:
-        """Return the outcome with the secrets masked that the task's variables or commands contain."""
+        """Mask the task's secrets in the outcome, if its variables or commands contain any."""
         if not fills_in_secrets(spec):
             return outcome
         try:
@@ -153,10 +156,10 @@ def container_root(info: EngineInfo) -> tuple[int, int]:
     An engine that remaps users has them in its root folder's name: `/var/lib/docker/100000.100000`.
     Raises UnsupportedError if the engine cannot read files owned by root.
     """
-    names = {option.partition(",")[0] for option in info.security_options}
-    if "name=rootless" in names:
+    option_names = {option.partition(",")[0] for option in info.security_options}
+    if "name=rootless" in option_names:
         raise UnsupportedError(ROOTLESS)
-    if "name=userns" not in names:
+    if "name=userns" not in option_names:
         return 0, 0
     match = re.search(r"/(\d+)\.(\d+)/?$", info.root_dir)
     if match is None:

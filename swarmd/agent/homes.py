@@ -1,4 +1,8 @@
-"""Remembers the slots whose home is or was this host.  The file survives `swarm leave`."""
+"""Remembers the slots whose home is or was this host.
+
+A slot's home is the node that has its data.  The managers may forget that, when they are restored
+from a backup or the host joins again, so the host keeps a file that survives `swarm leave`.
+"""
 
 import asyncio
 import logging
@@ -17,7 +21,7 @@ _RETRY_INTERVAL_S = 10.0
 
 
 class HomeMemory:
-    """The changes of this host's homes in one swarm, under all node ids that it has had."""
+    """When this host got or lost each home in one swarm, whatever its node id was at the time."""
 
     def __init__(self, disk: Disk, cluster_id: ClusterID) -> None:
         self._disk = disk

@@ -55,7 +55,9 @@ def timed(local: Local, phase: Phase, now: Timestamp) -> Local:
         return local
     limit = POST_START_LIMIT if phase == "post_start" else pre_stop_limit(local.spec)
     # A clock that was set back must not stretch the limit.
-    ends_at = min(run_of(local, phase).ends_at or now + limit, now + limit)
+    latest_end = now + limit
+    saved_end = run_of(local, phase).ends_at
+    ends_at = min(saved_end, latest_end) if saved_end else latest_end
     if now >= ends_at:
         return failed(local, phase, f"was not seen to end within {duration_text(limit)}")
     return _update_progress(local, phase, ends_at=ends_at)

@@ -2,7 +2,10 @@
 
 Each heartbeat that the leader answers renews all leases, counted from when the heartbeat was sent.
 The leases and that time are saved on disk, so a restart of swarmd extends no lease.  Before a
-planned stop, the leader grants a renewal time in the future.
+planned stop of swarmd, the leader grants an extension, which puts the renewal time in the future.
+
+A lease has two lengths.  After `stop_after` its tasks are asked to stop, and after `kill_after` they
+must be dead.  A lease with a `fence_id` is also enforced by the kernel (see `fences`).
 """
 
 import logging
@@ -45,7 +48,7 @@ class LeaseKeeper:
         self._save_bell = Bell()
         #: the home labels of fenced leases that expired unnoticed, for example while this process
         #: hung
-        self._missed: set[str] = set()
+        self._expired_unnoticed: set[str] = set()
         #: the leases whose fences are all written, for the node's description
         self.fence_ids: tuple[str, ...] = ()
         #: called when leases are learned or saved, and when those with a fence are renewed
@@ -56,7 +59,9 @@ class LeaseKeeper:
         self._leases, renewed_at = load_leases(self._disk, self._cluster_id, origin)
         self._origin = origin
         if renewed_at > now and not has_leases_of_boot(self._disk, self._cluster_id, origin):
-            renewed_at = 0 if self.has_fences else now  # the clock was set back, across a reboot
+            # The clock was set back across a reboot, so the age of the leases is unknown.  If a slot
+            # may have failed over, they count as expired.
+            renewed_at = 0 if self.has_fences else now
         self.renewed_at = self.saved_at = renewed_at
         self._saved_leases = self._leases
         # The previous process's fences are still in place, and close by themselves unless this
@@ -69,9 +74,9 @@ class LeaseKeeper:
         self._leases = leases
         is_new = leases != former
         if is_new:
-            known = (*former.values(), *self._saved_leases.values())
-            end = self.renewed_at + max((lease.kill_after for lease in known), default=0)
-            self._former_leases_end = max(self._former_leases_end, end)
+            earlier_leases = (*former.values(), *self._saved_leases.values())
+            longest = max((lease.kill_after for lease in earlier_leases), default=0)
+            self._former_leases_end = max(self._former_leases_end, self.renewed_at + longest)
             self._save_bell.ring()
             self.on_change()
         return is_new
@@ -98,7 +103,7 @@ class LeaseKeeper:
         return set(map(self._find_saved_fence, self._leases)) - {""}
 
     def list_fence_ids(self, lease: Lease) -> set[str]:
-        """Return the ids under which this lease, or the one before it, may be confirmed."""
+        """Return this lease's fence id, and the ids on disk for its slots, which may be older."""
         labels = (label for label in self._leases if self._leases[label] == lease)
         return {lease.fence_id, *map(self._find_saved_fence, labels)}
 
@@ -118,9 +123,10 @@ class LeaseKeeper:
         """Renew all leases from `sent_at`, the send time of a message that the leader answered."""
         for label, lease in self._leases.items():
             if lease.fence_id and sent_at - self.renewed_at >= lease.stop_after:
-                self._missed.add(label)
+                self._expired_unnoticed.add(label)
         self.renewed_at = max(self.renewed_at, sent_at + extension)
-        if self._leases and sent_at - self.saved_at > self.find_shortest() // _SAVES_PER_LEASE:
+        save_interval = self.find_shortest() // _SAVES_PER_LEASE
+        if self._leases and sent_at - self.saved_at > save_interval:
             self.save()
         if self.has_fences:
             self.on_change()
@@ -148,12 +154,11 @@ class LeaseKeeper:
     def enforce(self, worker: Worker, now: Timestamp) -> Timestamp | None:
         """End the tasks whose lease has expired.  Returns when the next one can expire."""
         age = now - self.renewed_at
-        kill_times = dict.fromkeys(self._missed, now) | {
-            label: self.find_end(lease) or now
-            for label, lease in self._leases.items()
-            if age >= lease.stop_after or lease.is_revoked
-        }
-        self._missed.clear()
+        kill_times = dict.fromkeys(self._expired_unnoticed, now)
+        for label, lease in self._leases.items():
+            if age >= lease.stop_after or lease.is_revoked:
+                kill_times[label] = self.find_end(lease) or now
+        self._expired_unnoticed.clear()
         if kill_times:
             for task in worker.assigned():
                 spec = worker.spec_of(task.id)
@@ -162,7 +167,7 @@ class LeaseKeeper:
                     worker.change(task.id, partial(fenced, now=now, kill_at=kill_at), now)
         # An expired lease counts with its full length, because a renewal would restart it.
         remaining = [
-            lease.stop_after - (age if age < lease.stop_after else 0)
+            lease.stop_after - age if age < lease.stop_after else lease.stop_after
             for lease in self._list_valid()
         ]
         return now + min(remaining) if remaining else None

@@ -21,7 +21,7 @@ class Stopping(Record, frozen=True, kw_only=True):
     #: earliest time for the stop signal; until then open connections can finish
     signal_at: Timestamp
     kill_at: Timestamp
-    #: whether the task is drained, so that no node is known to send it new connections; the stop
+    #: whether the task's connections are drained: no node is known to send it new ones.  The stop
     #: signal waits for this
     is_led_away: bool = True
     #: whether the engine accepted the stop signal
@@ -121,7 +121,8 @@ class Local(msgspec.Struct, frozen=True, kw_only=True):
     conflict: str = ""
     #: whether a container that swarmd does not own has this task's container name
     is_name_foreign: bool = False
-    #: whether the container may lack networks, because swarmd died while creating it
+    #: whether the container may be incomplete: it may lack networks, because swarmd died while
+    #: creating it
     is_doubtful: bool = False
     #: the exit code from the engine's `die` event
     exit_code: int | None = None
@@ -168,7 +169,10 @@ class Local(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def unreadiness(self) -> str:
-        """Why the readiness probe fails, or "".  Without a verdict, the last report applies."""
+        """Why the readiness probe fails, or "".
+
+        Until the probe has a verdict, as after a restart, the last reported status tells this.
+        """
         if self.memory.readiness is not None:
             return self.memory.readiness
         return self.memory.status.err if self.memory.status.fails_probe else ""
@@ -205,11 +209,11 @@ def container_spec(spec: ServiceSpec) -> ContainerSpec:
 
 def list_host_ports(spec: ServiceSpec, container: Container) -> tuple[HostPort, ...]:
     """Return the ports with mode=host, as the engine has bound them."""
-    wanted = {
+    host_mode_ports = {
         (port.protocol or "tcp", port.target_port) for port in spec.ports if not port.is_ingress
     }
     return tuple(
         HostPort(protocol=protocol, target_port=target, published_port=published)
         for protocol, target, published in container.ports
-        if (protocol, target) in wanted
+        if (protocol, target) in host_mode_ports
     )

@@ -40,7 +40,10 @@ class Bucket:
         self._updated_at: Seconds | None = None
 
     def delay_s(self, size_bytes: int, now: Seconds) -> Seconds:
-        """Consume `size_bytes`, on credit if necessary; return the seconds until it is repaid."""
+        """Take `size_bytes` from the bucket, and return the seconds to wait before sending them.
+
+        The bucket may go negative.  The wait is the time that it needs to refill to zero.
+        """
         if self._updated_at is not None:
             self._tokens = min(self._rate, self._tokens + (now - self._updated_at) * self._rate)
         self._updated_at = now

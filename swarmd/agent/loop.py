@@ -2,7 +2,8 @@
 
 One loop asks the worker (the core) what to do next.  It passes actions to the executor, and changes
 to the disk and to watchers of the node's containers.  `observe`, the session with the leader and
-the state writer run beside it.  All share the worker, on one thread and never across an await.
+the state writer run beside it.  They all call the worker without a lock: there is one thread, and
+none of the worker's methods awaits.
 """
 
 import asyncio
@@ -63,10 +64,11 @@ _SWEEP_RETRY_INTERVAL_S = 30.0
 _SAVE_RETRY_INTERVAL_S = 1.0
 #: How long one call of `vacate` waits for the tasks to stop.  The command then calls it again.
 _VACATE_TIMEOUT_S = 15.0
-#: How long it waits after that for the leader to acknowledge their statuses.
+#: How long `vacate` then waits for the leader to acknowledge the tasks' statuses.
 _REPORT_TIMEOUT_S = 2.0
 _REPORT_POLL_INTERVAL_S = _REPORT_TIMEOUT_S / 20
-#: The time added to a task's grace period for its withdrawal, its open requests and the engine.
+#: The time that a stop may take beyond the task's grace period: for taking the task out of the load
+#: balancers, for its open requests, and for a slow engine.
 _STOP_SLACK_S = 60
 #: A vacated node takes tasks again after this time, if its engine has not restarted.
 _VACANCY_TIMEOUT_S = 60.0
@@ -121,14 +123,16 @@ class Agent:
         self._session: SessionLoop | None = None
         #: the engine's health when the session was last notified
         self._was_reachable = False
-        #: `EngineWatch.finds` at the last call of the `on_engine` hook
+        #: how often the engine had become reachable (`EngineWatch.finds`) at the last call of the
+        #: `on_engine` hook
         self._engine_connects = 0
-        #: `EngineWatch.finds` at the last `vacate`; the node is vacated until that count changes
-        self._vacated_at_finds = 0
+        #: the same count at the last `vacate`.  It rises when the engine has restarted, and the node
+        #: then takes tasks again
+        self._engine_connects_at_vacate = 0
         #: when the node takes tasks again even though its engine has not restarted
         self._vacated_until: Timestamp = 0
-        #: when all tasks that `vacate` stops should be dead; one that outlives this cannot be
-        #: killed
+        #: when all tasks that `vacate` stops should be dead.  A task that is still running then
+        #: cannot be killed, so there is no point in waiting longer
         self._stop_deadline: Timestamp = 0
         #: whether to rotate containers' logs, according to the leader's latest session message
         self._rotates_logs = False
@@ -217,7 +221,7 @@ class Agent:
 
     @property
     def is_leased(self) -> bool:
-        """Whether a hang of this process would soon stop a slot that may fail over."""
+        """Whether a slot has a short lease, which would soon expire if this process hung."""
         return self._renewer.has_short_lease
 
     async def extend_leases(self) -> None:
@@ -244,7 +248,7 @@ class Agent:
         if self._accepts_tasks():  # otherwise this is a repeated call, which keeps the deadline
             specs = (local.spec for local in filter(is_working, worker.tasks()))
             self._stop_deadline = clock.now() + max(map(_longest_stop, specs), default=0)
-        self._vacated_at_finds = self._watch.finds
+        self._engine_connects_at_vacate = self._watch.finds
         self._vacated_until = clock.now() + int(_VACANCY_TIMEOUT_S * _NS_PER_SECOND)
         self._session.health.ring()
         stopping = set(worker.working())
@@ -272,7 +276,7 @@ class Agent:
         """
         is_vacant = (
             self._running
-            and self._vacated_at_finds == self._watch.finds
+            and self._engine_connects_at_vacate == self._watch.finds
             and self._running.clock.now() < self._vacated_until
         )
         return self._watch.is_reachable and not is_vacant
@@ -284,13 +288,13 @@ class Agent:
     ) -> None:
         """Tick the worker after each event or deadline, and start the orders that it returns."""
 
-        def change(task_id: TaskID, transform: Callable[[Local], Local]) -> None:
+        def update_task(task_id: TaskID, transform: Callable[[Local], Local]) -> None:
             worker.change(task_id, transform, clock.now())
             self._bell.ring()
 
-        prober = Prober(self._ports.task_probes, clock.now, change, group)
+        prober = Prober(self._ports.task_probes, clock.now, update_task, group)
         while True:
-            expires_at = self._leases.enforce(worker, clock.now())
+            lease_expires_at = self._leases.enforce(worker, clock.now())
             work = worker.tick(clock.now())
             for key in work.cancelled:
                 executor.cut(key)
@@ -307,7 +311,8 @@ class Agent:
             if work.has_leftovers:
                 self._sweep_bell.ring()
             self._publish_changes(worker, prober)
-            wake_at = min(filter(None, (work.wake_at, expires_at)), default=None)
+            deadlines = [deadline for deadline in (work.wake_at, lease_expires_at) if deadline]
+            wake_at = min(deadlines, default=None)
             await self._bell.wait(clock.until(wake_at))
 
     async def _run_session(self, session: SessionLoop, clock: SteadyClock) -> None:
@@ -428,11 +433,13 @@ class Agent:
 
     def _check_health(self) -> NodeHealth:
         now = asyncio.get_running_loop().time()
-        # Many things fail without an engine.  Those faults must not count as lasting once it is
-        # back.
         faults = (*self._hooks.list_faults(), *self.oom_kills.list_faults(now))
-        standing = self._faults.select(faults if self._watch.is_reachable else (), now)
-        return NodeHealth(wall=self._ports.clock.wall(), faults=standing)
+        if not self._watch.is_reachable:
+            # Many things fail while the engine is down.  If those faults were tracked, they would
+            # already be old enough to be reported at the moment when the engine is back.
+            faults = ()
+        lasting_faults = self._faults.select(faults, now)
+        return NodeHealth(wall=self._ports.clock.wall(), faults=lasting_faults)
 
     def _on_session(self, message: SessionMessage) -> None:
         if self._hooks.on_session(message):

@@ -97,10 +97,12 @@ def _list_forms(secret: bytes) -> set[str]:
         return set()
     forms = {value, value.encode(errors="replace").hex(), *escape_all(value)}
     for _ in range(2):  # the engine quotes what its runtime has quoted
+        # The slice removes the quotation marks, and leaves the escapes.
         forms |= {text[1:-1] for form in forms for text in (quoted(form), json.dumps(form))}
     forms |= {" ".join(form.split()) for form in forms}
-    # The short words of a whole file are no secrets.
-    return forms | set((_LONG_WORD if "\n" in value else _WORD).findall(value))
+    # A secret of several lines is a whole file, whose short words are ordinary text.
+    word_pattern = _LONG_WORD if "\n" in value else _WORD
+    return forms | set(word_pattern.findall(value))
 
 
 def _find_spans(text: str, form: str) -> Iterator[tuple[int, int]]:
@@ -109,11 +111,11 @@ def _find_spans(text: str, form: str) -> Iterator[tuple[int, int]]:
     while start >= 0:
         yield start, start + len(form)
         start = text.find(form, start + len(form))
-    whole = text.removesuffix(_ELLIPSIS)
-    if length := _measure_overlap(form, whole):
+    without_ellipsis = text.removesuffix(_ELLIPSIS)
+    if length := _measure_overlap(form, without_ellipsis):
         yield 0, length
-    if length := _measure_overlap(whole, form):
-        yield len(whole) - length, len(whole)
+    if length := _measure_overlap(without_ellipsis, form):
+        yield len(without_ellipsis) - length, len(without_ellipsis)
 
 
 def _measure_overlap(first: str, second: str) -> int:
@@ -121,8 +123,13 @@ def _measure_overlap(first: str, second: str) -> int:
 
     An overlap of less than `_MIN_CHARS` counts as 0.
     """
+    if len(second) < _MIN_CHARS:
+        return 0
     head = second[:_MIN_CHARS]
-    start = first.find(head, max(len(first) - len(second), 0)) if len(head) == _MIN_CHARS else -1
-    while start >= 0 and not second.startswith(first[start:]):
+    earliest_start = max(len(first) - len(second), 0)
+    start = first.find(head, earliest_start)
+    while start >= 0:
+        if second.startswith(first[start:]):
+            return len(first) - start
         start = first.find(head, start + 1)
-    return len(first) - start if start >= 0 else 0
+    return 0

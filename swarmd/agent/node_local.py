@@ -51,11 +51,12 @@ class LocalNetworks:
             self.resync()
 
     async def run(self) -> None:
-        """Remove unused networks until cancelled, also those whose containers went unnoticed."""
+        """Remove unused networks, at once and then whenever a check is scheduled, until cancelled."""
         pause_s: Seconds | None = 0.0
         while True:
             await self._bell.wait(pause_s)
-            pause_s = None if await self.tidy() else AGAIN_S
+            has_succeeded = await self.tidy()
+            pause_s = None if has_succeeded else AGAIN_S
 
     @asynccontextmanager
     async def standing(self, networks: Sequence[NodeLocal]) -> AsyncIterator[None]:

@@ -68,7 +68,7 @@ class EngineWatch:
         #: the engine's latest info; None until it has answered once
         self.info: EngineInfo | None = None
         self.is_reachable = False
-        #: how often the engine became reachable, including the first time
+        #: the number of times that the engine has become reachable, including the first time
         self.finds = 0
         #: set after the first call to the engine, successful or not
         self.was_asked = asyncio.Event()
@@ -84,7 +84,8 @@ class EngineWatch:
 
         An engine that shuts down first refuses calls, then stops the containers, and ends its event
         stream last.  A slow engine keeps the stream open.  So only the end of the stream shows that
-        the engine has stopped.  If swarmd was not running at that time, a new start id shows it.
+        the engine has stopped.  If swarmd was not running at that time, it learns of the engine's
+        restart from a changed `EngineInfo.start_id`.
         """
         backoff = self._make_backoff()
         loop = asyncio.get_running_loop()
@@ -96,8 +97,8 @@ class EngineWatch:
                 self._follow_health(worker, changed),
                 expected=(EngineError,),
             )
-            has_ended = isinstance(failure, EngineError) and failure.is_unreachable
-            if has_ended and not (self.info and self.info.has_live_restore):
+            has_engine_stopped = isinstance(failure, EngineError) and failure.is_unreachable
+            if has_engine_stopped and not (self.info and self.info.has_live_restore):
                 worker.engine_stopped()
             log.info("lost the engine's events, subscribing again", extra={"reason": str(failure)})
             if loop.time() - started_at > self._config.look_s:
@@ -110,7 +111,8 @@ class EngineWatch:
             self.finds += 1
             # With live-restore, containers survive the engine's restart, so its start id is ignored.
             info = self.info
-            worker.engine_found(info.start_id if info and not info.has_live_restore else "")
+            start_id = info.start_id if info and not info.has_live_restore else ""
+            worker.engine_found(start_id)
             on_change()
             await first_end(
                 self._rescan_periodically(worker, on_change),

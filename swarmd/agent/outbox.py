@@ -1,8 +1,8 @@
 """Queues the newest status of each task for the leader, and decides when to send them.
 
-Updates and clients wait for RUNNING, READY and final states, so these are urgent.  The others are
-only displayed and go with the next report, within a second.  A status stays queued until a manager
-acknowledges exactly that status.
+Rolling updates and clients wait for RUNNING, READY and final states, so these are urgent.  The other
+states are only displayed, and go with the next report, within a second.  A status stays queued until
+a manager acknowledges exactly that status.
 """
 
 from collections.abc import Iterable
@@ -32,8 +32,8 @@ class Outbox:
         """Queue a task's status, replacing any older one.
 
         `more_start` says that other tasks are starting on this node.  A RUNNING status then waits
-        briefly for theirs, because each such report costs a commit, and changes the tables on every
-        node.
+        briefly, to share a report with their statuses.  Each report of a running task costs a
+        commit, and changes the load balancers' tables on every node.
         """
         self._statuses[task_id] = status
         due_at = now if is_urgent(status.state) else now + self._max_delay

@@ -73,10 +73,10 @@ def after(local: Local, action: Action, outcome: Outcome, *, now: Timestamp, rul
             changes = {"networks": networks}
         case FilesReady(files_at=files_at):
             changes = {"files_at": files_at}
-        case Created(container_id=container_id, lost_image=lost):
+        case Created(container_id=container_id, lost_image=lost_image):
             local = with_memory(local, warnings=outcome.warnings)
             changes = _changes_after_create(local, container_id)
-            changes["lost_image"] = lost or local.lost_image
+            changes["lost_image"] = lost_image or local.lost_image
         case Inspected(container=container):
             changes = _changes_after_inspect(local, container, rules)
         case HookPrepared() | HookSeen():
@@ -111,6 +111,7 @@ def _changes_after_pull(local: Local, pulled: Pulled) -> dict[str, object]:
     if pulled.image_id:
         return {"image": Image.TRIED}
     if local.image is Image.STALE and not pulled.is_late:
+        # The tag was pulled.  If that did not bring the wanted digest, the digest is pulled next.
         return {"image": Image.TRIED if pulled.digest == local.digest else Image.MISSING}
     if local.digest and (pulled.error or pulled.is_late):
         # The registry no longer has the digest, or is unreachable: fall back to the tag.
@@ -142,7 +143,7 @@ def _changes_after_create(local: Local, container_id: str) -> dict[str, object]:
 def _changes_after_inspect(
     local: Local, container: Container | None, rules: Rules
 ) -> dict[str, object]:
-    known_id = local.memory.container_id
+    recorded_id = local.memory.container_id
     if container is None or not is_of(container, local, rules):
         changes: dict[str, object] = {
             "sighting": _ABSENT,
@@ -155,15 +156,14 @@ def _changes_after_inspect(
     has_ended = not is_alive(container) and container.status != "created"
     may_lack_networks = container.status == "created" and len(local.task.attachments) > 1
     is_down = has_ended or bool(local.start_error or container.error)
-    is_unstarted = container.status == "created" or (
-        is_going(container) and not container.started_at
-    )
+    is_removed_before_start = is_going(container) and not container.started_at
+    is_unstarted = container.status == "created" or is_removed_before_start
     return {
         "sighting": Sighting(container=container),
         "memory": _update_memory(local, container_id=container.id),
         "conflict": "",
         "is_name_foreign": False,
-        "is_doubtful": not known_id and may_lack_networks,
+        "is_doubtful": not recorded_id and may_lack_networks,
         "is_cut_off": local.is_cut_off and is_down,
         "is_unstarted": is_unstarted,
     }
@@ -205,7 +205,8 @@ def _finish_drain(local: Local, outcome: Outcome, now: Timestamp) -> Local:
 def _changes_after_success(local: Local, action: Action, now: Timestamp) -> dict[str, object]:
     """Return the fields that a `Done` outcome changes.
 
-    A start, signal or kill makes the container unknown; a removal makes it absent.
+    After a start, signal or kill, the container must be inspected again.  After a removal it is
+    known to be gone.
     """
     stopping = local.memory.stopping
     match action:
@@ -232,12 +233,12 @@ def _handle_refusal(local: Local, action: Action, refused: Refused, now: Timesta
             local = msgspec.structs.replace(local, conflict=refused.message, sighting=None)
             return _schedule_retry(local, now)
         case Create() if _is_missing_image(refused) and local.image is not Image.TRIED:
-            is_known = local.digest and local.image is not Image.MISSING
-            image = Image.STALE if is_known else Image.MISSING
+            should_pull_tag_first = local.digest and local.image is not Image.MISSING
+            image = Image.STALE if should_pull_tag_first else Image.MISSING
             return msgspec.structs.replace(local, image=image, failures=0)
         case Create() | AwaitNetworks() | BringFiles():
-            is_unpulled = local.pull_error and _is_missing_image(refused)
-            detail = f" (not pulled: {local.pull_error})" if is_unpulled else ""
+            is_due_to_pull = local.pull_error and _is_missing_image(refused)
+            detail = f" (not pulled: {local.pull_error})" if is_due_to_pull else ""
             return ended(local, TaskState.REJECTED, refused.message + detail)
         case Start():
             # This is the task's fault, unless an inspection shows the container being removed.
@@ -274,7 +275,8 @@ def _handle_lost_call(local: Local, action: Action, lost: Lost, now: Timestamp) 
 
 def _schedule_retry(local: Local, now: Timestamp) -> Local:
     """Schedule a retry with exponential backoff."""
-    pause = min(SECOND << min(local.failures, _MAX_BACKOFF_DOUBLINGS), _MAX_RETRY_INTERVAL)
+    doublings = min(local.failures, _MAX_BACKOFF_DOUBLINGS)
+    pause = min(SECOND * 2**doublings, _MAX_RETRY_INTERVAL)
     return msgspec.structs.replace(local, failures=local.failures + 1, retry_at=now + pause)
 
 

@@ -43,8 +43,10 @@ class RegistryCredentials:
         """
         if service_id not in self._with_credentials:
             return ""
-        registry = self._registries.get(service_id) or registry_of(image)
-        return self._credentials.get(service_id) if registry == registry_of(image) else ""
+        registry = self._registries.get(service_id)
+        if registry and registry != registry_of(image):
+            return ""
+        return self._credentials.get(service_id)
 
     @property
     def with_credentials(self) -> tuple[ServiceID, ...]:

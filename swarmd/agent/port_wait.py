@@ -53,8 +53,11 @@ def describe_closed_port(local: Local) -> str:
 
 def record_port(local: Local, *, is_open: bool) -> Local:
     """Record that the task's port has answered, or that the wait has timed out."""
-    opened = PortState.LATE if local.memory.port_state else PortState.OPEN
-    memory = msgspec.structs.replace(
-        local.memory, port_state=opened if is_open else PortState.CLOSED
-    )
+    if not is_open:
+        port_state = PortState.CLOSED
+    elif local.memory.port_state:  # the wait has timed out before
+        port_state = PortState.LATE
+    else:
+        port_state = PortState.OPEN
+    memory = msgspec.structs.replace(local.memory, port_state=port_state)
     return msgspec.structs.replace(local, memory=memory)

@@ -89,10 +89,12 @@ class Presence:
 def _choose_probe_address(local: Local, container: Container) -> str:
     """Return the container's address in the service's first cluster network, or else in any.
 
-    The loopback is the last resort: a server that listens only there serves no client.
+    The loopback address is the last resort, because a server that listens only there would pass
+    the probe although no client can reach it.
     """
     main = main_address(local.task, local.spec)
-    return next(filter(None, (main, *sorted(container.addresses.values()))), "127.0.0.1")
+    candidates = (main, *sorted(container.addresses.values()))
+    return next((address for address in candidates if address), "127.0.0.1")
 
 
 def _is_serving(local: Local) -> bool:

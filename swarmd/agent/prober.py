@@ -61,15 +61,15 @@ class Prober:
 
     def follow(self, containers: Iterable[LocalContainer]) -> None:
         """Probe those of the containers that run and are wanted, and no others."""
-        wanted = {
+        to_probe = {
             (container.task.id, container.pid, container.address): container
             for container in containers
             if container.pid and container.task.is_wanted
         }
-        for key in [key for key in self._loops if key not in wanted]:
+        for key in [key for key in self._loops if key not in to_probe]:
             for loop in self._loops.pop(key):
                 loop.cancel()
-        for key, container in wanted.items():
+        for key, container in to_probe.items():
             if key not in self._loops:
                 self._loops[key] = self._start_probes(container)
 
@@ -86,7 +86,11 @@ class Prober:
         return [self._group.create_task(loop) for loop in loops]
 
     async def _await_port(self, container: LocalContainer) -> None:
-        """Probe the container's ports, and record when they answer or the wait times out."""
+        """Probe the container's ports, and record when they answer or the wait times out.
+
+        Each call of `poll` returns when one more port has answered.  There are three stages: the
+        wait for the first port, a short wait for the others, and slow probing of the rest.
+        """
         started_at = self._now()
         closed = set(container.awaited_ports)
         poll = partial(self._poll_ports, container, closed, started_at)
@@ -103,7 +107,8 @@ class Prober:
                     await poll(EAGER_PAUSE)
         self._remember_unused(container.task.service_id, closed)
         self._update_task(container.task.id, partial(record_port, is_open=True))
-        # `_unused_ports` holds `closed` itself, so the next task waits for a port that opens late.
+        # `_unused_ports` holds the same set object as `closed`.  So a port that opens now is no
+        # longer counted as unused, and the service's next task waits for it.
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(value(container.spec.labels, PORT_WAIT) / SECOND):
                 while closed:
@@ -117,15 +122,16 @@ class Prober:
             del self._unused_ports[next(iter(self._unused_ports))]
 
     async def _poll_ports(
-        self, container: LocalContainer, closed: set[int], started_at: Timestamp, longest: int
+        self, container: LocalContainer, closed: set[int], started_at: Timestamp, max_interval: int
     ) -> None:
         """Probe the `closed` ports until one answers, and remove that port from `closed`."""
         while True:
-            interval = choose_port_interval(self._now() - started_at, longest)
+            interval = choose_port_interval(self._now() - started_at, max_interval)
             for port in sorted(closed):
                 probe = Probe(port=port, interval=interval, timeout=SECOND)
                 with contextlib.suppress(OSError):  # such as a process that has just ended
-                    if not await self._probes.ask(_build_request(container, probe)):
+                    failure = await self._probes.ask(_build_request(container, probe))
+                    if not failure:
                         closed.remove(port)
                         return
             await asyncio.sleep(on_the_beat(interval, self._now()) / SECOND)

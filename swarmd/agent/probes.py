@@ -1,7 +1,9 @@
 """Decides from the results of probes whether a task is ready and live, and when to probe again.
 
-Each verdict costs a commit, so verdicts are kept rare.  A single failure is ignored, a flapping
-task needs more and more passes to recover, and a changing cause is reported only at intervals.
+A *verdict* is the conclusion from several results: "" if the task is fine, or else the reason why it
+is not.  Each new verdict is reported to the leader and costs a commit, so verdicts are kept rare.  A
+single failure is ignored, a flapping task needs more and more passes to recover, and a changing
+cause is reported only at intervals.
 """
 
 import msgspec
@@ -17,7 +19,7 @@ from swarmd.ports import Container, Timestamp
 
 #: A new task is probed at this interval, so that it gets traffic soon after it is ready.
 EAGER_PAUSE = SECOND // 2
-#: How long a task that is not ready yet is probed at that interval.
+#: How long a task that is not ready yet is probed at the interval `EAGER_PAUSE`.
 EAGER_FOR = 300 * SECOND
 #: The first interval between tries of a new task's port.
 _MIN_PORT_INTERVAL = EAGER_PAUSE // 32
@@ -77,9 +79,9 @@ class Readiness:
         return ""
 
     def _handle_failure(self, failure: str, now: Timestamp) -> str | None:
-        is_early = self._is_new and now - self._started_at < QUIET_START
-        is_recent = self._verdict and now - self._reported_at < RETOLD_AFTER
-        if self._failures < self._probe.retries or is_early or is_recent:
+        is_just_starting = self._is_new and now - self._started_at < QUIET_START
+        was_reported_recently = self._verdict and now - self._reported_at < RETOLD_AFTER
+        if self._failures < self._probe.retries or is_just_starting or was_reported_recently:
             return None
         if not self._verdict:
             is_flapping = self._recovered_at and now - self._recovered_at < FLAPPING
@@ -110,8 +112,12 @@ class Liveness:
         self._failures = self._failures + 1 if failure and is_counted else 0
         if self._failures < probe.retries:
             return None
-        hint = f"; it never passed in its start-period of {duration_text(probe.start_period)}"
-        return f"{NOT_LIVE}: {failure} ({probe.url}){'' if self._has_passed else hint}"
+        reason = f"{NOT_LIVE}: {failure} ({probe.url})"
+        if not self._has_passed:
+            reason += (
+                f"; it never passed in its start-period of {duration_text(probe.start_period)}"
+            )
+        return reason
 
 
 def choose_port_interval(waited: int, longest: int) -> int:
@@ -125,7 +131,8 @@ def choose_port_interval(waited: int, longest: int) -> int:
 def on_the_beat(pause: int, now: Timestamp) -> int:
     """Round the pause so that probes of many tasks share a wake-up, which halves their cost."""
     tick = min(pause, SECOND)
-    return (now + pause + tick // 2) // tick * tick - now
+    nearest_tick = (now + pause + tick // 2) // tick
+    return nearest_tick * tick - now
 
 
 def with_readiness(local: Local, verdict: str) -> Local:

@@ -1,8 +1,8 @@
 """Pulls images, once for all the tasks that wait for the same one.
 
-A task does not wait for a silent registry if the node may have an older image of that name.  The
-pull then continues in the background.  Otherwise it is cancelled when no task waits for it.  The
-engine decides how many layers to fetch at once.
+If the registry does not answer in time and the node may have an older image of that name, the task
+goes ahead with that image, and the pull continues in the background.  Any other pull is cancelled
+when no task waits for it.  The engine decides how many layers to fetch at once.
 """
 
 import asyncio
@@ -54,7 +54,7 @@ class _ActivePull:
 
     def __init__(self, answer_deadline: float) -> None:
         #: set when the registry has responded, or the pull has ended
-        self.is_answered = asyncio.Event()
+        self.has_response = asyncio.Event()
         self._answer_deadline = answer_deadline
         self.waiters = 0
         #: whether a task went ahead with the local image, so that the pull goes on without waiters
@@ -64,7 +64,7 @@ class _ActivePull:
         """Wait for the registry's first response, and return whether it came in time."""
         try:
             async with asyncio.timeout_at(self._answer_deadline):
-                return await self.is_answered.wait()
+                return await self.has_response.wait()
         except TimeoutError:
             return False
 
@@ -117,12 +117,12 @@ class Pulls:
             log.exception("internal error while pulling an image", extra={"image": action.image})
             return Pulled(error=f"internal error: {error!r}")
         finally:
-            pull.is_answered.set()
+            pull.has_response.set()
             self._forget(_make_key(action), pull)
 
     async def _pull(self, action: Pull, pull: _ActivePull) -> Pulled | Lost:
         try:
-            return await self._fetch(action, pull.is_answered.set)
+            return await self._fetch(action, pull.has_response.set)
         except EngineError as error:
             if error.is_unreachable:
                 return Lost(message=error.message)

@@ -12,7 +12,8 @@ from swarmd.agent.statuses import not_behind
 from swarmd.agent.task import Rules, is_working
 from swarmd.model.task import TaskState
 
-#: No engine has this start id, so the next process knows that the engine has stopped.
+#: This is saved in place of the engine's start id if the engine has stopped with running tasks.  It
+#: differs from every real id, so the next swarmd process concludes that the engine has restarted.
 _STOPPED_START_ID = "stopped"
 
 
@@ -33,12 +34,12 @@ def to_save(
         specs=tuple(assigned.specs.values()),
         with_credentials=credentials.with_credentials,
     )
-    is_cut_off = any(local.is_cut_off and is_working(local) for local in tasks)
+    has_cut_off_task = any(local.is_cut_off and is_working(local) for local in tasks)
     memories = SavedMemories(
         format=FORMAT,
         cluster_id=rules.cluster_id,
         boot=rules.boot,
-        engine_start=_STOPPED_START_ID if is_cut_off else engine_start,
+        engine_start=_STOPPED_START_ID if has_cut_off_task else engine_start,
         memories=tuple(local.memory for local in tasks),
     )
     # Before the first complete set there is nothing that would be safe to act on.
@@ -54,14 +55,16 @@ def restored(
     """Yield each assigned task, with what was saved about it before the restart."""
     remembered = saved.memories if saved else ()
     memories = {memory.task_id: memory for memory in remembered}
-    boot = saved.boot if saved else ""
+    saved_boot = saved.boot if saved else ""
     for task in assigned.tasks.values():
         stored = assigned.spec_of(task)
         memory = not_behind(memories.get(task.id), task)
         if memory.status.state is TaskState.RUNNING and memory.readiness == "":
-            # The managers may know of a later verdict, because a report does not wait for the disk.
+            # The saved state says "ready", but a later failure of the probe may have been reported
+            # to the managers without being saved.  So the readiness counts as unknown.
             memory = msgspec.structs.replace(memory, readiness=None)
         has_started = memory.status.state.rank >= TaskState.STARTING.rank
+        has_rebooted = saved_boot not in ("", rules.boot)
         yield Local(
             task=task,
             spec=stored.spec,
@@ -70,5 +73,5 @@ def restored(
             shared_image=stored.shared_image,
             memory=memory,
             registry_auth=credentials.registry_auth(task.service_id, stored.spec.image),
-            is_of_earlier_boot=has_started and boot not in ("", rules.boot),
+            is_of_earlier_boot=has_started and has_rebooted,
         )

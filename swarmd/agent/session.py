@@ -38,15 +38,15 @@ from swarmd.ports import Random, Timestamp
 
 log = logging.getLogger(__name__)
 
-#: The most statuses in a session request.  A leader of feature level 7 refuses a request above 256
-#: KiB.
-_MAX_INTERRUPTED = 500
+#: The maximum number of statuses in a session request.  A leader of feature level 7 refuses a
+#: request above 256 KiB.
+_MAX_STATUSES_IN_REQUEST = 500
 
 T = TypeVar("T")
 
-#: The node counts as removed for this long after a manager's last refusal.  That must expire: if
-#: all other managers are lost later, a removed one has the last copy of the swarm, and must be able
-#: to recover it.
+#: The node counts as removed for this long after a manager has last refused it.  The flag must
+#: expire: if all other managers are lost later, a removed manager has the last copy of the swarm's
+#: state, and must be allowed to recover the swarm from it.
 _REMOVAL_EXPIRY_NS = 120 * 10**9
 
 #: Connects to the leader, or raises an error that says why there is none.
@@ -184,7 +184,7 @@ class SessionLoop:
         """Open and run one session, and return the error that ended it, if any."""
         client = await self._await_handshake(self._connect())
         try:
-            queued = self._worker.outbox.take(_MAX_INTERRUPTED)
+            queued = self._worker.outbox.take(_MAX_STATUSES_IN_REQUEST)
             request = SessionRequest(
                 description=self._node.describe(),
                 engine_reachable=self._node.is_engine_reachable(),

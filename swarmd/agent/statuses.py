@@ -23,17 +23,20 @@ def at_least(local: Local, state: TaskState, message: str) -> Local:
 def ended(local: Local, state: TaskState, err: str, container: Container | None = None) -> Local:
     """Return the task marked failed or rejected, with `err` as the reason.  Its message is kept."""
     previous = local.memory.status
-    reported = previous.container
+    container_status = previous.container
     if container is not None:
-        failed_output = local.memory.stopping.health_output if local.memory.stopping else ""
-        output = (failed_output or container.health_output) if err.endswith(UNHEALTHY) else ""
-        reported = ContainerStatus(
+        output = ""
+        if err.endswith(UNHEALTHY):
+            failed_output = local.memory.stopping.health_output if local.memory.stopping else ""
+            output = failed_output or container.health_output
+        container_status = ContainerStatus(
             container_id=container.id, exit_code=container.exit_code, health_output=output
         )
-    elif reported is not None:
-        reported = msgspec.structs.replace(reported, pid=0)
+    elif container_status is not None:
+        container_status = msgspec.structs.replace(container_status, pid=0)
     return with_status(
-        local, TaskStatus(state=state, message=previous.message, err=err, container=reported)
+        local,
+        TaskStatus(state=state, message=previous.message, err=err, container=container_status),
     )
 
 
@@ -46,7 +49,10 @@ def note_exit(local: Local) -> Local:
 
 
 def with_status(local: Local, status: TaskStatus) -> Local:
-    """Return the task with a new status, unless its state is earlier or only its time differs."""
+    """Return the task with a new status.
+
+    The task is unchanged if the state would go back, or if only the timestamp differs.
+    """
     previous = local.memory.status
     if status.state.rank < previous.state.rank:
         return local
@@ -67,8 +73,9 @@ def stamped(local: Local, before: TaskStatus, now: Timestamp) -> TaskStatus:
     time that it took to become healthy.
     """
     status = msgspec.structs.replace(local.memory.status, timestamp=now)
-    if before.state is status.state is TaskState.STARTING and before.container:
-        return msgspec.structs.replace(status, timestamp=before.timestamp)  # only a check changed
+    is_still_starting = before.state is TaskState.STARTING and status.state is TaskState.STARTING
+    if is_still_starting and before.container:  # only the result of a check has changed
+        return msgspec.structs.replace(status, timestamp=before.timestamp)
     if before.state is not TaskState.RUNNING:
         return status
     if not status.state.is_terminal:  # the timestamp stays the time at which the task began to run
@@ -82,7 +89,8 @@ def stamped(local: Local, before: TaskStatus, now: Timestamp) -> TaskStatus:
 def not_behind(memory: Memory | None, task: Task) -> Memory:
     """Return the task's `Memory`, advanced to the manager's status if that is further along.
 
-    That includes a failed probe which the last process reported, but had no time to save.
+    The manager's status also wins if it shows a failed probe, which the previous swarmd process has
+    reported but had no time to save.
     """
     if memory is None:
         return Memory(task_id=task.id, status=task.status)
@@ -107,4 +115,5 @@ def choose_health_output(local: Local, container: Container) -> str:
     reported = local.memory.status.container
     old = reported.health_output if reported else ""
     new = container.health_output
-    return new if new and _NUMBERED.sub("0", new) != _NUMBERED.sub("0", old) else old
+    has_other_words = _NUMBERED.sub("0", new) != _NUMBERED.sub("0", old)
+    return new if new and has_other_words else old

@@ -1,7 +1,8 @@
 """Decides one task's next action from its desired, observed and saved state.  Level-triggered.
 
-`next_step` is a pass: (task and spec, last inspection of the container, saved state, now) → the
-status to report and at most one action.  Its counterpart `after` applies an action's outcome.
+`next_step` is a pure function.  From the task and its spec, the last inspection of its container,
+its saved state and the time, it derives the status to report and at most one action.  Its
+counterpart `outcome.after` applies an action's outcome.
 Neither waits or assumes anything that the engine did not report: after a lost call the container is
 inspected again.  So the same rules cover a new assignment, a restart of swarmd and an outage of the
 engine.
@@ -74,7 +75,7 @@ FENCED = (
 )
 
 _TAG_FALLBACK = "runs this node's image of the tag, because {:.19} is not available"
-_IN_HOOKS = TaskStatus(state=TaskState.STARTING, message="running post_start hooks")
+_RUNNING_HOOKS_STATUS = TaskStatus(state=TaskState.STARTING, message="running post_start hooks")
 #: Events name signals by their numbers.  These are the ones that images use as stop signals.
 _SIGNALS = {
     "1": "HUP",
@@ -188,11 +189,13 @@ def _plan_pull(local: Local) -> Pull | None:
     may_be_outdated = (
         is_mutable(local.image_name) and not local.pinned_image and policy is PullPolicy.ALWAYS
     )
-    is_due = is_missing or (local.image is Image.UNASKED and may_be_outdated)
-    if not (is_due or is_stale) or local.registry_auth is None:
+    should_ask_registry = local.image is Image.UNASKED and may_be_outdated
+    needs_pull = is_missing or is_stale or should_ask_registry
+    if not needs_pull or local.registry_auth is None:
         return None
     return Pull(
-        # Pull by tag while that may give the digest, so that the local tag is updated too.
+        # The tag may still point to the wanted digest.  It is tried first, because a pull by digest
+        # would leave the local tag at an older image.
         image=container_spec(local.spec).image if is_stale else local.image_name,
         version=(local.task.service_id, local.task.spec_version),
         # An image with that tag may exist even if none has the digest.
@@ -211,8 +214,8 @@ def _run(local: Local, now: Timestamp, rules: Rules) -> Step:
     if local.sighting is None:
         return _step(note_exit(local), Inspect(reference=local.reference))
     container = local.container
-    is_untried = local.is_unstarted and local.state is TaskState.STARTING
-    if is_untried and (container is None or is_going(container)):
+    awaits_start = local.is_unstarted and local.state is TaskState.STARTING
+    if awaits_start and (container is None or is_going(container)):
         # Somebody pruned stopped containers just before this one was to start.
         return _recreate(local)
     if container is None:
@@ -227,20 +230,20 @@ def _supervise(local: Local, container: Container, now: Timestamp, rules: Rules)
     if _awaits_post_start(local) and is_alive(container):
         local = hooks.timed(local, "post_start", now)
     memory = local.memory
-    spared_until = slow_start_ends_at(local, container)
-    is_unhealthy = container.health == "unhealthy" and now >= spared_until
+    start_deadline = slow_start_ends_at(local, container)
+    is_unhealthy = container.health == "unhealthy" and now >= start_deadline
     has_failed = is_unhealthy or memory.not_live or memory.post_start.problem
     if is_alive(container) and (memory.stopping or has_failed):
         return _stop(local, container, now, rules)
     if _awaits_post_start(local) and is_alive(container):
         # The status has no container yet, so the services that depend on this one wait.
-        return _run_hook(with_status(local, _IN_HOOKS), "post_start")
+        return _run_hook(with_status(local, _RUNNING_HOOKS_STATUS), "post_start")
     # The hook may have finished just before the container did, so fetch its result.
     if _awaits_post_start(local) and memory.post_start.exec_id:
         return _step(local, hooks.next_action(local, "post_start"))
     if not is_alive(container):
         return _step(_mark_exited(local, container))
-    return Step(memory=_mark_alive(local, container).memory, wake_at=spared_until or None)
+    return Step(memory=_mark_alive(local, container).memory, wake_at=start_deadline or None)
 
 
 def _awaits_post_start(local: Local) -> bool:
@@ -256,37 +259,37 @@ def _run_hook(local: Local, phase: Phase) -> Step:
 
 def _mark_alive(local: Local, container: Container) -> Local:
     """Update a live task's status: it is RUNNING once its check and readiness probe pass."""
-    process = ContainerStatus(
+    container_status = ContainerStatus(
         container_id=container.id,
         pid=container.pid,
         has_volumes=container.has_volumes,
         remote_volumes=container.remote_volumes,
     )
     awaits_health = container.health == "starting"
-    unready = local.unreadiness
+    unready_reason = local.unreadiness
     if container.health == "unhealthy":
         awaits_health = True
-        unready = describe_slow_start(local)
+        unready_reason = describe_slow_start(local)
     if awaits_health and local.state is TaskState.STARTING:
-        process = msgspec.structs.replace(
-            process, health_output=statuses.choose_health_output(local, container)
+        container_status = msgspec.structs.replace(
+            container_status, health_output=statuses.choose_health_output(local, container)
         )
     is_waiting = local.state is TaskState.STARTING and (awaits_health or awaits_port(local))
     if is_waiting or local.awaits_readiness:
         starting = msgspec.structs.replace(
-            local.memory.status, message="starting", container=process, err=unready
+            local.memory.status, message="starting", container=container_status, err=unready_reason
         )
         return with_status(local, starting)
-    error = unready or describe_closed_port(local)
+    error = unready_reason or describe_closed_port(local)
     if not error and local.lost_image:
         error = _TAG_FALLBACK.format(local.lost_image)
     running = TaskStatus(
         state=TaskState.RUNNING,
-        message=NOT_READY if unready else "started",
+        message=NOT_READY if unready_reason else "started",
         err=error,
-        is_unready=bool(unready),
+        is_unready=bool(unready_reason),
         port_state=local.memory.port_state,
-        container=process,
+        container=container_status,
         host_ports=list_host_ports(local.spec, container),
     )
     return with_status(local, running)
@@ -325,9 +328,13 @@ def _start(local: Local, container: Container) -> Step:
 def _explain_missing_subpath(local: Local, error: str) -> str:
     """Return what to add to the engine's error about a subpath that its volume lacks, or ""."""
     match = _NO_SUBPATH.search(error)
+    if match is None:
+        return ""
+    missing_path = match[1]
     mounts = (mount for mount in local.spec.mounts if get_subpath(mount))
+    # The longest subpath is tried first, because a shorter one may be its suffix.
     for mount in sorted(mounts, key=lambda mount: -len(get_subpath(mount))):
-        if match and match[1].endswith(f"/{get_subpath(mount)}"):
+        if missing_path.endswith(f"/{get_subpath(mount)}"):
             remedy = "create it, or restore the volume from a backup"
             if is_folder_volume(mount.source):
                 remedy = (
@@ -344,14 +351,14 @@ def _mark_removed(local: Local) -> Local:
         return _mark_interrupted(local, STOPPED)
     if local.exit_code is None:
         return ended(local, TaskState.FAILED, DESTROYED)
-    last = Container(
+    exited_container = Container(
         id=local.memory.container_id,
         name="",
         labels={},
         status="exited",
         exit_code=local.exit_code,
     )
-    return _mark_exited(local, last)
+    return _mark_exited(local, exited_container)
 
 
 def _mark_exited(local: Local, container: Container) -> Local:
@@ -445,11 +452,13 @@ def _stop(local: Local, container: Container, now: Timestamp, rules: Rules) -> S
     skips_hooks = stopping.is_signalled or stopping.is_fenced or local.state.is_terminal
     has_hooks = not skips_hooks and bool(options_of(local.spec).pre_stop)
     awaits_requests = not (stopping.is_led_away or stopping.is_unhealthy or skips_hooks)
-    limit = request_limit(local.spec, is_hurried=stopping.is_interrupted) if awaits_requests else 0
-    if now >= stopping.kill_at + limit and not has_hooks:
+    request_wait = (
+        request_limit(local.spec, is_hurried=stopping.is_interrupted) if awaits_requests else 0
+    )
+    if now >= stopping.kill_at + request_wait and not has_hooks:
         return _step(local, Kill(container_id=container.id))
     if not stopping.is_led_away:
-        return _step(local, DrainConnections(task=local.task, request_limit=limit))
+        return _step(local, DrainConnections(task=local.task, request_limit=request_wait))
     if now < stopping.signal_at:
         return Step(memory=local.memory, wake_at=stopping.signal_at)
     if has_hooks:
@@ -505,9 +514,10 @@ def fenced(local: Local, now: Timestamp, kill_at: Timestamp) -> Local:
         return local
     if not is_working(local):
         return _mark_interrupted(local, FENCED)
+    grace_ends_at = stopping.kill_at if stopping else now + _grace_period(local)
     stopping = Stopping(
         signal_at=now,
-        kill_at=min(kill_at, stopping.kill_at if stopping else now + _grace_period(local)),
+        kill_at=min(kill_at, grace_ends_at),
         is_signalled=bool(stopping and stopping.is_signalled),
         is_interrupted=True,
         is_fenced=True,
@@ -521,11 +531,10 @@ def signalled(local: Local, number: str, now: Timestamp) -> Local:
     A task that got its stop signal gets no more traffic.  That cannot be undone, so the container
     is killed if it keeps running.
     """
-    name = (local.container or container_spec(local.spec)).stop_signal or "TERM"
-    is_stop = number == _SIGKILL_NUMBER or name.upper().removeprefix("SIG") in (
-        number,
-        _SIGNALS.get(number),
-    )
+    stop_signal = (local.container or container_spec(local.spec)).stop_signal or "TERM"
+    # The stop signal may be given as "SIGTERM", "TERM" or "15".
+    stop_signal = stop_signal.upper().removeprefix("SIG")
+    is_stop = number == _SIGKILL_NUMBER or stop_signal in (number, _SIGNALS.get(number))
     if local.memory.stopping or not (is_stop and is_working(local)):
         return local
     kill_at = now + max(_grace_period(local), FOREIGN_GRACE)

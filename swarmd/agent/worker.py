@@ -66,8 +66,8 @@ class Worker:
         self._is_engine_reachable = False
         #: `EngineInfo.start_id` as last seen
         self._engine_start = saved.memories.engine_start if saved and saved.memories else ""
-        #: whether the end of that engine has been handled
-        self._is_stop_noted = False
+        #: whether `engine_stopped` was called since the engine was last found
+        self._is_engine_stop_handled = False
         #: the revision of the persistent state, which rises with each change
         self._revision = 0
         #: the latest revision that is on disk
@@ -75,9 +75,9 @@ class Worker:
         #: task → revision of its last change
         self._revisions: dict[TaskID, int] = {}
         #: tasks whose next action waits for the disk
-        self._unsaved: dict[TaskID, None] = {}
-        #: tasks whose end is reported once the disk has this revision
-        self._unreported: dict[TaskID, int] = {}
+        self._awaiting_save: dict[TaskID, None] = {}
+        #: task → the revision that must be on disk before the task's end is reported
+        self._deferred_reports: dict[TaskID, int] = {}
         self.outbox = Outbox(patience)
         self._presence = Presence()
         #: tasks whose containers have not been inspected since this process started
@@ -135,7 +135,7 @@ class Worker:
     def _report_again(self, task_id: TaskID, now: Timestamp) -> None:
         """Queue the status again: a manager that sends a complete set may have missed it."""
         local = self._tasks[task_id]
-        if local.memory.status != local.task.status and task_id not in self._unreported:
+        if local.memory.status != local.task.status and task_id not in self._deferred_reports:
             self.outbox.put(task_id, local.memory.status, now)
 
     def _retry_files(self, task_id: TaskID) -> None:
@@ -154,7 +154,7 @@ class Worker:
             self._tasks[task_id], is_condemned=True, retry_at=0
         )
         self.outbox.forget(task_id)
-        self._unreported.pop(task_id, None)
+        self._deferred_reports.pop(task_id, None)
         self._mark_dirty(task_id)
 
     def _update_credentials(self, task_id: TaskID) -> None:
@@ -170,11 +170,12 @@ class Worker:
     def engine_found(self, start_id: str = "") -> None:
         """Note that the engine is reachable (again), and inspect all containers afresh."""
         if start_id != self._engine_start:
-            if start_id and self._engine_start and not self._is_stop_noted:
+            has_restarted = bool(start_id and self._engine_start)
+            if has_restarted and not self._is_engine_stop_handled:
                 self.engine_stopped()
             self._engine_start = start_id
             self._revision += 1
-        self._is_stop_noted = False
+        self._is_engine_stop_handled = False
         self._is_engine_reachable = True
         for task_id, local in self._tasks.items():
             self._tasks[task_id] = msgspec.structs.replace(local, networks=None)
@@ -186,7 +187,7 @@ class Worker:
 
     def engine_stopped(self) -> None:
         """Note that the engine has ended, and with it every container that it ran."""
-        self._is_stop_noted = True
+        self._is_engine_stop_handled = True
         for task_id, local in self._tasks.items():
             if local.state.rank >= TaskState.STARTING.rank:
                 self._tasks[task_id] = msgspec.structs.replace(local, is_cut_off=True)
@@ -278,9 +279,11 @@ class Worker:
             if outcome.digest and not local.digest:
                 self.outbox.found(action.version, digest=outcome.digest)
         changed = after(local, action, outcome, now=now, rules=self._rules)
-        is_doubtful = task_id in self._reinspect_if_dead and not is_alive(changed.container)
+        may_have_missed_start = task_id in self._reinspect_if_dead and not is_alive(
+            changed.container
+        )
         self._reinspect_if_dead.pop(task_id, None)
-        if task_id in self._reinspect or is_doubtful:
+        if task_id in self._reinspect or may_have_missed_start:
             self._reinspect.pop(task_id, None)
             changed = msgspec.structs.replace(changed, sighting=None)
         self._update(local, changed, now)
@@ -290,7 +293,7 @@ class Worker:
 
     def tick(self, now: Timestamp) -> Work:
         """Return the work that is due by `now`.  Each order is returned exactly once."""
-        while self._timers and self._timers[0][0] <= now:
+        while (wake_at := self._next_wake_at()) is not None and wake_at <= now:
             _, task_id = heapq.heappop(self._timers)
             self._due[task_id] = None
         self._report_saved(now)
@@ -308,7 +311,6 @@ class Worker:
             elif is_in_vain(local, action):
                 cancelled.append(task_id)
         self._in_flight.update((order.key, order.action) for order in orders)
-        wake_at = self._timers[0][0] if self._timers else None
         reached = tuple(self._reached)
         self._reached = []
         has_leftovers = self._has_leftovers
@@ -316,15 +318,23 @@ class Worker:
         return Work(
             orders=tuple(orders),
             cancelled=tuple(cancelled),
-            wake_at=wake_at,
+            wake_at=self._next_wake_at(),
             reached=reached,
             has_leftovers=has_leftovers,
         )
 
+    def _next_wake_at(self) -> Timestamp | None:
+        """Return the time of the earliest timer, or None if there is none."""
+        if not self._timers:
+            return None
+        wake_at, _ = self._timers[0]
+        return wake_at
+
     def _report_saved(self, now: Timestamp) -> None:
-        for task_id, revision in list(self._unreported.items()):
+        """Queue the deferred reports whose revision is on disk by now."""
+        for task_id, revision in list(self._deferred_reports.items()):
             if revision <= self._saved_revision:
-                del self._unreported[task_id]
+                del self._deferred_reports[task_id]
                 self.outbox.put(task_id, self._tasks[task_id].memory.status, now)
 
     def _advance(self, local: Local, now: Timestamp) -> list[Order]:
@@ -347,7 +357,7 @@ class Worker:
         # Wait for the disk, so that a restart neither repeats the action nor takes its container
         # for a stray.
         if isinstance(step.action, Once) and self._revisions[task_id] > self._saved_revision:
-            self._unsaved[task_id] = None
+            self._awaiting_save[task_id] = None
             return []
         return [Order(key=task_id, action=step.action, spec=local.spec)]
 
@@ -388,8 +398,8 @@ class Worker:
     ) -> None:
         """Queue a status.  The end of a task that never ran waits until it is saved."""
         has_run = before.state.rank >= TaskState.RUNNING.rank
-        if task_id in self._unreported or (status.state.is_terminal and not has_run):
-            self._unreported.setdefault(task_id, self._revision + 1)
+        if task_id in self._deferred_reports or (status.state.is_terminal and not has_run):
+            self._deferred_reports.setdefault(task_id, self._revision + 1)
         else:
             more_start = status.state is TaskState.RUNNING and self._is_starting_any()
             self.outbox.put(task_id, status, now, more_start=more_start)
@@ -420,9 +430,8 @@ class Worker:
     @property
     def is_save_urgent(self) -> bool:
         """Whether an action or a report is waiting for the state to be saved."""
-        return (
-            bool(self._unsaved) or max(self._unreported.values(), default=0) > self._saved_revision
-        )
+        needed_revision = max(self._deferred_reports.values(), default=0)
+        return bool(self._awaiting_save) or needed_revision > self._saved_revision
 
     @property
     def is_dirty(self) -> bool:
@@ -438,12 +447,12 @@ class Worker:
     def saved(self, revision: int) -> None:
         """Record that the state up to `revision` is on disk, and resume what waited for it."""
         self._saved_revision = max(self._saved_revision, revision)
-        self._due.update(self._unsaved)
-        self._unsaved = {}
+        self._due.update(self._awaiting_save)
+        self._awaiting_save = {}
 
     def not_saved(self) -> None:
         """Release the waiting reports after a failed save, so that the leader can move the tasks."""
-        self._unreported = dict.fromkeys(self._unreported, 0)
+        self._deferred_reports = dict.fromkeys(self._deferred_reports, 0)
 
     def _restore(self, saved: Saved) -> None:
         assignments = saved.assignments
@@ -499,7 +508,9 @@ class Worker:
     def container_of(self, task_id: TaskID) -> str | None:
         """Return the id of a task's container on this node, if it was created."""
         local = self._tasks.get(task_id)
-        return (local.memory.container_id or None) if local else None
+        if local is None:
+            return None
+        return local.memory.container_id or None
 
     def has_begun(self, task_id: TaskID) -> bool:
         """Return whether a task's container was started, or will never be.

@@ -55,25 +55,23 @@ def list_folder_versions(spec: ServiceSpec) -> dict[str, str]:
 
 
 def _choose_version(tasks: Sequence[Local], name: str, applied: str) -> str | None:
-    """Return the version that a volume should have, or None if only tasks of `applied` run.
+    """Return the version of the files that the volume `name` should have.
 
-    The volume returns to the version of the other running tasks once all tasks of `applied` have
-    failed or were stopped.
+    `applied` is the version that it has now.  Tasks of another version may still be running, as
+    during a start-first update.  If all tasks of `applied` have failed or were stopped, the volume
+    returns to that other version.  Returns None if no task of another version is running.
     """
     states = [(list_folder_versions(local.spec).get(name), local.state) for local in tasks]
-    other_running = {version for version, state in states if state is TaskState.RUNNING} - {
-        None,
-        applied,
-    }
-    if not other_running:
+    running_versions = {version for version, state in states if state is TaskState.RUNNING}
+    other_versions = running_versions - {None, applied}
+    if not other_versions:
         return None
     applied_states = {state for version, state in states if version == applied}
-    is_needed = not applied_states or applied_states & {
-        TaskState.STARTING,
-        TaskState.RUNNING,
-        TaskState.COMPLETE,
-    }
-    return applied if is_needed or len(other_running) > 1 else other_running.pop()
+    good_states = {TaskState.STARTING, TaskState.RUNNING, TaskState.COMPLETE}
+    has_applied_failed = bool(applied_states) and applied_states.isdisjoint(good_states)
+    if has_applied_failed and len(other_versions) == 1:
+        return other_versions.pop()
+    return applied
 
 
 async def find_paths(engine: Engine, name: str) -> dict[str, str]:
@@ -125,9 +123,8 @@ class LocalFolders:
             await self._bell.wait(_POLL_INTERVAL_S if self._applied else None)
             for name in list(self._applied):
                 async with self._locks[name]:
-                    await self._reconcile(
-                        name, _choose_version(list_tasks(), name, self._applied[name])
-                    )
+                    version = _choose_version(list_tasks(), name, self._applied[name])
+                    await self._reconcile(name, version)
 
     async def _reconcile(self, name: str, version: str | None) -> None:
         """Switch the volume to `version`, or stop tracking it if that is None."""
@@ -151,18 +148,21 @@ class LocalFolders:
                     "project: mount it by its name"
                 )
             return
-        cause = ""
+        _, store_path = paths
+        download_problem = ""
         try:
-            cause = await self._download(name, version, paths[1])
+            download_problem = await self._download(name, version, store_path)
             warning = await self._files.edit(paths, functools.partial(apply_version, version))
         except PreconditionError as error:
-            raise PreconditionError(f"cannot update volume {name}: {error}{cause}") from error
+            raise PreconditionError(
+                f"cannot update volume {name}: {error}{download_problem}"
+            ) from error
         except (OSError, ValueError) as error:
             raise PreconditionError(
                 f"cannot update volume {name} ({error}): check the engine's disk, and run `swarmd up`"
             ) from error
         if warning:
-            extra = {"volume": name, "version": version, "reason": warning + cause}
+            extra = {"volume": name, "version": version, "reason": warning + download_problem}
             log.warning("a volume lacks some of its project's files", extra=extra)
 
     async def _download(self, name: str, version: str, store_path: str) -> str:

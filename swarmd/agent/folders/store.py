@@ -139,7 +139,10 @@ def has_version(version_id: str, store: Tree) -> bool:
 
 
 def forget_record(store: Tree) -> None:
-    """Delete the record of a refilled volume, so the next merge deletes nothing that it listed."""
+    """Delete the store's record, after the volume was filled from elsewhere.
+
+    The record describes the volume's former content.  Without it, the next merge deletes no file.
+    """
     if store.inspect(_RECORD):
         store.remove(_RECORD)
         store.sync()
@@ -158,16 +161,22 @@ def inspect_paths(volume: Tree, paths: Iterable[str], *, is_read_only: bool) -> 
     """
     list_names = functools.cache(lambda path: frozenset(volume.list_names(path)))
     is_database = functools.cache(lambda path: is_database_directory(list_names(path)))
-    existing = {}
-    root = volume.inspect(ROOT)
-    if not (root and root.uid) and not list_names(ROOT):
-        return {}  # the engine has just created it, so it gets the project folder's owner
-    for path in paths:
+
+    def belongs_to_database(path: str) -> bool:
+        if any(map(is_database, (ROOT, path, *list_parents(path)))):
+            return True
         parent, name = posixpath.split(path)
-        if not is_read_only and (
-            any(map(is_database, (ROOT, path, *list_parents(path))))
-            or is_database_file(name, volume.read(path, HEAD_BYTES), list_names(parent or ROOT))
-        ):
+        return is_database_file(name, volume.read(path, HEAD_BYTES), list_names(parent or ROOT))
+
+    root = volume.inspect(ROOT)
+    is_owned_by_root = root is None or root.uid == 0
+    if is_owned_by_root and not list_names(ROOT):
+        # The engine has just created the volume.  Its top directory is reported as missing, so that
+        # the merge gives it the owner of the project's folder.
+        return {}
+    existing = {}
+    for path in paths:
+        if not is_read_only and belongs_to_database(path):
             existing[path] = Entry(EntryKind.UNTOUCHABLE)
         elif entry := volume.inspect(path):
             existing[path] = entry
@@ -178,7 +187,9 @@ def add_to_store(incoming: Tree, store: Tree) -> None:
     """Move a client's version and contents into the store, and prune the oldest versions."""
     store.put(ROOT, _make_private_entry(store, EntryKind.DIRECTORY))
     names = incoming.list_names()
-    new = [name.removeprefix(VERSION_PREFIX) for name in names if name.startswith(VERSION_PREFIX)]
+    new_versions = [
+        name.removeprefix(VERSION_PREFIX) for name in names if name.startswith(VERSION_PREFIX)
+    ]
     # Validate everything before anything is moved.
     for name in names:
         if name.startswith(VERSION_PREFIX):
@@ -188,8 +199,9 @@ def add_to_store(incoming: Tree, store: Tree) -> None:
     for name in names:
         incoming.move(name, store)
     record = _load(store, _RECORD, _Record) or _Record()
-    known = _load(store, _VERSIONS, list[str])
-    versions = [*(version for version in known or () if version not in new), *new]
+    stored_versions = _load(store, _VERSIONS, list[str]) or []
+    older_versions = [version for version in stored_versions if version not in new_versions]
+    versions = [*older_versions, *new_versions]
     needed = {*versions[-MAX_VERSIONS:], record.state.version, record.previous}
     _save(store, _VERSIONS, [version for version in versions if version in needed])
     if not needed.issuperset(versions):
@@ -215,10 +227,13 @@ def apply_version(version_id: str, volume: Tree, store: Tree) -> str:
     """
     is_new = volume.is_new()
     record = _load_record(volume, store)
-    if version_id == UNKNOWN_VERSION or (record.state.version == version_id and not record.journal):
+    is_applied = record.state.version == version_id and not record.journal
+    if version_id == UNKNOWN_VERSION or is_applied:
         return ""
     version = load_version(store, version_id)
     if not version_id:
+        # The spec names no version.  That removes the project's files only if it is a rollback to
+        # the spec from before the first version.
         if record.state.version and not _began_unversioned(store):
             return ""
         version = FolderVersion()
@@ -234,9 +249,9 @@ def apply_version(version_id: str, volume: Tree, store: Tree) -> str:
 
 
 def _began_unversioned(store: Tree) -> bool:
-    """Return whether a stored version follows a spec without a version.
+    """Return whether one of the stored versions has replaced a spec that named no version.
 
-    A rollback can then lead to that spec.  All versions count, since a rollback may skip several.
+    A rollback may return to that spec.  All versions are checked, since a rollback may skip several.
     """
     names = (VERSION_PREFIX + version for version in _load(store, _VERSIONS, list[str]) or ())
     versions = (_load(store, name, FolderVersion) for name in names)
@@ -246,23 +261,26 @@ def _began_unversioned(store: Tree) -> bool:
 def _merge_into(
     volume: Tree, store: Tree, record: _Record, version_id: str, version: FolderVersion
 ) -> Collection[str]:
-    """Merge a version into the volume, and return the paths that could not be changed."""
+    """Merge a version into the volume, and return the paths that could not be changed.
+
+    This is a three-way merge of `base` (the project's files as they were last applied), `wanted`
+    (the project's files in the new version) and `existing` (what the volume has now).
+    """
     state = record.state
-    is_next = record.state.version == version.parent
+    is_at_parent = record.state.version == version.parent
     # The user's choices of what to keep, force or decline were made against the version's parent.
-    kept = version.kept if is_next else ()
-    forced = version.forced if is_next else ()
+    kept = version.kept if is_at_parent else ()
+    forced = version.forced if is_at_parent else ()
     declined = state.find_declined(version.entries).difference(forced)
-    if is_next:
+    if is_at_parent:
         declined.update(version.declined)
         state = replace(state, declined={path: version.entries.get(path) for path in declined})
-    base = _apply_changes(
-        state.entries, {path: version.entries.get(path) for path in (*kept, *declined)}
-    )
+    # At kept and declined paths, the base gets the new entry, so that the merge sees no change.
+    unchanged = {path: version.entries.get(path) for path in (*kept, *declined)}
+    base = _apply_changes(state.entries, unchanged)
     # A rollback to the previous version also restores what the last merge overwrote by force.
-    wanted = _apply_changes(
-        version.entries, record.displaced if version_id == record.previous else {}
-    )
+    is_rollback = version_id == record.previous
+    wanted = _apply_changes(version.entries, record.displaced if is_rollback else {})
     affected = list_affected(base, wanted, forced)
     existing = inspect_paths(volume, affected, is_read_only=version.is_read_only)
     merged = merge(base, wanted, existing, forced)
@@ -272,8 +290,9 @@ def _merge_into(
         if not has_same_content(existing.get(path), base.get(path))
     }
     changes = _stage(volume, store, merged.changes, existing)
-    _back_up_displaced(volume, store, f"{REPLACED}/{version_id}", _apply_changes({}, displaced))
-    if record.journal and is_next:  # an interrupted merge has already overwritten these
+    displaced_entries = {path: entry for path, entry in displaced.items() if entry}
+    _back_up_displaced(volume, store, f"{REPLACED}/{version_id}", displaced_entries)
+    if record.journal and is_at_parent:  # an interrupted merge has already overwritten these
         displaced |= record.displaced
     record = replace(record, previous=state.version, displaced=displaced)
     _save(store, _RECORD, replace(record, journal={path: wanted.get(path) for path in changes}))
@@ -288,28 +307,29 @@ def _merge_into(
 def _stage(volume: Tree, store: Tree, changes: Changes, existing: Entries) -> Changes:
     """Stage the new contents in the volume, and save the old ones in the store.
 
-    Returns the changes for which both succeeded.
+    Returns the changes for which both succeeded.  `Tree.stage` returns the checksum of what it has
+    copied, so another checksum than expected means that the source has changed or is damaged.
     """
-    stored = set(store.list_names())
-    saved = set[str]()
+    stored_checksums = set(store.list_names())
+    staged_checksums = set[str]()
     ready = {}
     for path, new in changes.items():
         old = existing.get(path)
         if not has_same_content(old, new):
-            if old and old.kind is EntryKind.FILE and old.content not in stored:
+            if old and old.kind is EntryKind.FILE and old.content not in stored_checksums:
                 if store.stage(old.content, (volume, path)) != old.content:
                     continue
-                stored.add(old.content)
-                saved.add(old.content)
+                stored_checksums.add(old.content)
+                staged_checksums.add(old.content)
             is_file = new is not None and new.kind is EntryKind.FILE
             if new and is_file and volume.stage(path, (store, new.content)) != new.content:
                 continue
         ready[path] = new
-    if saved:
+    if staged_checksums:
         store.sync()
-    private = _make_private_entry(store, EntryKind.FILE)
-    for name in sorted(saved):
-        store.put(name, private)
+    private_entry = _make_private_entry(store, EntryKind.FILE)
+    for name in sorted(staged_checksums):
+        store.put(name, private_entry)
     return ready
 
 
@@ -341,21 +361,19 @@ def _write(volume: Tree, changes: Changes, existing: Entries) -> set[str]:
         new = changes[path]
         if old and path != ROOT and (new is None or new.kind is not old.kind):
             actual = volume.inspect(path)
-            if (
-                actual
-                and has_same_content(actual, old)
-                and not (is_directory(actual) and actual.size)
-            ):
+            if actual is None or not has_same_content(actual, old):
+                continue
+            is_nonempty_directory = is_directory(actual) and actual.size
+            if not is_nonempty_directory:
                 volume.remove(path)
                 del expected[path]
     # Then write the new entries, wherever a path still has the expected content.
     for path in paths:
         old = expected.get(path)
         new = changes[path]
-        if path == ROOT or (
-            (old is None or (new and new.kind is old.kind))
-            and has_same_content(volume.inspect(path), old)
-        ):
+        # A path is not writable if its old entry had to go, but the loop above has left it.
+        is_writable = old is None or (new is not None and new.kind is old.kind)
+        if path == ROOT or (is_writable and has_same_content(volume.inspect(path), old)):
             if new:
                 volume.put(path, new)
             done.add(path)
