@@ -9,30 +9,42 @@ resolve, and reads no clock: the entry carries the time.  The feature level keep
 writing what an older manager cannot read.  `tables` copies whatever a `view` shares before it
 changes that, and updates the indexes together with the records.
 
-entry      the format of a log entry
-apply      applies an entry, identically on every member
-view       read access to the records
-tables     write access
-_copy_on_write  copies a shared table before a write
-rows       one row per kind of object, for generic code
-find       looks objects up by id, name or prefix
-usage      the resources that each node's tasks use
-marks      the keys by which nodes are indexed
-homes      looks up the present, former and claimed homes of slots
-data_location  tells where a slot's data is
-node_data  changes a node's homes and old copies, and shows them as labels
-losses     records that a slot has lost its home, and finds its backup and mirror
-old_copies  matches the volumes of specs with the nodes' old copies
-old_rules  turns old labels, and what hosts remember, into records
-volume_records  finds the records of a slot's volumes
-volume_requests  turns labels and other decisions of users into changes of those records
-stacks     copies objects into stack revisions, and finds those of one
-saves      looks up what is saved of a stack's data, and which copy an undo takes
-history    a bounded log of events
-recording  derives those events from entries
-clock      cluster time
-stored_times  every time in the records, and how a reset corrects it
-sequencer  decides writes on the leader
-batching   how long a batch waits for more writes
-store      the loop around all of these
+Several modules are about where data is.  A *slot* is one numbered replica of a service.  A *sticky*
+slot stays on the node that has its data, which is its *home*.  The *home label* is the node label
+that says so, and also serves as the slot's id.
+
+The log and the tables:
+
+    store            the state machine under Raft, and the leader's loop that commits writes
+    sequencer        decides writes on the leader
+    batching         decides how long a batch waits for more writes
+    entry            the format of a log entry
+    apply            applies an entry, identically on every member
+    view             read access to the records
+    tables           write access to the records
+    _copy_on_write   copies a shared table before a write
+    rows             how to find, write and delete each kind of object, for generic code
+    find             looks objects up by id, name or prefix
+    usage            an index of the resources that each node's tasks use
+    marks            the keys by which nodes are indexed
+    stacks           copies objects into stack revisions, and finds the objects of a revision
+
+History and time:
+
+    history          a bounded log of events
+    recording        derives those events from entries
+    clock            cluster time, the clock that all managers share
+    stored_times     lists the timestamps in the records, and corrects them when that clock is reset
+
+Where data is:
+
+    homes            looks up the present, former and claimed homes of slots
+    data_location    tells where a slot's data is
+    node_data        changes a node's homes and old copies, and shows them as labels
+    losses           records that a slot has lost its home, and finds its backup and mirror
+    old_copies       tells which volumes of a spec a node has only as outdated copies
+    old_rules        turns the labels of older versions, and what hosts remember, into records
+    volume_records   finds the records of a slot's volumes
+    volume_requests  changes those records when a user sets a label or removes a node
+    saves            looks up the saved copies of a stack's data, and chooses one for a rollback
 """

@@ -11,8 +11,9 @@ V = TypeVar("V")
 B = TypeVar("B")
 _Key = TypeVar("_Key", bound=str | tuple[str, int] | tuple[str, str])
 
-#: Tables that are copied instead of layered.  A layer keeps deleted records in memory, which can
-#: hold secrets.  And the scheduler reads `_nodes` for every task, which a layer would slow down.
+#: A shared table is usually not copied whole, but gets a layer of changes on top (`lib.layered`).
+#: These tables are the exceptions.  Deleted records stay in memory below a layer, and they may hold
+#: secrets.  And the scheduler reads `_nodes` for every task, which a layer would slow down.
 _COPIED_WHOLE = frozenset(
     (
         "_secrets",
@@ -35,12 +36,13 @@ class CopyOnWrite(View):
         super().__init__()
         #: attributes that no other view has; any other table is copied before it is changed
         self._unshared = set[str]() if is_fork else set(vars(self))
-        #: inner mappings that were copied since the last sharing, and may be changed in place
-        self._own: set[tuple[int, object]] = set()
+        #: (id of a two-level table, key) for each inner mapping that no other view has, so that it
+        #: may be changed in place
+        self._unshared_inner: set[tuple[int, object]] = set()
 
     def _mark_shared(self) -> None:
         self._unshared = set()
-        self._own = set()
+        self._unshared_inner = set()
 
     def _unshare(self, *names: str) -> None:
         """Copy those of the named tables that are shared, so that they can be changed."""
@@ -50,24 +52,24 @@ class CopyOnWrite(View):
                 setattr(self, name, table.copy() if name in _COPIED_WHOLE else fork(table))
                 self._unshared.add(name)
 
-    def _own_inner(self, table: MutableMapping[K, dict[B, V]], key: K) -> dict[B, V]:
+    def _unshare_inner(self, table: MutableMapping[K, dict[B, V]], key: K) -> dict[B, V]:
         """Return the inner mapping of `key`, copying it first if it may be shared."""
         inner_key = (id(table), key)
-        if inner_key not in self._own:
+        if inner_key not in self._unshared_inner:
             table[key] = table.get(key, {}).copy()
-            self._own.add(inner_key)
+            self._unshared_inner.add(inner_key)
         return table[key]
 
-    def _remove(self, table: MutableMapping[K, dict[B, V]], key: K, item: B) -> None:
+    def _remove_inner(self, table: MutableMapping[K, dict[B, V]], key: K, item: B) -> None:
         """Remove `item` from the inner mapping of `key`, and drop that mapping if it is empty."""
-        inner = self._own_inner(table, key)
+        inner = self._unshare_inner(table, key)
         inner.pop(item, None)
         if not inner:
             self._drop_inner(table, key)
 
     def _drop_inner(self, table: MutableMapping[K, dict[B, V]], key: K) -> None:
         del table[key]
-        self._own.discard((id(table), key))
+        self._unshared_inner.discard((id(table), key))
 
     def _reindex(
         self, index: MutableMapping[_Key, dict[B, None]], item: B, old: set[_Key], new: set[_Key]
@@ -75,6 +77,6 @@ class CopyOnWrite(View):
         """Move an item from the `old` keys of an index to the `new` ones."""
         for key in sorted(old ^ new):
             if key in new:
-                self._own_inner(index, key)[item] = None
+                self._unshare_inner(index, key)[item] = None
             else:
-                self._remove(index, key, item)
+                self._remove_inner(index, key, item)

@@ -3,7 +3,7 @@
 Only a few things are computed here: the versions and times of records, the events of the history,
 the effect of a reset of cluster time, and the fields that an older proposer has left out of a node
 (`old_rules.adopt_labels`).  Everything else was decided by the proposer.  An entry whose request
-was answered before changes nothing.
+id was applied before is a client's retry, and changes nothing.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -76,7 +76,7 @@ def apply(tables: Tables, index: Version, entry: Entry) -> list[Touched]:
         tables.remember(entry.request_id, index)
     is_recorded = start_recording(tables, entry)
     all_touched = []
-    resets = count_time_resets(tables.cluster)
+    resets_before = count_time_resets(tables.cluster)
     for change in entry.changes:
         old = replaced_record(tables, change) if is_recorded else None
         touched = change_one(tables, index, entry.time, change)
@@ -84,7 +84,7 @@ def apply(tables: Tables, index: Version, entry: Entry) -> list[Touched]:
             all_touched.append(touched)
             if is_recorded:
                 record_event(tables, entry, change, touched.kind, old)
-    if tables.cluster and count_time_resets(tables.cluster) > resets:
+    if tables.cluster and count_time_resets(tables.cluster) > resets_before:
         reset = tables.cluster.time_resets[-1]
         shift_times(tables, reset)
         record_time_reset(tables, entry, reset.step)
@@ -108,11 +108,12 @@ def _put(tables: Tables, index: Version, now: Timestamp, change: Put) -> Touched
     record: msgspec.Struct = change.record
     if row.spec_of is not None:
         old = row.find(tables, row.id_of(record))
-        changed = old is None or row.spec_of(old) != row.spec_of(record)
-        meta = _stamp_meta(old.meta if old else None, index, now, spec=changed)
+        has_spec_changed = old is None or row.spec_of(old) != row.spec_of(record)
+        meta = _stamp_meta(old.meta if old else None, index, now, spec=has_spec_changed)
         record = msgspec.structs.replace(record, meta=meta)
     if isinstance(record, VolumeRecord):
-        nodes = {*record.node_ids, *tables.volumes().get(record.id, record).node_ids}
+        old_volume = tables.volumes().get(record.id, record)
+        nodes = {*record.node_ids, *old_volume.node_ids}
         tables.put_volume(record)
         return Touched(kind=row.kind, id=record.id, copy_nodes=tuple(sorted(nodes)))
     if isinstance(record, Node):
@@ -129,12 +130,13 @@ def _list_new_homes(old: Node | None, new: Node) -> tuple[str, ...]:
     if old is None or len(new.homes) <= len(old.homes):
         return ()
     added = new.homes.keys() - old.homes.keys()
-    kept = {key: text for key, text in new.spec.labels.items() if key not in added}
-    spec = msgspec.structs.replace(new.spec, labels=kept)
-    rest = msgspec.structs.replace(
+    # Undo the addition, and see whether that gives the old node.
+    other_labels = {key: text for key, text in new.spec.labels.items() if key not in added}
+    spec = msgspec.structs.replace(new.spec, labels=other_labels)
+    undone = msgspec.structs.replace(
         new, spec=spec, meta=old.meta, home_changes=old.home_changes, homes=old.homes
     )
-    return tuple(sorted(added)) if rest == old else ()
+    return tuple(sorted(added)) if undone == old else ()
 
 
 def _stamp_meta(old: Meta | None, index: Version, now: Timestamp, *, spec: bool) -> Meta:
@@ -168,9 +170,11 @@ def _describe_touched(
     service_id = ServiceID("")
     node_id = NodeID("")
     match record:
-        case Task() | StoredSpec():
+        case Task():
             service_id = record.service_id
-            node_id = record.node_id if isinstance(record, Task) else node_id
+            node_id = record.node_id
+        case StoredSpec():
+            service_id = record.service_id
         case Service():
             service_id = record.id
         case Node():

@@ -7,7 +7,7 @@ and neither does the first write after a pause.
 
 from swarmd.ports import Seconds
 
-#: The wait for each recent writer, counted from the last commit.
+#: A batch waits this long for each writer of the last commit, counted from that commit.
 EACH_S: Seconds = 0.002
 #: The longest wait, also counted from the last commit.
 LONGEST_S: Seconds = 0.02
@@ -28,6 +28,8 @@ class Batching:
 
     def wait_s(self, writers: int, now: Seconds) -> Seconds:
         """Return how much longer a batch with this many writers should wait, or 0 if it is due."""
-        if self._expected_writers <= max(writers, 1):
+        is_single_writer = self._expected_writers <= 1
+        have_all_arrived = writers >= self._expected_writers
+        if is_single_writer or have_all_arrived:
             return 0.0
         return max(0.0, self._deadline - now)

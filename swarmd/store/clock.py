@@ -1,9 +1,10 @@
 """Keeps cluster time, with which the deadlines in the store are compared.
 
 Cluster time is the time in the last entry applied plus this process's monotonic time since then.
-Only an operator's reset sets it back.  The leader slews it towards the managers' wall clocks, by at
-most one part in twenty.  After all managers have stopped, it begins again at the later of those
-clocks and the last entry.
+Only an operator's reset sets it back.  The leader slews it towards the managers' wall clocks, as NTP
+does: it lets cluster time run up to 5 % faster or slower until the offset is gone.  After all
+managers have stopped, cluster time begins again at their wall clocks, or at the time of the last
+entry if that is later.
 """
 
 from collections.abc import Sequence
@@ -39,8 +40,9 @@ class ClusterTime:
     def now(self, monotonic: Seconds) -> Timestamp:
         """Return cluster time.  If it is ahead it runs slower for a while, but never backwards."""
         elapsed = max(0, int((monotonic - self._since) * 1e9))
-        step = int(elapsed * SLEW)
-        return self._time + elapsed + max(-step, min(step, self._offset))
+        max_correction = int(elapsed * SLEW)
+        correction = max(-max_correction, min(max_correction, self._offset))
+        return self._time + elapsed + correction
 
     def applied(self, time: Timestamp, monotonic: Seconds) -> None:
         """Advance to at least `time`, the cluster time of an applied entry."""
@@ -59,9 +61,11 @@ class ClusterTime:
 def find_median_offset(offsets: Sequence[int], managers: int) -> int:
     """Return the median offset of the managers' clocks from cluster time.
 
-    A manager that has not answered counts as an offset of 0.
+    A manager that has not answered counts as an offset of 0.  With an even number of managers, the
+    result is the value closest to 0 between the two medians.
     """
-    low, high = _find_medians([*offsets, *[0] * (managers - len(offsets))])
+    silent_managers = managers - len(offsets)
+    low, high = _find_medians([*offsets, *[0] * silent_managers])
     return max(low, min(high, 0))
 
 
@@ -69,7 +73,8 @@ def find_agreed_offset(offsets: Sequence[int], managers: int) -> int | None:
     """Return the offset on which the clocks of a majority of the managers agree, or None."""
     if offsets:
         for median in _find_medians(offsets):
-            if 2 * sum(abs(offset - median) <= FAR_OFF_NS for offset in offsets) > managers:
+            agreeing = sum(abs(offset - median) <= FAR_OFF_NS for offset in offsets)
+            if 2 * agreeing > managers:
                 return median
     return None
 
@@ -77,8 +82,9 @@ def find_agreed_offset(offsets: Sequence[int], managers: int) -> int | None:
 def choose_start(times: Sequence[Timestamp], last_entry: Timestamp) -> Timestamp:
     """Return the median of the managers' times, as the cluster time to start from.
 
-    Of two medians the earlier wins, since it lets nothing expire, unless the last entry contradicts
-    it.
+    An even number of times has two medians.  The earlier one is taken, since a time that is too
+    early lets nothing expire.  But if it is clearly before the last entry, it must be wrong, and the
+    later one is taken.
     """
     low, high = _find_medians(times)
     return low if low >= last_entry - FAR_OFF_NS else high

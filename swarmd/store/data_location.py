@@ -1,11 +1,21 @@
 """Tells where the data of a sticky slot is, from the records and what the nodes have reported.  Pure.
 
-`locate_data` is the answer for a slot: the leader's pass acts on it, and the scheduler, operations and
-`status` explain it.  `whereabouts` is its part that needs no spec, and so outlasts the service.
+`locate_data` gives the full answer for a slot.  The leader acts on it, and the scheduler, the
+operations and `swarmd status` explain it to users.  `whereabouts` gives the part of the answer that
+needs no spec, so it also works after the service was removed.
 
-A host's memory of its homes can hold a slot back and point to a node, but there the stamp admits a task
-or not.  It decides alone only on an older node, and for a slot without a kept volume, such as one with a
-bound folder.
+There are three sources, which may disagree, for example after the managers were restored:
+
+- The managers' records name each slot's *home*, the node that has its data.
+- Each host remembers when it got or lost a home.  A node *claims* a slot if it remembers getting it,
+  but the records do not name it as the home.
+- Each kept volume has a *stamp*, a file that tells which copy of the volume it is.  A copy is the
+  *current* one, an *old* one that was replaced, or a *rival* that may have writes which the current
+  one lacks (see `model.storage.volume_record`).
+
+A host's memory can keep a slot from starting, and can point to another node.  But whether a task may
+start there is decided by the stamps.  The memory decides alone only where there are no stamps: on a
+node with an older swarmd, and for a slot without a kept volume, such as one with a bind mount.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -48,11 +58,12 @@ from swarmd.store.volume_records import (
 class Whereabouts(NamedTuple):
     """The homes of one slot, and the nodes that contradict them."""
 
-    #: several only if the operator added one
+    #: the slot's homes by the records; there are several only if the operator added one
     homes: list[Node]
-    #: those of them whose stamp says so, or that remember losing the slot
+    #: the homes whose stamp says that their copy was replaced, or that remember losing the slot
     outdated: list[Node]
-    #: another node that has a rival copy, or remembers getting the slot no earlier than the homes did
+    #: a node that is no home, but has a rival copy, or remembers getting the slot no earlier than
+    #: the homes did
     claimant: Node | None
 
     @property
@@ -62,7 +73,10 @@ class Whereabouts(NamedTuple):
 
     @property
     def heir(self) -> Node | None:
-        """The claimant, if every home agrees that it lost the slot; a claim alone moves nothing."""
+        """The node that should become the slot's home, or None.
+
+        That is the claimant, but only if every home is outdated.  A claim alone moves no slot.
+        """
         return self.claimant if self.homes == self.outdated else None
 
 
@@ -79,13 +93,14 @@ class Contest(Whereabouts):
 class Verdict(Enum):
     """Whether a slot is where its data is."""
 
-    #: no current copy is on another node than its home; a slot without a home has none anywhere
+    #: No node other than the slot's home has a current copy.  If the slot has no home, no node has.
     IN_PLACE = auto()
-    #: it has several homes, or has none and a node claims it: that is settled first
+    #: The slot has several homes, or has none and a node claims it.  That must be settled first.
     UNDECIDED = auto()
-    #: all its data is on one other node, which is to become its home
+    #: All the slot's data is on one other node, which is to become its home.
     FOLLOWS = auto()
-    #: some of its data is on another node, and it cannot go there: a person has to decide
+    #: Some of the slot's data is on another node, but the slot cannot move there.  A person has to
+    #: decide.
     SCATTERED = auto()
 
 
@@ -94,42 +109,45 @@ class DataLocation(NamedTuple):
 
     verdict: Verdict
     nodes: Whereabouts
-    #: the kept volumes that its own spec mounts
+    #: the kept volumes that the slot's own spec mounts, without those of services that share its home
     own: Sequence[KeptVolume]
-    #: the records of those whose current copy is gone, cannot be told, or was never seen
+    #: the records of the `own` volumes whose current copy is gone, unidentifiable, or was never seen
     unusable: Sequence[VolumeRecord]
-    #: the homes on which a task may start.  Of several, those with current copies, if one is ready
+    #: the homes on which a task may start.  Among several homes, only those with current copies are
+    #: eligible, provided that one of these is ready
     eligible: list[Node]
-    #: the homes that have some of its volumes only as old copies, each with their names
+    #: the homes that have some of the volumes only as old copies, each with those volumes' names
     old_at_home: Sequence[tuple[Node, list[str]]]
-    #: of all volumes that share its home: those whose current copy is on another node, by name
+    #: volume name → the node with its current copy, if that is not the home.  This includes the
+    #: volumes of all services that share the home
     elsewhere: Mapping[str, Node] = {}
-    #: the rest of the volumes that share its home, if some are elsewhere
+    #: the home's volumes that are not in `elsewhere`; empty if `elsewhere` is empty
     rest: Sequence[KeptVolume] = ()
-    #: the node to which it `FOLLOWS`
+    #: the node that is to become the home, if the verdict is `FOLLOWS`
     target: Node | None = None
 
 
 def locate_data(view: View, spec: ServiceSpec, slot: int) -> DataLocation:
-    """Where the data is that a task of this sticky spec needs in this slot.
+    """Return where the data is that a task of this sticky spec needs in this slot.
 
-    A slot finds a record by its home, by a copy at its home, or as one that its stack has left.  So a
-    renamed service follows only the volumes that its stack declares.
+    A volume's record belongs to the slot if it names the slot's home label, if it has a copy on the
+    slot's home, or if an earlier service of the same stack has left it behind.  A renamed service
+    has a new home label, so it finds only those of its volumes that its stack declares.
     """
     label = make_home_label(spec, slot)
     nodes = whereabouts(view, label)
     home = next(iter(nodes.homes), None)
-    own = list_own_volumes(view, spec, slot, home)
-    unusable = _list_unusable(view, own, label, nodes.homes)
+    own_volumes = list_own_volumes(view, spec, slot, home)
+    unusable = _list_unusable(view, own_volumes, label, nodes.homes)
     eligible = _list_eligible(view, label, nodes.homes)
-    old = [
+    old_at_home = [
         (node, names) for node in nodes.homes if (names := list_old_volumes(view, spec, slot, node))
     ]
-    in_place = DataLocation(Verdict.IN_PLACE, nodes, own, unusable, eligible, old)
+    in_place = DataLocation(Verdict.IN_PLACE, nodes, own_volumes, unusable, eligible, old_at_home)
     if len(nodes.homes) > 1 or (home is None and nodes.claimant):
         return in_place._replace(verdict=Verdict.UNDECIDED)
-    lacks_own = bool(_list_elsewhere(view, own, label, home))
-    if home and own and not lacks_own:
+    is_own_data_elsewhere = bool(_list_elsewhere(view, own_volumes, label, home))
+    if home and own_volumes and not is_own_data_elsewhere:
         return in_place
     volumes = list_home_volumes(view, spec, slot, home)
     elsewhere = _list_elsewhere(view, volumes, label, home)
@@ -138,15 +156,16 @@ def locate_data(view: View, spec: ServiceSpec, slot: int) -> DataLocation:
         return in_place._replace(
             verdict=Verdict.FOLLOWS, elsewhere=elsewhere, rest=rest, target=target
         )
-    # At a home, a service waits only for its own volumes.  A new home has to suit all that share it.
-    is_scattered = lacks_own if home else bool(elsewhere)
+    # If the slot has a home, only the service's own volumes matter.  If it has none, the volumes of
+    # all services that will share the new home matter.
+    is_scattered = is_own_data_elsewhere if home else bool(elsewhere)
     if is_scattered:
         return in_place._replace(verdict=Verdict.SCATTERED, elsewhere=elsewhere, rest=rest)
     return in_place
 
 
 def find_awaited_volume(view: View, service: Service, slot: int) -> VolumeRecord | None:
-    """A volume that is gone or unusable, and about which a person must decide before the slot runs."""
+    """Return a missing or unusable volume about which a person must decide before the slot runs."""
     spec = view.scaled_spec(service)
     if service.is_stopped or slot > spec.replicas or not is_sticky(spec.labels):
         return None
@@ -164,41 +183,53 @@ def _list_eligible(view: View, label: str, homes: list[Node]) -> list[Node]:
 def _list_unusable(
     view: View, volumes: Sequence[KeptVolume], label: str, homes: Sequence[Node]
 ) -> list[VolumeRecord]:
-    """A slot that has lost its home waits for that loss instead, and a request for the home decides."""
+    """Return the records of the volumes whose condition keeps the slot's tasks from starting."""
     if not homes and label in view.losses():
-        return []
+        return []  # The slot waits because it has lost its home, and not for single volumes.
     home_ids = {node.id for node in homes}
-    return [
-        record
-        for record in (volume.record for volume in volumes)
-        if record and record.condition.blocks_starts
-        if not record.node_id or record.node_id in home_ids
-        if home_ids != {record.requested_node}
-    ]
+    unusable = []
+    for volume in volumes:
+        record = volume.record
+        if record is None or not record.condition.blocks_starts:
+            continue
+        is_elsewhere = record.node_id and record.node_id not in home_ids
+        # A request to use the copy on the slot's only home settles the matter.
+        is_home_requested = home_ids == {record.requested_node}
+        if not is_elsewhere and not is_home_requested:
+            unusable.append(record)
+    return unusable
 
 
 def _list_elsewhere(
     view: View, volumes: Sequence[KeptVolume], label: str, home: Node | None
 ) -> dict[str, Node]:
-    """The volumes whose current copy is not at home, each with its node.  A request overrules that.
+    """Map the name of each volume whose current copy is not at the home to that copy's node.
 
-    A slot that has lost its home does not look for what it left there.
+    A volume is left out if the home's copy of it was requested.  If the slot has lost its home, the
+    lost node counts as the home, so that the slot does not follow the data that it has left there.
     """
-    loss = view.losses().get(label)
-    home_id = home.id if home else loss.node_id if loss else NO_NODE
-    return {
-        record.name: node
-        for record in (volume.record for volume in volumes if volume.record)
-        if record.condition is not Condition.UNCHECKED
-        if (node := find_current_node(view, record)) and node.id != home_id
-        if home is None or record.requested_node != home_id
-    }
+    if home:
+        home_id = home.id
+    elif loss := view.losses().get(label):
+        home_id = loss.node_id
+    else:
+        home_id = NO_NODE
+    elsewhere = {}
+    for volume in volumes:
+        record = volume.record
+        if record is None or record.condition is Condition.UNCHECKED:
+            continue
+        node = find_current_node(view, record)
+        is_home_requested = home is not None and record.requested_node == home_id
+        if node and node.id != home_id and not is_home_requested:
+            elsewhere[record.name] = node
+    return elsewhere
 
 
 def _find_target(view: View, spec: ServiceSpec, slot: int, home: Node | None) -> Node | None:
-    """The node that should be the slot's home in place of `home`, because all its data is there.
+    """Return the node that has all the slot's data, and so should replace `home`; or None.
 
-    A home stays if it may have data without a record, such as a bound folder.
+    The slot keeps its home if it may have data there that no record tracks, as in a bind mount.
     """
     volumes = list_home_volumes(view, spec, slot, home)
     label = make_home_label(spec, slot)
@@ -210,15 +241,17 @@ def _find_target(view: View, spec: ServiceSpec, slot: int, home: Node | None) ->
         record and name in elsewhere and _has_left(record, label, home)
         for name, _, record in volumes
     )
-    has_folders = home is not None and any(
+    has_bind_mounts = home is not None and any(
         mount.type == "bind" and not is_system_path(mount.source)
         for member in list_home_members(view, spec)
         for mount in list_data_mounts(member)
     )
-    return nodes.popitem()[1] if has_left_home and not has_folders else None
+    (target,) = nodes.values()
+    return target if has_left_home and not has_bind_mounts else None
 
 
 def _has_left(record: VolumeRecord, label: str, home: Node) -> bool:
+    """Return whether a volume whose current copy is elsewhere has moved away from this home."""
     copy = record.find_copy(home.id)
     return not copy.is_rival if copy else label in record.homes
 
@@ -228,14 +261,14 @@ def _has_left(record: VolumeRecord, label: str, home: Node) -> bool:
 
 def whereabouts(view: View, label: str) -> Whereabouts:
     """Return the recorded and the claimed locations of the slot with this `home_label`."""
-    return _add_stamps(view, label, _recall(view, label))
+    return _add_stamps(view, label, _compare_with_host_memory(view, label))
 
 
-def _recall(view: View, label: str) -> Whereabouts:
-    """The homes, and what the hosts' memory says against them."""
+def _compare_with_host_memory(view: View, label: str) -> Whereabouts:
+    """Return the slot's recorded homes, and the nodes whose hosts remember otherwise."""
     loss = view.losses().get(label)
     # A home that is gone still overrules the claims from before its time.
-    since = loss.bound_at if loss else 0
+    last_bound_at = loss.bound_at if loss else 0
     homes = []
     outdated = []
     claimants: list[tuple[Timestamp, Node]] = []
@@ -246,16 +279,22 @@ def _recall(view: View, label: str) -> Whereabouts:
             if report and not report.is_home:
                 outdated.append(node)
             latest = report if report and report.is_home else find_binding(node, label)
-            since = max(since, latest.at)
+            last_bound_at = max(last_bound_at, latest.at)
         elif report and report.is_home:
             claimants.append((report.at, node))
-    # A host that joined again twice has two records with the same claim.
-    claimed_at, claimant = max(
-        claimants,
-        key=lambda claim: (claim[0], claim[1].meta.created_at, claim[1].id),
-        default=(0, None),
-    )
-    return Whereabouts(homes, outdated, claimant if claimed_at >= since else None)
+    if not claimants:
+        return Whereabouts(homes, outdated, None)
+    claimed_at, claimant = max(claimants, key=_rank_claim)
+    return Whereabouts(homes, outdated, claimant if claimed_at >= last_bound_at else None)
+
+
+def _rank_claim(claim: tuple[Timestamp, Node]) -> tuple[Timestamp, Timestamp, str]:
+    """Rank claims by their time, and then prefer the node that joined last.
+
+    A host that has joined again twice has two node records with the same claim.
+    """
+    claimed_at, node = claim
+    return claimed_at, node.meta.created_at, node.id
 
 
 def _add_stamps(view: View, label: str, location: Whereabouts) -> Whereabouts:
@@ -275,7 +314,8 @@ def _add_stamps(view: View, label: str, location: Whereabouts) -> Whereabouts:
     if home_ids:
         records = [record for record in records if record.node_id in home_ids]
     elif label not in view.losses():
-        # The slot goes to the current copy first, and is in doubt there.
+        # A slot without a home first moves to the node with the current copy, and its rivals count
+        # only then.  So consider just the records whose node is gone.
         records = [record for record in records if view.node(record.node_id) is None]
     rivals = {node.id: node for record in records for node in list_rivals(view, record)}
     claimants = [node for node in rivals.values() if node.id not in home_ids]
@@ -290,15 +330,18 @@ def _add_stamps(view: View, label: str, location: Whereabouts) -> Whereabouts:
 
 
 def is_lost(view: View, slot: tuple[str, int]) -> bool:
-    """Whether the slot's home is down or gone, and its host has not joined again."""
+    """Return whether the slot's home is down or gone, and its host has not joined again."""
     label = home_label(*slot)
     location = whereabouts(view, label)
-    is_down = all(node.status.state is NodeState.DOWN for node in location.homes)
-    return is_down and not location.claimant and bool(location.homes or label in view.losses())
+    if location.claimant:
+        return False
+    if location.homes:
+        return all(node.status.state is NodeState.DOWN for node in location.homes)
+    return label in view.losses()
 
 
 def was_last_home(view: View, node: Node, label: str) -> bool:
-    """Whether the node was the most recent home of a slot that it no longer has."""
+    """Return whether the node was the most recent home of a slot that it no longer has."""
     location = whereabouts(view, label)
     if location.homes or location.claimant:
         return node is location.claimant
@@ -307,14 +350,19 @@ def was_last_home(view: View, node: Node, label: str) -> bool:
     if level_of(view.cluster) < LOSSES_LEVEL:
         return False  # a later home may have been removed without a trace
     former_homes = list_former_homes(view, label)
-    times = {n.id: n.home_changes[label].at for n in former_homes if label in n.home_changes}
-    return times.get(node.id, 0) == max(times.values(), default=0)
+    left_at = {
+        former.id: former.home_changes[label].at
+        for former in former_homes
+        if label in former.home_changes
+    }
+    return left_at.get(node.id, 0) == max(left_at.values(), default=0)
 
 
 def find_returned_host(view: View, loss: Loss) -> Node | None:
-    """The host with the lost data, if it is back after the slot has got another home.
+    """Return the node with the lost data, if it is back after the slot has got another home.
 
-    It has a new id if it joined again.  A host that was installed anew does not remember the slot.
+    The host has a new node id if it joined again, so its hostname counts too.  A reinstalled host of
+    the same name is not mistaken for it, because it does not remember the slot.
     """
     slot = find_sticky_slot(view, loss.id)
     if slot is None or not (loss.is_first and homes_of(view, loss.id)):
@@ -327,22 +375,27 @@ def find_returned_host(view: View, loss: Loss) -> Node | None:
 
 
 def find_left_copies(view: View, slot: tuple[str, int]) -> list[Node]:
-    """The ready nodes on which a move or restore has left a copy of the slot's data."""
+    """Return the ready nodes on which a move or restore has left a copy of the slot's data."""
     label = home_label(*slot)
-    if (found := find_sticky_slot(view, label)) is None:
+    if (spec_and_slot := find_sticky_slot(view, label)) is None:
         return []
     nodes = _list_ready_former_homes(view, label)
     return [
         node
         for node in nodes
-        if not all(_is_removed(view, node, name) for name in list_old_volumes(view, *found, node))
+        if not all(
+            _is_removed(view, node, name) for name in list_old_volumes(view, *spec_and_slot, node)
+        )
     ]
 
 
 def _is_removed(view: View, node: Node, name: str) -> bool:
-    """Whether the node has reported that its copy is gone.  A prune leaves the copy's mark."""
-    is_watched = can_stamp(view, node) and bool(view.volumes_named(name))
-    return is_watched and find_record_on(view, name, node.id) is None
+    """Return whether the node has reported that its old copy is gone.
+
+    The label that marks the copy as old does not tell: `docker volume prune` leaves it in place.
+    """
+    would_be_reported = can_stamp(view, node) and bool(view.volumes_named(name))
+    return would_be_reported and find_record_on(view, name, node.id) is None
 
 
 def _list_ready_former_homes(view: View, label: str) -> list[Node]:
@@ -353,7 +406,7 @@ def _list_ready_former_homes(view: View, label: str) -> list[Node]:
 
 
 def is_old_copy(view: View, node: Node, name: str) -> bool:
-    """Whether another copy has replaced the node's volume of this name, and nobody has asked for it.
+    """Return whether another copy has replaced the node's volume, and nobody has requested it back.
 
     A mark in `Node.old_copies` changes no volume's record, but overrules it: a marked copy counts
     neither as current nor as a rival.
@@ -368,19 +421,21 @@ def is_old_copy(view: View, node: Node, name: str) -> bool:
 
 
 def may_be_newest(view: View, node: Node, name: str, is_user: Callable[[str], bool]) -> bool:
-    """Whether the node's volume may be the newest copy, judged by the homes of the slots that use it.
+    """Return whether the node's volume `name` may be the newest copy, judging by slots' homes.
 
-    The node is such a home, claims one or had it last; or a home has only an old copy.  `is_user`
-    tells those slots by their `home_label`.
+    `is_user` takes a home label, and tells whether that slot uses the volume.  The result is True
+    if the node is the home of such a slot, claims it, or was its last home.  It is also True if the
+    slot's home is known to have only an old copy.
     """
-    lost = (loss.id for loss in view.losses().values() if loss.node_id == node.id)
-    marked = view.nodes_marked(with_old_copy(name))
-    with_old_copies = (label for other in marked for label in other.homes)
-    return any(map(is_user, (*node.homes, *claims(node), *lost, *with_old_copies)))
+    lost_here = (loss.id for loss in view.losses().values() if loss.node_id == node.id)
+    nodes_with_old_copy = view.nodes_marked(with_old_copy(name))
+    on_old_copy = (label for other in nodes_with_old_copy for label in other.homes)
+    labels = (*node.homes, *claims(node), *lost_here, *on_old_copy)
+    return any(is_user(label) for label in labels)
 
 
 def find_old_copies(view: View, spec: ServiceSpec, slot: int) -> list[Node]:
-    """The nodes on which a sticky slot without a home could find old data.
+    """Return the nodes on which a sticky slot without a home could find old data.
 
     This follows from the records: nobody has looked whether the volumes are still there.
     """
@@ -391,15 +446,16 @@ def find_old_copies(view: View, spec: ServiceSpec, slot: int) -> list[Node]:
     members = list_home_members(view, spec)
     sources = [source for member in members for source in list_written_sources(member)]
     copies = [*find_marked_copies(view, spec, slot), *_find_recorded_old_copies(view, spec, slot)]
-    # The marks of a shared home's copies are exact: `down --volumes` removes them with the data.
+    # Former homes may have old data too, without a mark.  For a shared home they are checked only
+    # after a loss.  Otherwise its marks are exact: `down --volumes` removes them with the data.
     loss = view.losses().get(label)
     if sources and (loss or not is_shared):
         has_common_source = any(".Task.Slot" not in source for source in sources)
-        left = _list_left_homes(view, label, of_any_slot=has_common_source)
-        former = (node for node, key in left if not was_last_home(view, node, key))
-        kept = {mount.source for member in members for mount in list_kept_mounts(member)}
-        is_settled = is_shared and loss and loss.is_accepted and kept.issuperset(sources)
-        copies += (node for node in former if not (is_settled and can_stamp(view, node)))
+        left_homes = _list_left_homes(view, label, of_any_slot=has_common_source)
+        earlier_homes = (node for node, key in left_homes if not was_last_home(view, node, key))
+        kept_sources = {mount.source for member in members for mount in list_kept_mounts(member)}
+        is_settled = is_shared and loss and loss.is_accepted and kept_sources.issuperset(sources)
+        copies += (node for node in earlier_homes if not (is_settled and can_stamp(view, node)))
     return list({node.id: node for node in copies}.values())
 
 
@@ -417,7 +473,7 @@ def _list_left_homes(view: View, label: str, *, of_any_slot: bool) -> Iterator[t
 
 
 def _find_recorded_old_copies(view: View, spec: ServiceSpec, slot: int) -> list[Node]:
-    """The nodes that have an old copy of one of the slot's volumes, by the records."""
+    """Return the nodes that have an old copy of one of the slot's volumes, by the records."""
     records = (volume.record for volume in list_home_volumes(view, spec, slot, None))
     copies = (copy for record in records if record for copy in record.copies if not copy.is_rival)
     return [node for copy in copies if (node := view.node(copy.node_id))]

@@ -79,7 +79,8 @@ class Kind(StrEnum):
 class _Change(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag_field="change"):
     """One change.  Encoded as an array that begins with its tag.
 
-    The kinds that `control` makes have a `reason`, from `model.features.HISTORY_LEVEL` on.
+    The kinds of change that the leader's control loop makes by itself have a `reason`, which the
+    history shows.  It is set from `model.features.HISTORY_LEVEL` on.
     """
 
 

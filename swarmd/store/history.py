@@ -119,18 +119,19 @@ class History(msgspec.Struct, frozen=True, gc=False):
     def is_over_quota(self, event: Event) -> bool:
         """Return whether this is a status event of a node that has used its share of the open chunk.
 
-        A worker causes these at will, so it must not be able to fill chunks with them.
+        A worker can change its name and status as often as it likes.  Without a quota, it could
+        fill the log with such events, and so evict all others.
         """
         if not _is_node_status(event) or self._should_close_chunk(event.time):
             return False
-        used = 0
-        term = event.subject.id.encode()
+        used_bytes = 0
+        encoded_id = event.subject.id.encode()
         for data in self._tail_events():
-            if term in data:
+            if encoded_id in data:
                 earlier = _event_decoder.decode(data)
                 if earlier.subject.id == event.subject.id and _is_node_status(earlier):
-                    used += len(data)
-        return used >= NODE_STATUS_BYTES
+                    used_bytes += len(data)
+        return used_bytes >= NODE_STATUS_BYTES
 
     def is_crowded_by(self, event: Event) -> bool:
         """Return whether this is a node's status event, and the open chunk has no room for those."""
@@ -150,7 +151,8 @@ class History(msgspec.Struct, frozen=True, gc=False):
             return self.closed
         first = _event_decoder.decode(tail[-1])
         last = _event_decoder.decode(tail[0])
-        data = zlib.compress(_encode(list(map(msgspec.Raw, tail))), 1)
+        array = _encode([msgspec.Raw(event) for event in tail])
+        data = zlib.compress(array, level=1)
         return (*self.closed, Chunk(first.time, last.time, first.number, self.tail_size, data))
 
     def _tail_events(self) -> list[bytes]:
@@ -213,10 +215,8 @@ def _shift_chunk(chunk: Chunk, reset: TimeReset) -> Chunk:
     if chunk.last_time <= reset.right_until:
         return chunk
     decode = msgspec.msgpack.decode
-    events = [
-        (number, reset.shift(decode(time)), *rest)
-        for number, time, *rest in decode(zlib.decompress(chunk.data), type=list[list[msgspec.Raw]])
-    ]
+    raw_events = decode(zlib.decompress(chunk.data), type=list[list[msgspec.Raw]])
+    events = [(number, reset.shift(decode(time)), *rest) for number, time, *rest in raw_events]
     first = reset.shift(chunk.first_time)
     last = reset.shift(chunk.last_time)
     data = _encode(events)

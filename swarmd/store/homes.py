@@ -1,6 +1,8 @@
 """Looks up the present, former and claimed homes of slots.
 
-`data_location` tells where a slot's data is.
+A slot's *home* is the node that has its data.  A node *claims* a home if its host remembers getting
+it, but the managers' records do not show that, as after they were restored from a backup.
+`data_location` combines all this into where a slot's data is.
 """
 
 from swarmd.model.cluster import BEGINNING
@@ -19,9 +21,10 @@ def is_down_since_restore(view: View, node: Node) -> bool:
 
 
 def may_follow_former_managers(view: View, node: Node, down_at: Timestamp) -> bool:
-    """Return whether a node that goes down then may still serve the managers from before a restore.
+    """Return whether a node that went down at `down_at` may still obey the former managers.
 
-    A node that has joined since the restore has never followed those managers.
+    Those are the managers from before the swarm's last restore or recovery.  It is possible if the
+    node had joined before the restore, and went down before it or within `BEGINNING` after it.
     """
     restored_at = view.cluster.restored_at if view.cluster else 0
     return node.meta.created_at < restored_at and down_at < restored_at + BEGINNING
@@ -52,8 +55,10 @@ def find_binding(home: Node, label: str) -> HomeChange:
 def find_report(node: Node, label: str) -> HomeChange | None:
     """Return the host's reported change of this home, unless the recorded one is as recent."""
     remembered = node.description.homes.get(label) if node.description else None
-    known = node.home_changes.get(label)
-    return None if remembered and known and known.at >= remembered.at else remembered
+    recorded = node.home_changes.get(label)
+    if remembered and recorded and recorded.at >= remembered.at:
+        return None
+    return remembered
 
 
 def claims(node: Node) -> dict[str, Timestamp]:

@@ -54,9 +54,11 @@ def find_mirror_copy(view: View, slot: Slot) -> Backup | None:
     mirror = view.mirrors().get(home_label(*slot))
     if mirror is None or mirror.copy is None or find_mirror_node(view, mirror) is None:
         return None
-    at = mirror.copy.at
-    names = mirror.copy.volumes
-    return Backup(id="", mode=Mode.LIVE, slot=slot[1], at=at, filled=names, is_snapshot=True)
+    _, number = slot
+    copy = mirror.copy
+    return Backup(
+        id="", mode=Mode.LIVE, slot=number, at=copy.at, filled=copy.volumes, is_snapshot=True
+    )
 
 
 def describe_unreachable_mirror(view: View, slot: Slot) -> str:
@@ -129,9 +131,9 @@ def list_stranded_slots(view: View, node: Node) -> list[Slot]:
 
 def keeps_data(view: View, slot: Slot) -> bool:
     """Return whether a service exists that writes to the disk of this slot's home."""
-    if (found := find_sticky_slot(view, home_label(*slot))) is None:
+    if (spec_and_slot := find_sticky_slot(view, home_label(*slot))) is None:
         return False
-    spec, _ = found
+    spec, _ = spec_and_slot
     return bool(spec.labels.get(SHARED_HOME) or list_written_sources(spec))
 
 
@@ -164,7 +166,8 @@ def record_removal(view: View, node: Node, now: Timestamp) -> Iterator[Change]:
     """Yield the changes to losses when the node is removed from the swarm."""
     for slot in _list_sole_slots(view, node):
         yield from record_loss(view, node, slot, now, is_removed=True)
-    # A user has given these slots up.  Without a record, an earlier home would pass for the last.
+    # The node was the last home of these slots, and a user has given their data up.  Record that as
+    # an accepted loss, because otherwise an earlier home would now be taken for the last one.
     for service, number in parse_slots(former_home_labels(node) - view.losses().keys()):
         label = home_label(service, number)
         if was_last_home(view, node, label) and not whereabouts(view, label).claimant:
@@ -184,14 +187,18 @@ def record_loss(
 ) -> list[Change]:
     """Return the changes for a slot whose last home loses its label, or is removed."""
     label = home_label(*slot)
-    may_return = is_removed and view.service_named(slot[0]) is None
-    if level_of(view.cluster) < LOSSES_LEVEL or not (may_return or keeps_data(view, slot)):
+    service, number = slot
+    # A removed service may be deployed again, and must then find that its data was lost.
+    may_be_deployed_again = is_removed and view.service_named(service) is None
+    if level_of(view.cluster) < LOSSES_LEVEL or not (
+        may_be_deployed_again or keeps_data(view, slot)
+    ):
         return end_loss(view, label)
     earlier = view.losses().get(label)
     binding = node.home_changes.get(label)
     loss = Loss(
-        service=slot[0],
-        slot=slot[1],
+        service=service,
+        slot=number,
         hostname=earlier.hostname if earlier else node.hostname or node.id,
         lost_at=earlier.lost_at if earlier else to_logical_time(view.cluster, now),
         node_id=node.id,
@@ -227,8 +234,9 @@ def record_new_home(view: View, node: Node, label: str, *, is_named: bool = Fals
     if loss is None or location.homes:
         return []
     has_data = node.id == loss.node_id or node is location.claimant
-    is_decided = is_named and find_newest_copy(view, (loss.service, loss.slot)) is None
-    if loss.is_accepted or is_decided or (has_data and not loss.has_started):
+    is_users_final_choice = is_named and find_newest_copy(view, (loss.service, loss.slot)) is None
+    has_data_back = has_data and not loss.has_started
+    if loss.is_accepted or is_users_final_choice or has_data_back:
         return end_loss(view, label)
     return [PutLoss(record=replace(loss, awaits_restore=False, has_started=True))]
 

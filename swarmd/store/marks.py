@@ -1,4 +1,8 @@
-"""The index keys (*marks*) of nodes, by which a few nodes are found without scanning all."""
+"""The index keys of nodes, which are called *marks*.
+
+`marks_of` derives a set of strings from each node, and the store keeps an index from each string to
+its nodes.  So `View.nodes_marked` finds, say, the managers without scanning all nodes.
+"""
 
 from swarmd.model.node import Node, NodeState, Role
 from swarmd.model.settings import home_service

@@ -62,19 +62,24 @@ def switch_homes(
 
     Return the changed nodes.
     """
-    left = [mark_old(remove_homes(view, source, homes, now), volumes)] if source else []
-    return [*left, unmark_old(add_homes(view, target, homes, now), volumes)]
+    changed = []
+    if source:
+        former_home = remove_homes(view, source, homes, now)
+        changed.append(mark_old(former_home, volumes))
+    new_home = add_homes(view, target, homes, now)
+    changed.append(unmark_old(new_home, volumes))
+    return changed
 
 
 def relabelled(view: View, node: Node, labels: Mapping[str, str], now: Timestamp) -> Node:
     """Return the node with a user's new labels, and with the homes and old copies that they name."""
-    wanted = replace(
+    new_node = replace(
         node,
         spec=replace(node.spec, labels=labels),
         homes=read_homes(labels),
         old_copies=read_old_copies(labels),
     )
-    return _note_changes(view, node, wanted, now)
+    return _note_changes(view, node, new_node, now)
 
 
 def _with_data_labels(node: Node) -> Node:

@@ -1,4 +1,8 @@
-"""Tells which of the volumes that a spec writes to are marked as old copies on a node."""
+"""Tells which of the volumes that a spec writes to are marked as old copies on a node.
+
+An *old copy* is what stays on a node when a move or a restore has made another copy of the volume
+the current one.  A task must not write to it.
+"""
 
 from collections.abc import Iterator
 
@@ -85,7 +89,8 @@ def _expand_sources(view: View, spec: ServiceSpec, slot: int, node: Node) -> Ite
     service_id = service.id if service else ServiceID("")
     if spec.labels.get(SHARED_HOME):
         tasks = view.tasks_of(service_id).values()
-        slots = {1, *range(1, spec.replicas + 1), *(task.slot for task in tasks if task.is_wanted)}
+        task_slots = (task.slot for task in tasks if task.is_wanted)
+        slots = {1, *range(1, spec.replicas + 1), *task_slots}
     for source in _list_sources(spec):
         numbers = slots if ".Slot" in source else (slot,)
         for number in numbers:

@@ -6,7 +6,7 @@ for the following events may import this module, which `lint-imports` checks:
     a node enters the store                         `adopt_labels`
     a host reports, or is told what to remember     `forgotten_changes`, `recorded_changes`
     a volume gets its first record                  `add_known_copies`
-    a restore or a second join has misled a slot    `overruled`, `request_home`
+    a node claims a home against the records        `overruled`, `request_home`
 """
 
 from collections.abc import Iterator
@@ -84,12 +84,13 @@ def forgotten_changes(view: View, node: Node, remembered: HomeChanges) -> HomeCh
 def overruled(view: View, now: Timestamp) -> Iterator[Node]:
     """Yield each node whose claims predate another node's home, with those claims marked lost.
 
-    Otherwise such a claim would count again when that home is gone.
+    Such a claim is ignored while the newer home exists.  Unless it is marked, it would count again
+    once that home is gone.
     """
-    lost = HomeChange(is_home=False, at=to_logical_time(view.cluster, now))
+    loss_of_home = HomeChange(is_home=False, at=to_logical_time(view.cluster, now))
     for node in view.nodes_marked(REMEMBERING):
         updates = {
-            label: lost
+            label: loss_of_home
             for label, at in claims(node).items()
             if at < _latest_binding_time(view, label)
         }
@@ -138,10 +139,10 @@ def _find_former_target(view: View, name: str, home: Node) -> Node | None:
 
 
 def request_home(view: View, label: str, node: Node) -> Iterator[Change]:
-    """Yield the changes that request the copies on a node that claims a slot.
+    """Yield the changes that let the records of a slot's volumes follow a node's claim to the slot.
 
-    The node's claim does not count against a copy that has been used elsewhere under another name
-    since.
+    A volume is left alone if a slot of another name has used it elsewhere since, unless the node's
+    copy is a rival.
     """
     for record in list_slot_records(view, label, node):
         copy = record.find_copy(node.id)
@@ -158,5 +159,5 @@ def _has_moved_on(view: View, record: VolumeRecord, label: str, claimant: Node) 
     if current is None or label in current.homes:
         return False
     is_last_home = loss is not None and loss.node_id == current.id
-    others = current.homes.keys() - claims(claimant).keys()
-    return not is_last_home or not others.isdisjoint(record.homes)
+    unclaimed_homes = current.homes.keys() - claims(claimant).keys()
+    return not is_last_home or not unclaimed_homes.isdisjoint(record.homes)

@@ -102,9 +102,10 @@ def record_event(tables: Tables, entry: Entry, change: Change, kind: Kind, old: 
     has_ended = is_task and old is not None and old.is_terminal
     if has_ended and not (reason and reason.cause is Cause.RESTART_FORBIDDEN):
         return  # only bookkeeping follows the end of a task
-    new = (
-        tables.task(change.id) if isinstance(change, PatchTask) else getattr(change, "record", None)
-    )
+    if isinstance(change, PatchTask):
+        new = tables.task(change.id)
+    else:
+        new = getattr(change, "record", None)  # a deletion has no record
     before = None if old is None else summarize(tables, old)
     after = None if new is None else summarize(tables, new)
     if before == after:
@@ -112,9 +113,10 @@ def record_event(tables: Tables, entry: Entry, change: Change, kind: Kind, old: 
     number = _next_event_number(tables)
     subject = subject_of(tables, kind, new or old)
     event = Event(number, tables.time, entry.principal, subject, before, after, reason)
+    is_routine = reason is not None and reason.cause in _ROUTINE_CAUSES
     if is_task:
         tables.task_history = tables.task_history.appended(event)
-    elif reason and reason.cause in _ROUTINE_CAUSES and entry.feature_level >= ROUTINE_EVENTS_LEVEL:
+    elif is_routine and entry.feature_level >= ROUTINE_EVENTS_LEVEL:
         brief = msgspec.structs.replace(event, before=_abridge(before), after=_abridge(after))
         tables.task_history = tables.task_history.appended(brief)
     elif tables.object_history.is_over_quota(event):
@@ -138,7 +140,9 @@ def _abridge(summary: Summary | None) -> Summary | None:
 
 def record_time_reset(tables: Tables, entry: Entry, step: int) -> None:
     """Append the event of a reset of cluster time."""
-    change = f"{'back' if step < 0 else 'forward'} by {duration_text(abs(round(step, -9)))}"
+    direction = "back" if step < 0 else "forward"
+    rounded_step = abs(round(step, -9))  # rounds the nanoseconds to whole seconds
+    change = f"{direction} by {duration_text(rounded_step)}"
     _record_access(tables, entry, Kind.CLUSTER, tables.cluster, Reason(Cause.TIME_RESET, change))
 
 
@@ -152,7 +156,9 @@ def _record_on_owner(tables: Tables, entry: Entry, change: Change, kind: Kind) -
         _record_access(tables, entry, Kind.CLUSTER, tables.cluster, reason)
 
 
-def _record_access(tables: Tables, entry: Entry, kind: Kind, record: Any, given: Reason) -> None:
+def _record_access(
+    tables: Tables, entry: Entry, kind: Kind, record: Any, given_reason: Reason
+) -> None:
     """Append an event that leaves its object unchanged, such as an access to it.
 
     Access to a task is filed under its service, because restarts soon evict the events of tasks.
@@ -160,18 +166,21 @@ def _record_access(tables: Tables, entry: Entry, kind: Kind, record: Any, given:
     subject = subject_of(tables, kind, record)
     summary = SUMMARIES[kind](tables, record)
     number = _next_event_number(tables)
-    reason = Reason(given.cause, given.subject or subject.name)
+    reason = Reason(given_reason.cause, given_reason.subject or subject.name)
     if kind is Kind.TASK:
-        name = subject.name.rpartition(".")[0]
+        service_name, _, _slot = subject.name.rpartition(".")
         node_id = subject.node_id
-        subject = Subject(Kind.SERVICE, record.service_id, name, "", node_id, subject.hostname)
+        subject = Subject(
+            Kind.SERVICE, record.service_id, service_name, "", node_id, subject.hostname
+        )
     event = Event(number, tables.time, entry.principal, subject, summary, summary, reason)
     tables.object_history = tables.object_history.appended(event)
 
 
 def _record_operation(tables: Tables, entry: Entry, operation: Operation) -> None:
     """Record an operation's request or end as an event of its service, or of the swarm."""
-    if not (operation.has_ended or (operation.is_requested and operation.queued_at == entry.time)):
+    is_new_request = operation.is_requested and operation.queued_at == entry.time
+    if not (operation.has_ended or is_new_request):
         return
     if operation.phase is Phase.DONE and not operation.node_id:
         return  # no node has done it: a renamed service inherits the record of its last backup

@@ -1,6 +1,8 @@
 """Looks up what is saved of a stack's data, and decides which copy an undo takes.
 
-The record that counts is that of the stack's newest revision which has one.
+A *save* copies a stack's data before a deployment changes it.  An *undo* is `swarmd stack rollback
+--with-data`, which brings such a copy back.  The saves are listed in a `StackData` record inside the
+stack's revisions.  Only the newest revision that has such a record counts.
 """
 
 from enum import StrEnum
@@ -25,8 +27,8 @@ NO_DATA = StackData()
 
 def find_data(view: View, stack: str) -> StackData:
     """Return the record of the stack's saved data, or `NO_DATA`."""
-    kept = list(view.stacks().get(stack, {}).values())
-    return next((revision.data for revision in reversed(kept) if revision.data), NO_DATA)
+    revisions = list(view.stacks().get(stack, {}).values())
+    return next((revision.data for revision in reversed(revisions) if revision.data), NO_DATA)
 
 
 def put_data(view: View, stack: str, data: StackData) -> list[Change]:
@@ -38,10 +40,11 @@ def put_data(view: View, stack: str, data: StackData) -> list[Change]:
 def find_awaited_save(view: View, stored: StoredSpec) -> Save | None:
     """Return the save that must end before any task of this version may start, or None."""
     save = find_data(view, stored.spec.labels.get(NAMESPACE_LABEL, "")).pending
-    first = save.held.get(stored.service_id) if save else None
-    if first is None or stored.version < first:
+    first_held_version = save.held.get(stored.service_id) if save else None
+    if first_held_version is None or stored.version < first_held_version:
         return None
-    # If the leader has rolled back to a good version, that version may have a new number.
+    # A version that has proven to work need not wait if the leader has rolled back to it, although
+    # the rollback may have given it a new, higher number.
     service = view.service(stored.service_id)
     is_restored = service and service.was_rolled_back and service.spec_version == stored.version
     return None if is_restored and stored.proven_at else save
@@ -130,13 +133,14 @@ def _find_node_obstacle(view: View, home: SavedHome, node: Node) -> str:
 def has_old_copies(view: View, home: SavedHome) -> bool:
     """Return whether what an undo has set aside is still there, and is not in use again.
 
-    An undo that has moved the home has left the volumes under their own names.
+    If the undo has moved the home to another node, the volumes here have kept their own names, and
+    so could be in use again.  They are unused as long as the node marks them as old copies.
     """
     node = view.node(home.node_id)
     if node is None or not home.old_copies:
         return False
-    left = (name for name, old_copy in home.old_copies.items() if name == old_copy)
-    return all(name in node.old_copies for name in left)
+    not_renamed = (name for name, old_copy in home.old_copies.items() if name == old_copy)
+    return all(name in node.old_copies for name in not_renamed)
 
 
 def _describe_absence(node: Node) -> str:

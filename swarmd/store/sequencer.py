@@ -33,7 +33,8 @@ class Write(msgspec.Struct, frozen=True, kw_only=True):
     request_id: RequestID
     principal: str
     decide: Callable[[View, Timestamp], Sequence[Change]]
-    #: whether a client gets the result, in which case even "nothing to do" must be confirmed
+    #: whether a client waits for the result.  If so, even a write that changes nothing is answered
+    #: only after this manager has confirmed that it still leads
     is_answered: bool = True
 
 
@@ -47,7 +48,7 @@ class Decided(msgspec.Struct, frozen=True, kw_only=True):
 
     #: the entry to propose
     entry: Entry | None = None
-    #: the index at which the write is visible, if it changes nothing or was answered before
+    #: the index at which the write is visible, if it changes nothing or is a retry of an applied one
     done: Version | None = None
     refused: SwarmError | None = None
 
@@ -60,10 +61,10 @@ def sequence(
     The caller must propose the entries in that order, without awaiting anything first.
     """
     proposed = Tables.of(committed)
-    resets = count_time_resets(committed.cluster)
+    resets_before = count_time_resets(committed.cluster)
     decided = []
     for write in writes:
-        if count_time_resets(proposed.cluster) == resets:
+        if count_time_resets(proposed.cluster) == resets_before:
             decided.append(_decide(proposed, write, proposer=proposer, now=now))
         else:
             # An earlier write has reset cluster time, so `now` is obsolete.  The caller retries.

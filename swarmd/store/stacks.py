@@ -4,7 +4,7 @@ The log therefore carries a spec or a config only once, and both records share i
 """
 
 from collections.abc import Mapping
-from operator import attrgetter
+from operator import attrgetter, itemgetter
 
 from msgspec.structs import replace
 
@@ -46,13 +46,15 @@ def list_revised_specs(view: View) -> list[StoredSpec]:
     dated: list[tuple[int, int, StoredSpec]] = []
     for stack, revisions in view.stacks().items():
         times = {revision.number: revision.created_at for revision in revisions.values()}
-        if list(revisions.values())[-1].action != EXPIRE:
+        *_, newest = revisions.values()
+        if newest.action != EXPIRE:
             dated += (
                 (times.get(item.number, 0), item.number, item.service)
                 for item in view.stack_objects(stack).values()
                 if item.service
             )
-    return [stored for *_, stored in sorted(dated, key=lambda entry: entry[:2])]
+    dated.sort(key=itemgetter(0, 1))  # by the revision's time, and then by its number
+    return [stored for _time, _number, stored in dated]
 
 
 def content_at(view: View, stack: str, number: int) -> Mapping[tuple[str, str], StackObject]:
@@ -61,4 +63,5 @@ def content_at(view: View, stack: str, number: int) -> Mapping[tuple[str, str], 
     newest = {
         (version.kind, version.name): version for version in versions if version.number <= number
     }
+    # A version without an object id records that the object was removed from the stack.
     return {key: newest[key] for key in sorted(newest) if newest[key].object_id}

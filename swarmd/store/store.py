@@ -130,8 +130,9 @@ class Store:
         self._batch_due = Bell()
         self._timeouts = Timeouts(WRITE_TIMEOUT_S)
         #: the number of clients and nodes that wait for a write; the control loop is not counted
-        self._writers = 0
-        #: the term in which a barrier has passed since the last unknown outcome
+        self._waiting_writers = 0
+        #: the term in which this manager is known to have applied all earlier entries, so that it
+        #: may decide writes.  It is cleared after a write whose outcome is unknown
         self._ready_term: int | None = None
         #: set while `run` is running
         self._raft: Log | None = None
@@ -197,7 +198,7 @@ class Store:
         member diverge from the others.
         """
         own_batch = self._proposed.pop(command, None)
-        resets = self.resets
+        resets_before = self.resets
         batch = own_batch or _decode_or_stop(lambda: decode(command))
         self._view = None
         self.last_batch = batch
@@ -205,9 +206,12 @@ class Store:
         for entry in batch:
             touched.extend(apply(self._tables, Version(index), entry))
             self.time.applied(entry.time, self._clock.monotonic())
-        if self.resets != resets:
+        if self.resets == resets_before:
+            self._notify(touched)
+        else:
+            # A reset of cluster time changes times in all records, so watchers must read them anew.
             self._step_time(is_proposer=own_batch is not None)
-        self._notify(touched if self.resets == resets else None)
+            self._notify(None)
         return index.to_bytes(8, "big")
 
     def snapshot(self) -> Iterator[bytes]:
@@ -216,12 +220,12 @@ class Store:
 
     def install(self, index: int, chunks: Iterable[bytes]) -> None:
         """Replace everything by a snapshot.  Raises StateError if this version cannot read it."""
-        resets = self.resets
+        resets_before = self.resets
         self._tables = _decode_or_stop(lambda: restore(chunks))
         assert self._tables.index <= index, (self._tables.index, index)
         self._view = None
         self.time.applied(self._tables.time, self._clock.monotonic())
-        if self.resets != resets:
+        if self.resets != resets_before:
             self._step_time(is_proposer=False)
         self._notify(None)
 
@@ -248,8 +252,8 @@ class Store:
     def _notify(self, touched: Sequence[Touched] | None) -> None:
         """Call watchers and subscribers, and wake the waiters whose index is applied.
 
-        The batch is never applied again, so a watcher's error is raised only after all have been
-        notified.
+        If a watcher raises an error, the others are still notified, because the batch is never
+        applied again.  The first error is raised at the end.
         """
         errors = []
         for watcher in self._watchers:
@@ -285,7 +289,9 @@ class Store:
             return await self._read_barrier()
         future: asyncio.Future[Version] = asyncio.get_running_loop().create_future()
         await self._queue.put((write, future))
-        self._writers += write.is_answered
+        has_waiting_client = write.is_answered
+        if has_waiting_client:
+            self._waiting_writers += 1
         if not self._batch_delay_s():
             self._batch_due.ring()
         try:
@@ -294,15 +300,17 @@ class Store:
         except TimeoutError:
             raise OutcomeUnknownError("the write was not confirmed in time") from None
         finally:
-            self._writers -= write.is_answered
+            if has_waiting_client:
+                self._waiting_writers -= 1
 
     def _batch_delay_s(self) -> Seconds:
-        return self._batching.wait_s(self._writers, asyncio.get_running_loop().time())
+        return self._batching.wait_s(self._waiting_writers, asyncio.get_running_loop().time())
 
     async def _read_barrier(self) -> Version:
         """Wait until the view shows every acknowledged write, and return its index.
 
-        This confirms our leadership, since another manager may lead by now.
+        Another manager may have become the leader without our knowledge, and have acknowledged
+        writes that we lack.  So the barrier first confirms that we still lead.
         """
         if self._raft is None:
             raise NoLeaderError
@@ -314,7 +322,7 @@ class Store:
         try:
             while True:
                 await self._commit(raft, [await self._queue.get()])
-                self._batching.committed(self._writers, asyncio.get_running_loop().time())
+                self._batching.committed(self._waiting_writers, asyncio.get_running_loop().time())
                 await asyncio.sleep(0)  # the answers leave before the next batch is decided
         finally:
             self._raft = None
@@ -323,8 +331,10 @@ class Store:
     async def _commit(self, raft: Log, batch: list[tuple[Write, asyncio.Future[Version]]]) -> None:
         """Wait briefly for more writes, then commit the batch and answer its callers."""
         try:
-            while (wait_s := self._batch_delay_s()) and await self._batch_due.wait(wait_s):
-                pass
+            while wait_s := self._batch_delay_s():
+                was_rung = await self._batch_due.wait(wait_s)
+                if not was_rung:
+                    break
             await self._ensure_ready(raft)
             self._fill_batch(batch)
             try:
@@ -379,7 +389,8 @@ class Store:
                 "the managers' clocks are far from the cluster's time",
                 extra={"offset_s": offset / 1e9},
             )
-        # Strictly later than any entry before, so that the order of records is that of their times.
+        # The batch is strictly later than all earlier entries, so that times give the order of
+        # records.
         now = max(self.now(), self._tables.time + 1)
         writes = [write for write, _ in batch]
         try:
@@ -388,8 +399,9 @@ class Store:
             raise _DecisionFailedError("internal error in the decision of a write") from error
         parts = _split_into_commands(decided)
         waiting = iter(batch)
-        # Answer each part as soon as it is committed.  If the next one fails, its writes may be
-        # told "not written", but the earlier ones must not.
+        # A large batch is split into parts, each of which is one Raft command.  The writes of a part
+        # are answered as soon as it is committed.  If a later part fails, all unanswered writes are
+        # told "not written", which would be false for those of a committed part.
         for part, command in parts:
             requests = list(itertools.islice(waiting, len(part)))
             if command:
@@ -418,7 +430,8 @@ class Store:
     async def _index_without_commit(self, writes: list[Write]) -> Version:
         """Return the index with which to answer writes that produced no entry.
 
-        No commit proves that our state is current, so an answer to a client needs a read barrier.
+        Nothing was committed, so we have no proof that we still lead, and the writes may have been
+        decided on an outdated state.  If a client waits for the answer, a read barrier checks that.
         """
         if any(write.is_answered for write in writes):
             return await self._read_barrier()
@@ -466,8 +479,9 @@ def _resolve(future: asyncio.Future[Version], decided: Decided, index: Version) 
 def _split_into_commands(decided: list[Decided]) -> list[tuple[list[Decided], bytes]]:
     """Split decisions into parts that fit the log, each with its command (empty if no entries).
 
-    No-ops and refusals depend on the entries before them, so they stay after those.  Raises
-    EntryTooLargeError.
+    A refusal, or a write that changes nothing, may depend on the entries that were decided before
+    it.  So it keeps its place in the order, and is answered only once those entries are committed.
+    Raises EntryTooLargeError.
     """
     parts: list[tuple[list[Decided], bytes]] = []
     part: list[Decided] = []
@@ -512,7 +526,8 @@ def _encode_checked(entry: Entry) -> bytes:
         raise EntryTooLargeError(
             "the request holds a number that does not fit into 64 bits"
         ) from error
-    if len(data) + ARRAY_HEAD_BYTES + KEY_ROOM * len(keys_of(entry.changes)) > MOST_BYTES:
+    key_bytes = KEY_ROOM * len(keys_of(entry.changes))
+    if len(data) + ARRAY_HEAD_BYTES + key_bytes > MOST_BYTES:
         has_spec = any(isinstance(change, PutSpec) for change in entry.changes)
         advice = ". Move a service's long variables and labels into configs" if has_spec else ""
         raise EntryTooLargeError(

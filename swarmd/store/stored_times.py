@@ -1,7 +1,9 @@
 """Lists every time that the records hold, and corrects those times for a reset of cluster time.
 
-All records would not fit into one entry, so each manager corrects its own when it applies the
-reset.  The tables below are therefore part of the log's format: only new fields may be added.
+The corrected records would not fit into one log entry, so each manager corrects its own copy when it
+applies the reset.  All managers must get the same result, whatever their version.  The tables below
+are therefore part of the log's format: only new fields may be added.  Each table maps a struct to
+the names of its fields, separated by spaces.
 """
 
 import functools
@@ -39,7 +41,7 @@ from swarmd.store.tables import Tables
 from swarmd.store.view import View
 
 #: The fields that say when something happened, in cluster time.  A reset keeps their order.
-_EVENTS: Mapping[type, str] = {
+_EVENT_FIELDS: Mapping[type, str] = {
     Meta: "created_at updated_at",
     Cluster: "unmarked_at",
     NodeStatus: "since renewed_at engine_lost_at",
@@ -71,7 +73,7 @@ _EVENTS: Mapping[type, str] = {
 }
 #: The fields that are computed from cluster time, as deadlines are.  They keep their distance from
 #: the present.
-_DERIVED: Mapping[type, str] = {
+_DEADLINE_FIELDS: Mapping[type, str] = {
     Cluster: "gossip_keys_since",
     Node: "readmitted_until",
     Task: "not_before",
@@ -85,7 +87,7 @@ _DERIVED: Mapping[type, str] = {
     Token: "expires_at",
 }
 #: The fields that may come from a host's clock.  Only a time in the future is known to be wrong.
-_REPORTED: Mapping[type, str] = {TaskStatus: "timestamp", Backup: "at twin_at"}
+_HOST_CLOCK_FIELDS: Mapping[type, str] = {TaskStatus: "timestamp", Backup: "at twin_at"}
 
 
 def list_event_times(view: View) -> Iterator[Timestamp]:
@@ -126,7 +128,7 @@ def _find_event_times(value: object) -> Iterator[Timestamp]:
         yield value
     elif isinstance(value, msgspec.Struct):
         kind: type = type(value)
-        for name in (*_EVENTS.get(kind, "").split(), *_list_nested_fields(kind)):
+        for name in (*_EVENT_FIELDS.get(kind, "").split(), *_list_nested_fields(kind)):
             yield from _find_event_times(getattr(value, name))
     elif isinstance(value, tuple | Mapping):
         items = value.values() if isinstance(value, Mapping) else value
@@ -146,17 +148,20 @@ def _shift(value: Any, reset: TimeReset) -> Any:
         return {key: _shift(item, reset) for key, item in value.items()}
     kind: type = type(value)
     names = [*_list_time_fields(kind), *_list_nested_fields(kind)]
-    for name in _REPORTED.get(kind, "").split():
-        if reset.step > 0 or getattr(value, name) <= reset.new_time:
+    for name in _HOST_CLOCK_FIELDS.get(kind, "").split():
+        is_known_wrong = reset.step <= 0 and getattr(value, name) > reset.new_time
+        if not is_known_wrong:
             names.remove(name)
     if isinstance(value, Token) and value.created_at <= reset.right_until:
-        names.remove("expires_at")  # its owner was told the right date
+        names.remove("expires_at")  # it was computed while the clock was still right
     return replace(value, **{name: _shift(getattr(value, name), reset) for name in names})
 
 
 @functools.cache
 def _list_time_fields(kind: type) -> list[str]:
-    return " ".join(table.get(kind, "") for table in (_EVENTS, _DERIVED, _REPORTED)).split()
+    return " ".join(
+        table.get(kind, "") for table in (_EVENT_FIELDS, _DEADLINE_FIELDS, _HOST_CLOCK_FIELDS)
+    ).split()
 
 
 @functools.cache

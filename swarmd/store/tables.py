@@ -70,6 +70,8 @@ class Tables(CopyOnWrite):
         self._unshare("_nodes")
         self._nodes[node.id] = node
         if old is None:
+            # `_usage` must list the nodes in the order of `_nodes`, so an existing entry moves to
+            # the end.
             self._unshare("_usage")
             self._usage[node.id] = self._usage.pop(node.id, UNUSED)
 
@@ -109,7 +111,7 @@ class Tables(CopyOnWrite):
     def _put_revision(self, payload: Payload) -> None:
         name = name_of(payload)
         self._unshare("_revisions")
-        self._own_inner(self._revisions, name)[payload.id] = payload
+        self._unshare_inner(self._revisions, name)[payload.id] = payload
         self._index_newest_revision(name)
 
     def _index_newest_revision(self, name: tuple[str, str]) -> None:
@@ -119,22 +121,23 @@ class Tables(CopyOnWrite):
             self._unshare("_names")
             self._names.pop(name, None)
         else:
-            self._index_name(*name, max(revisions.values(), key=lambda item: item.revision).id)
+            newest = max(revisions.values(), key=lambda payload: payload.revision)
+            self._index_name(*name, newest.id)
 
     def put_spec(self, stored: StoredSpec) -> None:
         """Add a version of a service's spec."""
         self._unshare("_specs")
-        self._own_inner(self._specs, stored.service_id)[stored.version] = stored
+        self._unshare_inner(self._specs, stored.service_id)[stored.version] = stored
         for payload_id in payload_ids(stored.spec):
             self._unshare("_users")
-            self._own_inner(self._users, payload_id)[stored.service_id, stored.version] = None
+            self._unshare_inner(self._users, payload_id)[stored.service_id, stored.version] = None
 
     def put_task(self, task: Task) -> None:
         """Add or replace a task, and update its addresses and its node's usage."""
         self._derived.pop(task.service_id, None)
         old = self._tasks.get(task.service_id, NO_TASKS).get(task.id)
         self._unshare("_tasks", "_by_node")
-        self._own_inner(self._tasks, task.service_id)[task.id] = task
+        self._unshare_inner(self._tasks, task.service_id)[task.id] = task
         if old is None:
             self._unshare("_service_of")
             self._service_of[task.id] = task.service_id
@@ -145,7 +148,7 @@ class Tables(CopyOnWrite):
             for attachment in task.held:
                 self._hold_ips(attachment.network_id, attachment.addresses, task.id)
         if task.node_id:
-            self._own_inner(self._by_node, task.node_id)[task.id] = task
+            self._unshare_inner(self._by_node, task.node_id)[task.id] = task
             self._adjust_usage(task, 1)
 
     def delete_node(self, node_id: NodeID, *, is_replaced: bool = False) -> None:
@@ -174,7 +177,7 @@ class Tables(CopyOnWrite):
         self._unshare("_networks", "_holders", "_names")
         network = self._networks.pop(network_id, None)
         self._holders.pop(network_id, None)
-        self._own.discard((id(self._holders), network_id))
+        self._unshared_inner.discard((id(self._holders), network_id))
         if network is not None:
             self._names.pop(("network", network.spec.name.lower()), None)
 
@@ -192,7 +195,7 @@ class Tables(CopyOnWrite):
         if payload is not None:
             name = name_of(payload)
             self._unshare("_revisions")
-            self._remove(self._revisions, name, payload.id)
+            self._remove_inner(self._revisions, name, payload.id)
             self._index_newest_revision(name)
 
     def delete_spec(self, service_id: ServiceID, version: Version) -> None:
@@ -202,8 +205,8 @@ class Tables(CopyOnWrite):
             self._unshare("_specs")
             for payload_id in payload_ids(stored.spec):
                 self._unshare("_users")
-                self._remove(self._users, payload_id, (service_id, version))
-            versions = self._own_inner(self._specs, service_id)
+                self._remove_inner(self._users, payload_id, (service_id, version))
+            versions = self._unshare_inner(self._specs, service_id)
             del versions[version]
             if not versions:
                 self._drop_inner(self._specs, service_id)
@@ -216,33 +219,32 @@ class Tables(CopyOnWrite):
         self._derived.pop(task.service_id, None)
         self._free_task_ips(task)
         self._unshare("_tasks", "_service_of", "_by_node")
-        self._remove(self._tasks, task.service_id, task_id)
+        self._remove_inner(self._tasks, task.service_id, task_id)
         del self._service_of[task_id]
         if task.node_id:
             self._adjust_usage(task, -1)
-            self._remove(self._by_node, task.node_id, task_id)
+            self._remove_inner(self._by_node, task.node_id, task_id)
 
     def put_stack_revision(self, revision: StackRevision) -> None:
         """Add or replace a revision of a stack."""
         self._unshare("_stacks")
-        self._own_inner(self._stacks, revision.stack)[revision.id] = revision
+        self._unshare_inner(self._stacks, revision.stack)[revision.id] = revision
 
     def delete_stack_revision(self, identity: str) -> None:
         """Delete a revision but not its object versions."""
         self._unshare("_stacks")
-        self._remove(self._stacks, stack_in(identity), identity)
+        self._remove_inner(self._stacks, stack_in(identity), identity)
 
     def put_stack_object(self, version: StackObject) -> None:
         """Add or replace an object version; a reference gets the object's current content."""
         self._unshare("_stack_objects")
-        self._own_inner(self._stack_objects, version.stack)[version.id] = with_content(
-            self, version
-        )
+        filled = with_content(self, version)
+        self._unshare_inner(self._stack_objects, version.stack)[version.id] = filled
 
     def delete_stack_object(self, identity: str) -> None:
         """Delete an object version that no revision needs."""
         self._unshare("_stack_objects")
-        self._remove(self._stack_objects, stack_in(identity), identity)
+        self._remove_inner(self._stack_objects, stack_in(identity), identity)
 
     def put_expiry(self, expiry: Expiry) -> None:
         """Add or replace the TTL of a stack."""
@@ -403,7 +405,7 @@ class Tables(CopyOnWrite):
 
     def _hold_ips(self, network_id: NetworkID, addresses: tuple[str, ...], holder: str) -> None:
         self._unshare("_holders")
-        inner = self._own_inner(self._holders, network_id)
+        inner = self._unshare_inner(self._holders, network_id)
         for address in addresses:
             inner[address] = holder
 
@@ -411,7 +413,7 @@ class Tables(CopyOnWrite):
         self._unshare("_holders")
         for address in addresses:
             if self._holders.get(network_id, {}).get(address) == holder:
-                self._remove(self._holders, network_id, address)
+                self._remove_inner(self._holders, network_id, address)
 
     def _free_task_ips(self, task: Task) -> None:
         for attachment in task.held:
@@ -453,22 +455,24 @@ class Tables(CopyOnWrite):
             for entry in new_ips:
                 self._hold_ips(entry.network_id, (entry.address,), node_id)
             self._unshare("_attached")
-            before = {entry.network_id for entry in old_ips}
-            after = {entry.network_id for entry in new_ips}
-            self._reindex(self._attached, node_id, before, after)
+            old_networks = {entry.network_id for entry in old_ips}
+            new_networks = {entry.network_id for entry in new_ips}
+            self._reindex(self._attached, node_id, old_networks, new_networks)
 
     def _index_groups(self, service_id: ServiceID, labels: Mapping[str, str]) -> None:
         """Update the indexes of stacks and of shared homes."""
-        groups = (labels.get(NAMESPACE_LABEL, ""), labels.get(SHARED_HOME, ""))
-        former = self._groups_of.get(service_id, ("", ""))
-        if groups == former:
+        stack = labels.get(NAMESPACE_LABEL, "")
+        owner = labels.get(SHARED_HOME, "")
+        old_stack, old_owner = self._groups_of.get(service_id, ("", ""))
+        if stack == old_stack and owner == old_owner:
             return
         self._unshare("_in_stack", "_sharers", "_groups_of")
-        self._groups_of[service_id] = groups
-        if not any(groups):
+        self._groups_of[service_id] = (stack, owner)
+        if not (stack or owner):
             del self._groups_of[service_id]
-        for index, old, new in zip((self._in_stack, self._sharers), former, groups, strict=True):
-            self._reindex(index, service_id, {old} - {""}, {new} - {""})
+        # An empty label means that the service is in no such group.
+        self._reindex(self._in_stack, service_id, {old_stack} - {""}, {stack} - {""})
+        self._reindex(self._sharers, service_id, {old_owner} - {""}, {owner} - {""})
 
     def _adjust_usage(self, task: Task, sign: int) -> None:
         """Add a task to its node's usage (`sign` 1), or subtract it (-1)."""

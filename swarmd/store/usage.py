@@ -1,6 +1,7 @@
 """An index of the resources that each node's tasks use, updated with every task write.
 
-Only `place` looks across services, and with this index it need not look at their tasks.
+The scheduler needs the load of each node, which the tasks of all services make up.  With this index
+it need not read those tasks.
 """
 
 import msgspec
@@ -21,11 +22,12 @@ class NodeUsage(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
     def plus(self, task: Task, reserved: Reservations, sign: int) -> "NodeUsage":
         """Return the usage with a task added (`sign` 1) or subtracted (-1)."""
-        held = sign if reserved is not NOTHING and task.takes_room else 0
+        holds_reservation = reserved is not NOTHING and task.takes_room
+        factor = sign if holds_reservation else 0
         return NodeUsage(
             active=self.active + (sign if task.is_active else 0),
-            nano_cpus=self.nano_cpus + held * reserved.nano_cpus,
-            memory_bytes=self.memory_bytes + held * reserved.memory_bytes,
+            nano_cpus=self.nano_cpus + factor * reserved.nano_cpus,
+            memory_bytes=self.memory_bytes + factor * reserved.memory_bytes,
         )
 
 

@@ -1,4 +1,4 @@
-"""Read access to the replicated records, for passes and handlers.
+"""Read access to the replicated records, for the leader's control loop and the API's handlers.
 
 Views are copy-on-write: `Tables` copies a shared table before it writes to it.  Task tables have
 two levels (service → tasks, node → tasks), so a write copies the outer mapping and one inner one.
@@ -65,7 +65,7 @@ def name_of(payload: Payload) -> tuple[str, str]:
 
 
 class Contact(NamedTuple):
-    """How far the leader can rely on the stored statuses of tasks."""
+    """The leader's contact with the nodes, which tells whether stored task statuses are reliable."""
 
     #: the cluster time at which the leader began to lead; before that, the whole swarm may have
     #: been off
@@ -165,9 +165,11 @@ class View:
 
     def nodes_outside(self, network_id: NetworkID) -> Iterator[Node]:
         """Return the nodes that have no address in a network, in order."""
+        # This runs over all nodes, so it uses iterators that loop in C, and stops at the last match.
         inside = self._attached.get(network_id, {})
         outside = filterfalse(inside.__contains__, self._nodes)
-        return map(self._nodes.__getitem__, islice(outside, len(self._nodes) - len(inside)))
+        outside_count = len(self._nodes) - len(inside)
+        return map(self._nodes.__getitem__, islice(outside, outside_count))
 
     def count_nodes_outside(self, network_id: NetworkID) -> int:
         """Return how many nodes have no address in a network."""
@@ -185,13 +187,17 @@ class View:
         """
         counts = list(map(attrgetter("active"), self._usage.values()))
         for count in sorted(set(counts)):
-            ids = compress(self._usage, map(count.__eq__, counts))
-            yield from map(self._nodes.__getitem__, filter(self._nodes.__contains__, ids))
+            # These iterators loop in C.  `_usage` also has removed nodes, which are filtered out.
+            ids_with_count = compress(self._usage, map(count.__eq__, counts))
+            existing_ids = filter(self._nodes.__contains__, ids_with_count)
+            yield from map(self._nodes.__getitem__, existing_ids)
 
     def _nodes_in_order(self, ids: Mapping[NodeID, None]) -> Iterator[Node]:
         """Return the nodes with these ids, in the order in which they joined."""
-        found = filter(ids.__contains__, self._nodes if len(ids) > 1 else ids)
-        return map(self._nodes.__getitem__, islice(found, len(ids)))
+        # A single id needs no ordering.  Otherwise scan the nodes, and stop at the last match.
+        candidates = self._nodes if len(ids) > 1 else ids
+        ordered_ids = islice(filter(ids.__contains__, candidates), len(ids))
+        return map(self._nodes.__getitem__, ordered_ids)
 
     def service(self, service_id: str) -> Service | None:
         """Return the service with this id, or None."""

@@ -1,4 +1,8 @@
-"""Finds the records of a slot's kept volumes, and stores them."""
+"""Finds the records of a slot's kept volumes, and stores them.
+
+A *kept volume* is a named local volume that a sticky slot writes to.  Its record says which node has
+the current copy, and which nodes have others (see `model.storage.volume_record`).
+"""
 
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
@@ -60,8 +64,10 @@ def can_stamp(view: View, node: Node) -> bool:
 
 def next_generation(view: View, record: VolumeRecord | None, now: Timestamp) -> int:
     """Return a number for the volume's next generation."""
-    known = (record.generation, *(copy.generation for copy in record.copies)) if record else (0,)
-    return max(to_logical_time(view.cluster, now), max(known) + 1)
+    latest = 0
+    if record:
+        latest = max([record.generation, *(copy.generation for copy in record.copies)])
+    return max(to_logical_time(view.cluster, now), latest + 1)
 
 
 def store_record(view: View, record: VolumeRecord) -> Iterator[Change]:
@@ -71,6 +77,7 @@ def store_record(view: View, record: VolumeRecord) -> Iterator[Change]:
     )
     has_current = view.node(record.node_id) is not None and not is_given_up
     has_copies = any(view.node(copy.node_id) for copy in record.copies)
+    # The record also stays while a loss is open, because the lost host may return with its copy.
     if has_current or has_copies or (record.node_id and has_open_loss(view, record)):
         if record != view.volumes().get(record.id):
             yield PutVolume(record=record)
@@ -102,6 +109,7 @@ def list_rivals(view: View, record: VolumeRecord) -> list[Node]:
 def find_record_on(view: View, name: str, node_id: str) -> VolumeRecord | None:
     """Return the record to which the node's volume of this name belongs."""
     records = [record for record in view.volumes_named(name) if node_id in record.node_ids]
+    # Prefer a record whose current copy is on the node.
     return max(records, key=lambda record: record.node_id == node_id, default=None)
 
 
@@ -168,7 +176,8 @@ def list_own_volumes(
 ) -> list[KeptVolume]:
     """Return the kept volumes that the spec mounts in this slot, with their records."""
     label = make_home_label(spec, slot)
-    # A project or a protected stack has each volume once, also while its services get one home.
+    # In a Compose project or a protected stack, a name means the same volume for all services.  So
+    # when they get a shared home, its slot may take a record that one of them still uses.
     has_one_copy = is_compose(spec) or PROTECTED in spec.labels
     is_shared = has_one_copy and bool(spec.labels.get(SHARED_HOME))
     return [
@@ -181,7 +190,7 @@ def list_home_volumes(
     view: View, spec: ServiceSpec, slot: int, home: Node | None
 ) -> list[KeptVolume]:
     """Return the result of `list_own_volumes` for all services that share the slot's home."""
-    number = home_slot(spec.labels, spec.name, slot)[1]
+    _, number = home_slot(spec.labels, spec.name, slot)
     by_name = {
         volume.name: volume
         for member in list_home_members(view, spec)
@@ -200,29 +209,34 @@ def list_slot_records(view: View, label: str, node: Node) -> list[VolumeRecord]:
 def _find_record(
     view: View, name: str, stack: str, label: str, home: Node | None, *, is_shared: bool
 ) -> VolumeRecord | None:
-    """Find the slot's own record, else that of the copy at its home, else one its stack has left."""
+    """Find the record of the slot's volume `name`.
+
+    The first choice is a record that names the slot's home label.  The second is a record with a
+    copy on the slot's home.  The last is a record that another service of the same stack has used in
+    a slot of the same number, as before a rename, provided that there is exactly one.
+    """
     records = view.volumes_named(name)
-    if own := next((record for record in records if label in record.homes), None):
-        return own
+    if own_record := next((record for record in records if label in record.homes), None):
+        return own_record
     if home and (at_home := find_record_on(view, name, home.id)):
         return at_home
     number = label.rpartition(".")[2]
-    free = []
+    candidates = []
     for record in records:
         if not stack or record.stack != stack or record.condition is Condition.UNCHECKED:
             continue
         had_same_slot = any(former.endswith(f".{number}") for former in record.homes)
         if had_same_slot and (is_shared or not _is_in_use(view, record)):
-            free.append(record)
-    return free[0] if len(free) == 1 else None
+            candidates.append(record)
+    return candidates[0] if len(candidates) == 1 else None
 
 
 def _is_in_use(view: View, record: VolumeRecord) -> bool:
     """Return whether one of the record's slots still exists, and mounts the volume."""
     node = view.node(record.node_id)
     for label in record.homes:
-        if found := find_sticky_slot(view, label):
-            spec, slot = found
+        if spec_and_slot := find_sticky_slot(view, label):
+            spec, slot = spec_and_slot
             members = list_home_members(view, spec)
             if any(record.name in list_kept_names(view, member, slot, node) for member in members):
                 return True

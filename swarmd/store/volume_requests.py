@@ -1,11 +1,14 @@
 """Turns what users do to nodes into transitions of the volumes' records.
 
-If a node gets a slot's home label, its copy is requested, once the node is the only home.  The copy
-is also requested if the value of that label changes, in which case whatever is there is stamped
-anew, or if the node loses an old-copy label.
+A *request* asks that a node's copy of a volume become the current one.  A user makes one in three
+ways:
 
-If the last home label of a removed service is taken off, no slot of that name returns to the
-volume.
+- by giving the node a slot's home label; it takes effect once the node is the slot's only home
+- by changing the value of that label, in which case whatever is on the node is stamped anew
+- by taking an old-copy label off the node
+
+If a user takes off the last home label of a removed service, the volume's record forgets that slot.
+A new service of the same name then does not return to the volume.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -52,11 +55,13 @@ def _list_requested(view: View, node: Node, labels: Mapping[str, str]) -> Iterat
     """Yield the records whose copy on the node the new labels ask for."""
     old_copies = read_old_copies(labels)
     for label in _list_chosen_homes(node, labels):
-        named = list_slot_records(view, label, node)
+        slot_records = list_slot_records(view, label, node)
         # Without such a slot, the label does not request a copy that is marked as old.
         if not find_sticky_slot(view, label):
-            named = [record for record in named if record.name not in old_copies]
-        yield from (record for record in named if record.node_id != node.id or label in node.homes)
+            slot_records = [record for record in slot_records if record.name not in old_copies]
+        yield from (
+            record for record in slot_records if record.node_id != node.id or label in node.homes
+        )
     # An older node does not report that a copy was removed, and `volume rm` takes off that copy's
     # label too.
     if can_stamp(view, node):
@@ -98,13 +103,13 @@ def forget_node(view: View, node: Node) -> Iterator[Change]:
     The node's host may have joined again as another node.
     """
     for record in view.volumes_on(node.id):
-        kept = volume_record.trim(record, lambda node_id: view.node(node_id) is not None)
+        updated = volume_record.trim(record, lambda node_id: view.node(node_id) is not None)
         if record.node_id == node.id:
             # A slot that waits for the volume goes to a rival copy only if a user chooses that.
             rivals = [] if has_open_loss(view, record) else list_rivals(view, record)
             heir = _find_heir(view, record, node)
-            kept = volume_record.lose_node(kept, heir, [rival.id for rival in rivals])
-        yield from store_record(view, kept)
+            updated = volume_record.lose_node(updated, heir, [rival.id for rival in rivals])
+        yield from store_record(view, updated)
 
 
 def _find_heir(view: View, record: VolumeRecord, removed: Node) -> NodeID:

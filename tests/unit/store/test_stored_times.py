@@ -35,7 +35,11 @@ def test_each_time_in_the_model_is_corrected_or_known_to_need_no_correction() ->
     }
     corrected = {
         f"{kind.__name__}.{field}"
-        for table in (stored_times._EVENTS, stored_times._DERIVED, stored_times._REPORTED)
+        for table in (
+            stored_times._EVENT_FIELDS,
+            stored_times._DEADLINE_FIELDS,
+            stored_times._HOST_CLOCK_FIELDS,
+        )
         for kind, fields in table.items()
         for field in fields.split()
     }
