@@ -7,17 +7,17 @@ store the engine has.  `calls` makes the requests, and turns their failures into
 client              the port's methods
 calls               requests over the engine's unix socket
 observe             reads the engine's JSON into the port's structs (pure)
-volumes             does the same for volumes (pure)
+volumes             reads the engine's JSON about volumes (pure)
 streams             parses the engine's log and progress streams (pure)
 version             compares API versions (pure)
-archive             verifies an image from another node
-content             reads the manifests for that from the engine's files
-built               verifies the missing layers of an image that a client has built
+archive             verifies the archive of an image that another node sends
+content             reads the manifests that such a check needs from the engine's files
+built               verifies the archive of an image that a client has built and uploads
 _incomplete_images  finds the volumes of an image that the engine shows without its configuration
 _image_holders      protects images from prunes
 _removal            removes images and partial pulls from a full disk
 compose             reads what Docker Compose has created
-_installed          asks for the files and images of Compose's containers
+_installed          reads the written files and the image of a container of Docker Compose
 bridges             tells which networks an overlay can extend
 log_settings        reads the engine's own settings for logs
 registries          verifies logins, and runs credential programs

@@ -58,16 +58,18 @@ async def hold_images(engine: _Engine, calls: EngineCalls, references: Collectio
     """Implement `Engine.hold_images`.  New holders are created before old ones are removed."""
     holders = await list_holders(calls)
     errors = []
-    wanted = set()
+    needed_holders = set()
     for reference in sorted(references):
         try:
-            wanted.add(await _hold_image(engine, reference, holders))
+            needed_holders.add(await _hold_image(engine, reference, holders))
         except EngineError as error:  # The other images still get their holders.
             if error.is_unreachable:
                 raise
             errors.append(error)
-            wanted.update(name for name, held in holders.items() if held == reference)
-    for name in sorted(holders.keys() - wanted):
+            needed_holders.update(
+                name for name, held_reference in holders.items() if held_reference == reference
+            )
+    for name in sorted(holders.keys() - needed_holders):
         await engine.remove_container(name)
     if errors:
         raise errors[0]
@@ -75,6 +77,7 @@ async def hold_images(engine: _Engine, calls: EngineCalls, references: Collectio
 
 async def _hold_image(engine: _Engine, reference: str, holders: Collection[str]) -> str:
     """Ensure that the image has a holder, and return its name, or "" if the image is missing."""
+    # The holder of a digest or id is named by that reference alone, so no inspection is needed.
     name = _name_holder(reference, "")
     if name in holders:
         return name

@@ -29,7 +29,8 @@ class IncompleteImages:
 
     async def complete(self, image: EngineImage) -> EngineImage:
         """Return the image with its volumes.  Raises EngineError."""
-        if image.architecture or image.layers:
+        is_complete = image.architecture or image.layers
+        if is_complete:
             return image
         async with self._lock:
             if image.id not in self._volumes:

@@ -16,14 +16,16 @@ _EXPORT_SILENCE_S = 120.0
 async def inspect_writes(calls: EngineCalls, container: ComposeContainer) -> Writes:
     """Implement `Engine.inspect_writes`."""
     path = f"/containers/{container.id}"
-    found = observe.decoded(await calls.call("GET", f"{path}/json", {"size": "1"}), dict[str, Any])
-    targets = [mount["Destination"] for mount in found["Mounts"] or ()]
-    targets += found["HostConfig"].get("Tmpfs") or ()
+    inspected = observe.decoded(
+        await calls.call("GET", f"{path}/json", {"size": "1"}), dict[str, Any]
+    )
+    targets = [mount["Destination"] for mount in inspected["Mounts"] or ()]
+    targets += inspected["HostConfig"].get("Tmpfs") or ()
     targets += (mount.target for mount in container.mounts)
     changes = await calls.call("GET", f"{path}/changes")
     return Writes(
         directories=compose.list_written_directories(changes, targets),
-        size_bytes=max(found.get("SizeRw") or 0, 0),
+        size_bytes=max(inspected.get("SizeRw") or 0, 0),
     )
 
 

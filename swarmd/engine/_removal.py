@@ -1,7 +1,9 @@
 """Removes images and partial pulls, also from a disk that is completely full.
 
-The classic store forgets a name, fails to write its list of names, and keeps the layers.  Nothing
-would find that image again.  Once it has no name, its removal writes nothing.
+On a full disk, the classic image store fails halfway through a removal: it forgets one of the
+image's names, cannot write its list of names, and keeps the layers.  Nothing would find that image
+again.  So the removal is repeated by id.  Each attempt drops another name, and once the image has no
+name left, its removal writes nothing and succeeds.
 """
 
 import asyncio
@@ -25,7 +27,8 @@ async def remove_image(
 ) -> None:
     """Remove an image, repeating `delete` while a full disk makes it fail.  Raises EngineError."""
     if image := await inspect(reference):
-        for _ in (*image.tags, *image.repo_digests):
+        name_count = len(image.tags) + len(image.repo_digests)
+        for _ in range(name_count):
             try:
                 await delete(reference)
             except EngineError as error:
@@ -46,7 +49,7 @@ async def discard_partial_pulls(
     """Free the space of cancelled pulls if the disk is nearly full.
 
     From Engine 27.4 on, the containerd store keeps a cancelled pull for 8 hours, or until a prune.
-    A prune may also fail the pulls in progress, so only a nearly full disk gets one.
+    A prune may also make the pulls in progress fail, so it is done only if the disk is nearly full.
     """
     if not observe.has_containerd_store(await calls.call("GET", "/info")):
         return

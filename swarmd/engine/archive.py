@@ -8,6 +8,7 @@ names only content that the digest leads to: index → manifest → config → l
 import hashlib
 import re
 from collections.abc import Callable, Container, Iterable, Iterator
+from typing import NamedTuple
 
 import msgspec
 
@@ -72,10 +73,8 @@ def is_foreign(architecture: str, machine: str) -> bool:
     """Whether an image's architecture is known to need emulation on the kernel's `machine`."""
     if not architecture or machine not in _PLATFORMS:
         return False
-    return architecture not in (
-        _PLATFORMS[machine][0].partition("/")[0],
-        _32_BIT_ARCHITECTURES.get(machine),
-    )
+    native, _, _variant = _PLATFORMS[machine][0].partition("/")
+    return architecture not in (native, _32_BIT_ARCHITECTURES.get(machine))
 
 
 def platform_of(machine: str) -> str:
@@ -90,7 +89,8 @@ def list_platforms(machine: str) -> list[str]:
 
 def layers_of(config: bytes) -> tuple[str, ...]:
     """Return the digests of an image's uncompressed layers, the lowest first."""
-    return (_parse_document(config).rootfs or _RootFS()).diff_ids or ()
+    rootfs = _parse_document(config).rootfs or _RootFS()
+    return rootfs.diff_ids or ()
 
 
 def layer_sizes(manifest: bytes) -> dict[str, int]:
@@ -107,10 +107,8 @@ def manifests_under(digest: str, read: Callable[[str], bytes | None]) -> list[by
     """Return the document with this digest and, if it is an index, the manifests `read` finds."""
     if (top := read(digest)) is None:
         return []
-    return [
-        top,
-        *filter(None, (read(manifest.digest) for manifest in _parse_document(top).manifests)),
-    ]
+    manifests = (read(listed.digest) for listed in _parse_document(top).manifests)
+    return [top, *filter(None, manifests)]
 
 
 def _parse_document(data: bytes) -> _Document:
@@ -137,6 +135,20 @@ def make_tar_header(name: str, size: int, mode: int = 0o644) -> bytes:
     return info.tobuf(tarfile.GNU_FORMAT)
 
 
+def _count_padding(size: int) -> int:
+    """Return how many bytes fill up the last block of a file in a tar archive."""
+    return -size % TAR_BLOCK_BYTES
+
+
+class _Image(NamedTuple):
+    """An image in an archive, by the new names of its files.  A missing file's name is None."""
+
+    #: The position of its platform among those that run here.  The best is 0.
+    rank: int
+    config: str | None
+    layers: list[str | None]
+
+
 class _File:
     """The file that is being received."""
 
@@ -159,7 +171,7 @@ class Rewriter:
     """
 
     def __init__(self, most_bytes: int, skipped: Container[str] = (), prefix: str = "") -> None:
-        self._room = most_bytes
+        self._max_bytes = most_bytes
         self._skipped = skipped
         self._prefix = prefix
         self._documents: dict[str, bytes] = {}
@@ -171,7 +183,7 @@ class Rewriter:
         self._file: _File | None = None
         self.bytes_fed = 0
         #: The number of files so far.
-        self._count = 0
+        self._file_count = 0
         #: The bytes that fill the last block of the current file.
         self._padding = 0
         #: The next file's size if a PAX header has announced it, or else 0.
@@ -180,12 +192,12 @@ class Rewriter:
 
     def allow(self, most_bytes: int) -> None:
         """Change the limit on the archive's size."""
-        self._room = most_bytes
+        self._max_bytes = most_bytes
 
     def feed(self, chunk: bytes) -> bytes:
         """Consume a chunk, and return the next part of the rewritten archive.  Raises WireError."""
         self.bytes_fed += len(chunk)
-        if self.bytes_fed > self._room:
+        if self.bytes_fed > self._max_bytes:
             raise WireError("the archive is too large for the free space on this node's disk")
         self._buffer += chunk
         parts = []
@@ -193,7 +205,8 @@ class Rewriter:
             if self._file is not None and self._buffer:
                 parts.append(self._consume_content(self._file))
             elif len(self._buffer) >= self._padding + TAR_BLOCK_BYTES:
-                header = self._take(self._padding + TAR_BLOCK_BYTES)[-TAR_BLOCK_BYTES:]
+                self._take(self._padding)  # skip the previous file's padding
+                header = self._take(TAR_BLOCK_BYTES)
                 parts.append(self._begin_file(header))
             else:
                 return b"".join(parts)
@@ -206,10 +219,10 @@ class Rewriter:
             raise WireError("the archive is truncated")
         files = self._last_files().items()
         parts = (
-            make_tar_header(name, len(data)) + data + bytes(-len(data) % TAR_BLOCK_BYTES)
+            make_tar_header(name, len(data)) + data + bytes(_count_padding(len(data)))
             for name, data in files
         )
-        return b"".join(parts) + bytes(2 * TAR_BLOCK_BYTES)
+        return b"".join(parts) + bytes(2 * TAR_BLOCK_BYTES)  # two empty blocks end an archive
 
     def _last_files(self) -> dict[str, bytes]:
         """Return the final files that make the archive loadable, by name."""
@@ -230,16 +243,16 @@ class Rewriter:
             info = tarfile.TarInfo.frombuf(block, "ascii", "replace")
         except tarfile.HeaderError as error:
             raise WireError(f"the archive is damaged: {error}") from error
-        self._count += 1
-        if self._count > _MAX_FILES:
+        self._file_count += 1
+        if self._file_count > _MAX_FILES:
             raise WireError(f"the archive has more than {_MAX_FILES} files")
         size = self._next_size or max(info.size, 0)
         self._next_size = 0
-        self._padding = -size % TAR_BLOCK_BYTES
+        self._padding = _count_padding(size)
         if not size:
             return b""
         is_skipped = info.name.rpartition("/")[2] in self._skipped
-        name = "" if is_skipped else f"{self._prefix}{self._count}"
+        name = "" if is_skipped else f"{self._prefix}{self._file_count}"
         self._file = _File(name, size, is_pax=info.type == tarfile.XHDTYPE)
         return make_tar_header(name, size) if name else b""
 
@@ -280,19 +293,18 @@ class ArchiveVerifier(Rewriter):
         self._documents |= {digest_of(data): data for data in manifests}
 
     def _last_files(self) -> dict[str, bytes]:
-        for _, (config, *layers) in sorted(self._list_images(), key=lambda image: image[0]):
-            if config and all(layers):
-                return {
-                    "manifest.json": msgspec.json.encode([{"Config": config, "Layers": layers}])
-                }
+        for image in sorted(self._list_images(), key=lambda image: image.rank):
+            if image.config and all(image.layers):
+                manifest = {"Config": image.config, "Layers": image.layers}
+                return {"manifest.json": msgspec.json.encode([manifest])}
         raise WireError(f"the archive does not match the image's digest for {self._platforms[0]}")
 
     def manifests(self) -> list[bytes]:
         """Return the manifests that another node needs to verify its own copy of this image."""
         return manifests_under(self._digest, self._documents.get)
 
-    def _list_images(self) -> Iterator[tuple[int, list[str | None]]]:
-        """For each image that runs here, yield its rank and the file names of its config and layers."""
+    def _list_images(self) -> Iterator[_Image]:
+        """Yield each image that the digest leads to, and whose platform runs here."""
         index = _parse_document(self._documents.get(self._digest, b""))
         listed = {manifest.digest: manifest.platform for manifest in index.manifests}
         for data in self.manifests():
@@ -312,8 +324,10 @@ class ArchiveVerifier(Rewriter):
             compressed = {
                 position: layer.digest for position, layer in enumerate(manifest.layers or ())
             }
-            layers = (
+            # The archive may have a layer uncompressed, as the config names it, or compressed, as
+            # the manifest names it.
+            layers = [
                 self._names.get(diff_id) or self._names.get(compressed.get(position, ""))
                 for position, diff_id in enumerate(config.rootfs.diff_ids or ())
-            )
-            yield self._platforms.index(platform), [self._names.get(config_id), *layers]
+            ]
+            yield _Image(self._platforms.index(platform), self._names.get(config_id), layers)

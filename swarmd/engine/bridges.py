@@ -27,21 +27,24 @@ async def find_bridges(engine: Engine, names: Iterable[str]) -> dict[str, bool]:
     """
     bridges = {}
     for name in sorted(set(names).difference(PREDEFINED_NETWORKS)):
-        found = decoded(await engine.inspect_network(name) or b"{}", dict[str, Any])
-        is_open = (found.get("Options") or {}).get(_ICC_OPTION, "1").lower() in ("1", "t", "true")
-        # The engine also finds a network by a prefix of its id.
-        is_bridge = (found.get("Name"), found.get("Driver")) == (name, "bridge")
-        is_users = is_bridge and NETWORK_LABEL not in (found.get("Labels") or {})
-        if is_users and is_open and await _keeps_limits(engine, found.get("Options") or {}):
-            bridges[name] = bool(found.get("Internal"))
+        network = decoded(await engine.inspect_network(name) or b"{}", dict[str, Any])
+        options = network.get("Options") or {}
+        connects_containers = options.get(_ICC_OPTION, "1").lower() in ("1", "t", "true")
+        # The name is compared because the engine also finds a network by a prefix of its id.
+        is_bridge = network.get("Name") == name and network.get("Driver") == "bridge"
+        is_user_bridge = is_bridge and NETWORK_LABEL not in (network.get("Labels") or {})
+        if is_user_bridge and connects_containers and await _keeps_gateway_options(engine, options):
+            bridges[name] = bool(network.get("Internal"))
     return bridges
 
 
-async def _keeps_limits(engine: Engine, options: Mapping[str, str]) -> bool:
+async def _keeps_gateway_options(engine: Engine, options: Mapping[str, str]) -> bool:
     """Whether the bridge's gateway options still apply once a container joins an overlay too.
 
     An older engine may make the overlay the gateway, and so open ports that were private.
     """
     if all(options.get(key, default) == default for key, default in _GATEWAY_OPTIONS.items()):
         return True
-    return (parse_version((await engine.info()).api_version) or OLDEST_API) >= GATEWAY_PRIORITY
+    info = await engine.info()
+    version = parse_version(info.api_version) or OLDEST_API
+    return version >= GATEWAY_PRIORITY

@@ -40,10 +40,11 @@ class _Config(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 def _layers_for_engine(config: bytes) -> tuple[str, ...]:
-    """Return a config's layers, checking that an engine cannot read others.  Raises WireError.
+    """Return a config's layers, checking that an engine would read the same ones.  Raises WireError.
 
-    An engine ignores the case of keys, and merges repeated ones, so such keys could hide other
-    layers.  The engine would accept any layer that it has by its digest alone.
+    An engine ignores the case of JSON keys, and merges repeated ones.  With such keys, a config could
+    show the engine other layers than the ones verified here, and the engine would accept any layer
+    that it already has.  So unknown and repeated keys are refused.
     """
     try:
         json.loads(config, object_pairs_hook=_check_unique)
@@ -69,7 +70,8 @@ def chains(layers: Sequence[str]) -> list[str]:
 
 def count_known(layers: Sequence[str], known: Container[str]) -> int:
     """Return how many of the lowest layers a receiver has, given its `known` chain ids."""
-    return len(list(itertools.takewhile(known.__contains__, chains(layers))))
+    known_chains = itertools.takewhile(lambda chain_id: chain_id in known, chains(layers))
+    return len(list(known_chains))
 
 
 def without_known(layers: Sequence[str], known: Container[str]) -> Rewriter:
@@ -78,7 +80,10 @@ def without_known(layers: Sequence[str], known: Container[str]) -> Rewriter:
     Before Engine 25 the files are not named by their digests, so all of them stay.
     """
     count = count_known(layers, known)
-    skipped = {layer.partition(":")[2] for layer in layers[:count] if layer not in layers[count:]}
+    needed = layers[count:]
+    # A file is named by its digest without the algorithm.  A known layer may occur again higher up,
+    # and its file is then needed.
+    skipped = {layer.partition(":")[2] for layer in layers[:count] if layer not in needed}
     return Rewriter(sys.maxsize, skipped)
 
 
@@ -103,13 +108,14 @@ class BuiltVerifier(Rewriter):
         if self._digest not in self._documents:
             raise WireError("the archive does not match the image's name")
         layers = _layers_for_engine(self._documents[self._digest])
-        self.known_count = count = count_known(layers, self._known)
+        count = count_known(layers, self._known)
+        self.known_count = count
         if missing := [layer for layer in layers[count:] if layer not in self._names]:
             raise WireError(f"the archive lacks the layer {missing[0]:.19}")
         # The classic store opens only the files of layers that it lacks.
         files = [self._names.get(layer, "absent") for layer in layers]
         listed = {"Config": self._names[self._digest], "RepoTags": [self._name], "Layers": files}
-        sizes = [self._known[layer] for layer in chains(layers[:count])]
+        sizes = [self._known[chain_id] for chain_id in chains(layers[:count])]
         sizes += [self._sizes[layer] for layer in layers[count:]]
         layout = self._build_layout(layers, sizes) if all(sizes) else {}
         return layout | {"manifest.json": msgspec.json.encode([listed])}
@@ -124,8 +130,8 @@ class BuiltVerifier(Rewriter):
                     "config.v1+json", self._digest, self._sizes[self._digest]
                 ),
                 "layers": [
-                    _build_descriptor("layer.v1.tar", *pair)
-                    for pair in zip(layers, sizes, strict=True)
+                    _build_descriptor("layer.v1.tar", layer, size)
+                    for layer, size in zip(layers, sizes, strict=True)
                 ],
             }
         )

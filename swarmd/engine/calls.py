@@ -1,10 +1,12 @@
 """Calls and streams over the engine's unix socket.
 
-Each call has its own connection, because engines up to 23 keep answering on open ones while they
-stop all containers.  Connections are unlimited: the default of 100 would silently queue the agent's
-long calls.  Every call has a timeout; for a stream it covers only the headers.  The API version is
-the older of the engine's and swarmd's newest.  It is negotiated on the first call and again after
-an outage, since the engine may have been upgraded.
+Each call has its own connection.  An engine up to version 23 that shuts down refuses new
+connections, but keeps answering on open ones while it stops all containers.  The number of
+connections is unlimited, because aiohttp's default of 100 would silently queue the agent's long
+calls.  Every call has a timeout; for a stream it covers only the headers.
+
+The API version is the newest one that both the engine and swarmd support.  It is negotiated on the
+first call and again after an outage, since the engine may have been upgraded.
 """
 
 import asyncio

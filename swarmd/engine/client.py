@@ -78,18 +78,19 @@ class DockerEngine:
         """Return the engine's info.  Its `api_version` is the negotiated one."""
         version = await self.api_version()
         info = await self._calls.call("GET", "/info")
-        found = observe.info(info, await self._calls.call("GET", "/version"), str(version))
-        # The engine recreates its default network at each start, unless containers keep running.
+        parsed = observe.info(info, await self._calls.call("GET", "/version"), str(version))
+        # The id of the default network tells one start of the engine from the next, because the
+        # engine recreates that network at each start, unless containers keep running.
         bridge = await self.inspect_network("bridge")
-        is_unlimited = observe.logs_to_json(info) and await sets_no_size(self._socket_path)
-        found = msgspec.structs.replace(
-            found,
+        has_endless_logs = observe.logs_to_json(info) and await sets_no_size(self._socket_path)
+        parsed = msgspec.structs.replace(
+            parsed,
             start_id=observe.identifier(bridge) if bridge else "",
-            has_endless_logs=is_unlimited,
+            has_endless_logs=has_endless_logs,
         )
         if observe.keeps_images_outside(info):
-            return msgspec.structs.replace(found, containerd_dir=await containerd_dir())
-        return found
+            return msgspec.structs.replace(parsed, containerd_dir=await containerd_dir())
+        return parsed
 
     async def _inspect(self, path: str, read: Callable[[bytes], _T]) -> _T | None:
         """Fetch and parse the object at `path`.  Return None if the engine has none."""
@@ -158,11 +159,11 @@ class DockerEngine:
 
     async def list_compose_containers(self, project: str) -> Sequence[ComposeContainer]:
         """Return all containers that Docker Compose has created for a project, sorted by name."""
-        found = [
+        containers = [
             await self._inspect(f"/containers/{container_id}/json", compose.parse_container)
             for container_id in await self.list_containers(f"{COMPOSE_PROJECT_LABEL}={project}")
         ]
-        return sorted(filter(None, found), key=lambda container: container.name)
+        return sorted(filter(None, containers), key=lambda container: container.name)
 
     async def inspect_writes(self, container: ComposeContainer) -> Writes:
         """See `Engine.inspect_writes`."""
@@ -225,15 +226,19 @@ class DockerEngine:
         is_tty = version < _LOG_CONTENT_TYPE_SINCE and observe.is_tty(
             await self._calls.call("GET", path + "/json")
         )
+        wants_stdout, wants_stderr = streams
         query = {
-            "stdout": str(int(streams[0])),
-            "stderr": str(int(streams[1])),
+            "stdout": str(int(wants_stdout)),
+            "stderr": str(int(wants_stderr)),
             "follow": str(int(follow)),
             "timestamps": "1",
-            **({"tail": tail} if tail else {}),
-            **({"since": since} if since else {}),
-            **({"details": "1"} if details else {}),
         }
+        if tail:
+            query["tail"] = tail
+        if since:
+            query["since"] = since
+        if details:
+            query["details"] = "1"
         async with self._calls.stream("GET", path + "/logs", query) as answer:
             if version >= _LOG_CONTENT_TYPE_SINCE:
                 is_tty = answer.content_type == "application/vnd.docker.raw-stream"
@@ -305,14 +310,17 @@ class DockerEngine:
     async def keep_image(self, reference: str) -> str:
         """See `Engine.keep_image`.  In the containerd store, BuildKit drops a tag's former image."""
         image = await self.inspect_image(reference)
-        if image is None or not observe.has_containerd_store(
-            await self._calls.call("GET", "/info")
-        ):
+        if image is None:
             return ""
-        repository = f"swarmd-kept/{short_image(reference).partition(':')[0]}"
-        query = {"repo": repository, "tag": image.id.partition(":")[2][:12]}
+        if not observe.has_containerd_store(await self._calls.call("GET", "/info")):
+            return ""
+        short_name, _, _ = short_image(reference).partition(":")
+        _, _, hex_id = image.id.partition(":")
+        repository = f"swarmd-kept/{short_name}"
+        tag = hex_id[:12]
+        query = {"repo": repository, "tag": tag}
         await self._calls.call("POST", f"/images/{_quote(image.id)}/tag", query)
-        return f"{repository}:{query['tag']}"
+        return f"{repository}:{tag}"
 
     async def hold_images(self, references: Collection[str]) -> None:
         """Protect exactly these images from prunes, each with a container that never runs."""
@@ -320,7 +328,8 @@ class DockerEngine:
 
     async def list_held_images(self) -> Collection[str]:
         """Return the references of the images that `hold_images` protects."""
-        return set((await _image_holders.list_holders(self._calls)).values())
+        holders = await _image_holders.list_holders(self._calls)
+        return set(holders.values())
 
     async def remove_image(self, image_id: str) -> bool:
         """Remove an image, but not its parents.  Return False if it is in use."""
@@ -353,7 +362,8 @@ class DockerEngine:
         """Add the image in an archive from `save_image`, and return its id or its tag."""
         answer = await self._calls.upload("/images/load", {"quiet": "1"}, archive)
         for line in answer.splitlines():
-            if error := observe.pull_progress(line)[1]:
+            _, error = observe.pull_progress(line)
+            if error:
                 raise EngineError(500, error)
             # The containerd store reports this error as progress.
             if b"Error unpacking image" in line:
@@ -375,14 +385,14 @@ class DockerEngine:
 
     async def remove_volume(self, name: str) -> None:
         """Remove a volume if it exists.  Raises EngineError 409 while a container has it."""
-        if name in await self._list_held():
+        if name in await self._list_held_volumes():
             await self.remove_container(volumes.name_holder(name))
         with _ignoring_statuses(404):
             await self._calls.call("DELETE", f"/volumes/{_quote(name)}")
 
     async def hold_volumes(self, names: Collection[str]) -> None:
         """Protect exactly these volumes from prunes, each with a container that never runs."""
-        held = await self._list_held()
+        held = await self._list_held_volumes()
         errors = []
         for name in sorted(held.symmetric_difference(names)):
             holder = volumes.name_holder(name)
@@ -411,11 +421,12 @@ class DockerEngine:
         except EngineError as error:
             if error.status != 404:
                 raise
+            # The holders' image is missing, so import it from an empty archive.
             query = {"fromSrc": "-", "repo": image}
             await self._calls.call("POST", "/images/create", query, body=volumes.EMPTY_ARCHIVE)
             await self.create_container(holder, request)
 
-    async def _list_held(self) -> set[str]:
+    async def _list_held_volumes(self) -> set[str]:
         filters = msgspec.json.encode({"label": [volumes.HOLDER_LABEL]}).decode()
         listed = await self._calls.call("GET", "/containers/json", {"all": "1", "filters": filters})
         return volumes.parse_held(listed)
@@ -492,6 +503,7 @@ class DockerEngine:
 def pull_query(reference: str) -> Query:
     """Return the query that pulls an image.  A digest wins over a tag, which defaults to `latest`."""
     name, _, digest = reference.partition("@")
+    # Only the last component can have a tag.  A colon before it belongs to the registry's port.
     folder, slash, last = name.rpartition("/")
     last, _, tag = last.partition(":")
     return {"fromImage": folder + slash + last, "tag": digest or tag or "latest"}

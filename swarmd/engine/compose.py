@@ -41,45 +41,58 @@ _DISPOSABLE = re.compile(
 
 def parse_container(data: bytes) -> ComposeContainer | None:
     """Parse `GET /containers/{id}/json`.  Return None if only its image has Compose's labels."""
-    found = decoded(data, dict[str, Any])
-    labels = found["Config"]["Labels"]
-    policy = found["HostConfig"]["RestartPolicy"]
+    inspected = decoded(data, dict[str, Any])
+    labels = inspected["Config"]["Labels"]
+    policy = inspected["HostConfig"]["RestartPolicy"]
     is_one_off = labels.get(f"{_PREFIX}oneoff") == "True"  # Compose 1 gives these no config hash.
-    if not (is_one_off or f"{_PREFIX}config-hash" in labels) or TASK_ID_LABEL in labels:
+    is_made_by_compose = is_one_off or f"{_PREFIX}config-hash" in labels
+    if not is_made_by_compose or TASK_ID_LABEL in labels:
         return None
     number = labels.get(f"{_PREFIX}container-number", "")
     dependencies = labels.get(f"{_PREFIX}depends_on", "").split(",")
-    mounts = [_parse_mount(m) for m in found["Mounts"] or () if m["Type"] in ("volume", "bind")]
-    shares_network = found["HostConfig"].get("NetworkMode", "").startswith("container:")
-    mounts += _list_undeclared_data(found)
+    mounts = [
+        _parse_mount(mount)
+        for mount in inspected["Mounts"] or ()
+        if mount["Type"] in ("volume", "bind")
+    ]
+    shares_network = inspected["HostConfig"].get("NetworkMode", "").startswith("container:")
+    mounts += _list_undeclared_data(inspected)
     return ComposeContainer(
-        id=found["Id"],
-        name=found["Name"].removeprefix("/"),
+        id=inspected["Id"],
+        name=inspected["Name"].removeprefix("/"),
         service=labels.get(f"{_PREFIX}service", ""),
         number=int(number) if number.isdecimal() else 1,
         is_one_off=is_one_off,
-        is_running=found["State"]["Running"],
-        started_at=found["State"]["StartedAt"],
-        hostname="" if shares_network else found["Config"]["Hostname"],
-        image=found["Config"]["Image"],
-        image_id=found["Image"],
-        manifest_digest=(found.get("ImageManifestDescriptor") or {}).get("digest", ""),
+        is_running=inspected["State"]["Running"],
+        started_at=inspected["State"]["StartedAt"],
+        hostname="" if shares_network else inspected["Config"]["Hostname"],
+        image=inspected["Config"]["Image"],
+        image_id=inspected["Image"],
+        manifest_digest=(inspected.get("ImageManifestDescriptor") or {}).get("digest", ""),
         restart_policy=(policy["Name"] or "no", policy["MaximumRetryCount"]),
         depends_on=tuple(entry.partition(":")[0] for entry in dependencies if entry),
-        conditions={
-            parts[0]: parts[1] for entry in dependencies if (parts := entry.split(":"))[1:]
-        },
-        request=json.dumps({**found["Config"], "HostConfig": found["HostConfig"]}),
+        conditions=_parse_conditions(dependencies),
+        request=json.dumps({**inspected["Config"], "HostConfig": inspected["HostConfig"]}),
         replaces=labels.get(_REPLACES_LABEL, ""),
         mounts=tuple(sorted(mounts, key=lambda mount: mount.target)),
         endpoints={
             name: json.dumps(
-                {"Container": found["Id"], "EndpointConfig": _select(endpoint, _ENDPOINT_KEYS)}
+                {"Container": inspected["Id"], "EndpointConfig": _select(endpoint, _ENDPOINT_KEYS)}
             )
-            for name, endpoint in (found["NetworkSettings"]["Networks"] or {}).items()
+            for name, endpoint in (inspected["NetworkSettings"]["Networks"] or {}).items()
             if not _OVERLAY.fullmatch(name)
         },
     )
+
+
+def _parse_conditions(dependencies: Iterable[str]) -> dict[str, str]:
+    """Map each service to its condition, given entries such as `db:service_healthy:false`."""
+    conditions = {}
+    for entry in dependencies:
+        service, *settings = entry.split(":")
+        if settings:
+            conditions[service] = settings[0]
+    return conditions
 
 
 def _parse_mount(mount: dict[str, Any]) -> ComposeMount:
@@ -91,11 +104,11 @@ def _parse_mount(mount: dict[str, Any]) -> ComposeMount:
     )
 
 
-def _list_undeclared_data(found: dict[str, Any]) -> list[ComposeMount]:
+def _list_undeclared_data(inspected: dict[str, Any]) -> list[ComposeMount]:
     """Return a mount for a known data store's directory, as if its image declared a volume there."""
-    config = found["Config"]
-    host_config = found["HostConfig"]
-    targets = [mount["Destination"] for mount in found["Mounts"] or ()]
+    config = inspected["Config"]
+    host_config = inspected["HostConfig"]
+    targets = [mount["Destination"] for mount in inspected["Mounts"] or ()]
     targets += host_config.get("Tmpfs") or ()
     if (
         host_config.get("ReadonlyRootfs")
@@ -106,8 +119,8 @@ def _list_undeclared_data(found: dict[str, Any]) -> list[ComposeMount]:
         )
     ):
         return []
-    source = f"{found['Id']}:{UNDECLARED_DATA}"
-    # It counts as having files, because the store may save for the first time when it stops.
+    source = f"{inspected['Id']}:{UNDECLARED_DATA}"
+    # The directory counts as having files, because the data store may first write them when it stops.
     return [
         ComposeMount(
             source=source,
@@ -127,12 +140,14 @@ def list_written_directories(changes: bytes, targets: Collection[str]) -> tuple[
     listed = [] if changes.strip() == b"null" else decoded(changes, list[dict[str, Any]])
     kinds = {item["Path"]: item["Kind"] for item in listed}
     parents = set(map(posixpath.dirname, kinds))
-    directories = {
-        "/".join(posixpath.dirname(path).split("/")[: _MAX_DEPTH + 1])
-        for path, kind in kinds.items()
-        if kind != _DELETED and path not in parents and not _DISPOSABLE.search(path)
-        if not any(is_within(path, target) for target in targets)
-    }
+    directories = set[str]()
+    for path, kind in kinds.items():
+        # The engine also lists each directory above a changed file.
+        if kind == _DELETED or path in parents or _DISPOSABLE.search(path):
+            continue
+        if not any(is_within(path, target) for target in targets):
+            components = posixpath.dirname(path).split("/")  # the first one is empty
+            directories.add("/".join(components[: _MAX_DEPTH + 1]))
     outermost = (
         directory for directory in directories if directories.isdisjoint(_list_ancestors(directory))
     )
@@ -183,26 +198,30 @@ def build_replacement_request(
         "[0-9a-f]{64}", lambda match: names.get(match[0], match[0]), container.request
     )
     request = json.loads(with_names)
-    host = request["HostConfig"]
+    host_config = request["HostConfig"]
     policy, max_retries = container.restart_policy
     mounts = [
         mount
-        for mount in host.get("Mounts") or ()
+        for mount in host_config.get("Mounts") or ()
         if posixpath.normpath(mount["Target"]) not in volumes
     ]
-    bound = {bind.partition(":")[0] for bind in host.get("Binds") or ()}
+    bound_sources = {bind.partition(":")[0] for bind in host_config.get("Binds") or ()}
     for target, name in volumes.items():
-        if name not in bound:
+        if name not in bound_sources:
             mounts.append({"Type": "volume", "Source": name, "Target": target})
-    host |= {"Mounts": mounts, "RestartPolicy": {"Name": policy, "MaximumRetryCount": max_retries}}
-    network = host.get("NetworkMode", "")
+    host_config |= {
+        "Mounts": mounts,
+        "RestartPolicy": {"Name": policy, "MaximumRetryCount": max_retries},
+    }
+    network = host_config.get("NetworkMode", "")
     if endpoint := container.endpoints.get(network):
         settings = json.loads(endpoint)["EndpointConfig"]
         request["NetworkingConfig"] = {"EndpointsConfig": {network: settings}}
-    uses_host_name = host.get("UTSMode") == "host"
+    uses_host_name = host_config.get("UTSMode") == "host"
     request |= {"Image": container.image, "Hostname": "" if uses_host_name else container.hostname}
     if network.startswith("container:"):
-        # They come from its image, but the engine would refuse them.
+        # The exposed ports come from the image.  The engine refuses a request that names any for a
+        # container that shares another's network.
         request["ExposedPorts"] = None
     request["Labels"][_REPLACES_LABEL] = container.replaces
     return json.dumps(request).encode()

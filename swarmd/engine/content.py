@@ -33,10 +33,10 @@ async def read_manifests(root_dir: str, digest: str) -> list[bytes]:
         Path(await containerd_dir(), _STORE),
     )
 
-    def read(wanted: str) -> bytes | None:
-        if DIGEST.fullmatch(wanted):
+    def read(blob_digest: str) -> bytes | None:
+        if DIGEST.fullmatch(blob_digest):
             for store in stores:
-                path = store.joinpath("blobs", *wanted.split(":"))
+                path = store.joinpath("blobs", *blob_digest.split(":"))
                 with contextlib.suppress(OSError), path.open("rb") as file:
                     return file.read(DOCUMENT_BYTES)
         return None

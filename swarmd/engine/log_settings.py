@@ -29,7 +29,8 @@ def _sets_no_size(socket_path: str) -> bool:
         process = _PROCESSES / str(pid)
         with contextlib.suppress(OSError):
             flags = (process / "cmdline").read_text(errors="replace")
-            if not flags.partition("\0")[0].endswith("dockerd"):
+            program, _, _ = flags.partition("\0")
+            if not program.endswith("dockerd"):
                 continue
             config_flag = _CONFIG_FLAG.search(flags)
             path = config_flag[1] if config_flag else _CONFIG
@@ -47,7 +48,8 @@ def _list_candidate_pids(socket_path: str) -> Iterator[int]:
         probe.settimeout(1)
         probe.connect(socket_path)
         peer = probe.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
-        yield _CREDENTIALS.unpack(peer)[0]
+        pid, _uid, _gid = _CREDENTIALS.unpack(peer)
+        yield pid
     with contextlib.suppress(OSError, ValueError):
         yield int(_PID_FILE.read_text())
 

@@ -134,8 +134,10 @@ class _Listed(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     @property
     def mark(self) -> str:
         """A text that changes when the container is started, stopped, renamed or reconnected."""
-        ends = self.network_settings.networks or {}
-        ids = sorted((name, end.endpoint_id if end else "") for name, end in ends.items())
+        endpoints = self.network_settings.networks or {}
+        ids = sorted(
+            (name, endpoint.endpoint_id if endpoint else "") for name, endpoint in endpoints.items()
+        )
         return f"{self.state} {self.names} {ids}"
 
 
@@ -250,6 +252,7 @@ def container(data: bytes) -> Container:
     """Parse the response of `GET /containers/{id}/json`."""
     inspected = decoded(data, _Inspected)
     state = inspected.state
+    health = state.health or _Health()
     networks = inspected.network_settings.networks or {}
     volumes = [mount for mount in inspected.mounts or () if mount.type == "volume"]
     return Container(
@@ -262,8 +265,8 @@ def container(data: bytes) -> Container:
         error=state.error,
         oom_killed=state.oom_killed,
         # "none" is the engine's word for a check that is switched off.
-        health="" if state.health is None or state.health.status == "none" else state.health.status,
-        health_output=state.health.failure() if state.health else "",
+        health="" if health.status == "none" else health.status,
+        health_output=health.failure(),
         has_volumes=bool(volumes),
         volume_drivers={mount.name: mount.driver for mount in volumes},
         started_at=timestamp(state.started_at),
@@ -272,8 +275,8 @@ def container(data: bytes) -> Container:
         image_id=inspected.image,
         stop_signal=inspected.config.stop_signal,
         addresses={
-            n: endpoint.ip_address
-            for n, endpoint in networks.items()
+            name: endpoint.ip_address
+            for name, endpoint in networks.items()
             if endpoint and endpoint.ip_address
         },
         ends={name: _build_endpoint(inspected.id, end) for name, end in networks.items() if end},
@@ -283,12 +286,14 @@ def container(data: bytes) -> Container:
     )
 
 
-def _build_endpoint(container_id: str, end: _Endpoint) -> ContainerEnd:
-    chosen = end.ipam_config.ipv4_address if end.ipam_config else ""
+def _build_endpoint(container_id: str, endpoint: _Endpoint) -> ContainerEnd:
+    static_address = endpoint.ipam_config.ipv4_address if endpoint.ipam_config else ""
     # Up to API 1.44 the aliases include the container's short id.
-    aliases = (alias for alias in end.aliases or () if alias != container_id[:12])
+    aliases = (alias for alias in endpoint.aliases or () if alias != container_id[:12])
     return ContainerEnd(
-        address=chosen or end.ip_address, mac=end.mac_address, aliases=tuple(aliases)
+        address=static_address or endpoint.ip_address,
+        mac=endpoint.mac_address,
+        aliases=tuple(aliases),
     )
 
 
@@ -296,13 +301,13 @@ def _bound_ports(
     ports: Mapping[str, list[_Binding] | None],
 ) -> tuple[tuple[str, int, int], ...]:
     """Return the sorted (protocol, target, published) ports.  IPv4 and IPv6 bindings count once."""
-    found = set()
+    bound = set()
     for name, bindings in ports.items():
         target, _, protocol = name.partition("/")
         for binding in bindings or ():
             if binding.host_port.isdecimal() and target.isdecimal():
-                found.add((protocol or "tcp", int(target), int(binding.host_port)))
-    return tuple(sorted(found))
+                bound.add((protocol or "tcp", int(target), int(binding.host_port)))
+    return tuple(sorted(bound))
 
 
 def is_tty(data: bytes) -> bool:
@@ -322,8 +327,8 @@ def list_warnings(data: bytes) -> list[str]:
 
 def execution(data: bytes) -> Exec:
     """Parse the response of `GET /exec/{id}/json`."""
-    found = decoded(data, _Exec)
-    return Exec(is_running=found.running, exit_code=found.exit_code)
+    parsed = decoded(data, _Exec)
+    return Exec(is_running=parsed.running, exit_code=parsed.exit_code)
 
 
 def members(data: bytes, label: str) -> dict[str, str]:
@@ -474,18 +479,18 @@ def image_names(data: bytes) -> list[str]:
 
 def image(data: bytes) -> EngineImage:
     """Parse the response of `GET /images/NAME/json`."""
-    found = decoded(data, _Image)
+    parsed = decoded(data, _Image)
     # The containerd store also lists here each digest by which the image was pulled.
-    tags = tuple(name for name in found.repo_tags or () if "@" not in name)
-    layers = found.root_fs.layers or ()
+    tags = tuple(name for name in parsed.repo_tags or () if "@" not in name)
+    layers = parsed.root_fs.layers or ()
     return EngineImage(
-        id=found.id,
+        id=parsed.id,
         tags=tags,
-        architecture=found.architecture,
+        architecture=parsed.architecture,
         layers=layers,
-        repo_digests=found.repo_digests or (),
-        volumes=clean_paths((found.config or _ImageConfig()).volumes or ()),
-        size_bytes=found.size,
+        repo_digests=parsed.repo_digests or (),
+        volumes=clean_paths((parsed.config or _ImageConfig()).volumes or ()),
+        size_bytes=parsed.size,
     )
 
 

@@ -82,12 +82,11 @@ class EngineRegistries:
             raise ProgramError(f"{program} could not be started: {error}") from error
         output = b"\n".join(lines)
         if ended.status:
-            # The protocol has errors on the standard output.  JSON there may be a secret.
-            messages = [
-                *list(ended.errors)[-1:],
-                "" if b"{" in output else output.decode(errors="replace"),
-            ]
-            why = one_line(": ".join(filter(None, [ended.how, *messages])))
+            # Credential helpers print their errors on the standard output.  JSON is not quoted,
+            # because it may hold a secret.
+            printed = "" if b"{" in output else output.decode(errors="replace")
+            last_error_line = list(ended.errors)[-1:]
+            why = one_line(": ".join(filter(None, [ended.how, *last_error_line, printed])))
             raise ProgramError(f"{program} {why[:_PROBLEM_CHARS]}")
         try:
             answer = msgspec.json.decode(output, type=_Answer)

@@ -111,8 +111,8 @@ class LogSplitter:
     def _parse_tty_line(self, line: bytes) -> LogChunk:
         """Parse a terminal's line, removing the time and details that precede each of its pieces."""
         chunk = self._parse_message(STDOUT, line)
-        head = line[: len(line) - len(chunk.data)]
-        return msgspec.structs.replace(chunk, data=chunk.data.replace(head, b""))
+        prefix = line[: len(line) - len(chunk.data)]
+        return msgspec.structs.replace(chunk, data=chunk.data.replace(prefix, b""))
 
     def _parse_message(self, stream: int, message: bytes) -> LogChunk:
         """Split the time and details off a message.  One without a time stays whole, at time 0."""
@@ -120,5 +120,7 @@ class LogSplitter:
         at = timestamp(stamp.decode("ascii", errors="replace")) if space else 0
         if not at:
             return LogChunk(stream=stream, at=0, data=message)
-        details, _, rest = data.partition(b" ") if self._has_details else (b"", b"", data)
-        return LogChunk(stream=stream, at=at, data=rest, details=details.decode(errors="replace"))
+        details = b""
+        if self._has_details:
+            details, _, data = data.partition(b" ")
+        return LogChunk(stream=stream, at=at, data=data, details=details.decode(errors="replace"))

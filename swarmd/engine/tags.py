@@ -82,20 +82,25 @@ class _Distribution(msgspec.Struct, frozen=True, rename="pascal"):
 async def fetch_digest(socket_path: str, image: str, auth: str) -> str:
     """Implement `Registries.fetch_digest`."""
     async with _open_engine(socket_path, image) as engine:
-        digest = "" if await _is_mirrored(engine, image) else await _ask_registry(image, auth)
-        return digest or (await _ask_engine(engine, image, auth)).descriptor.digest
+        if not await _is_mirrored(engine, image) and (digest := await _ask_registry(image, auth)):
+            return digest
+        distribution = await _ask_engine(engine, image, auth)
+        return distribution.descriptor.digest
 
 
 async def fetch_manifests(socket_path: str, image: str, auth: str) -> list[Manifest]:
     """Implement `Registries.fetch_manifests`.  The engine finds a single manifest's platform."""
     digest = image.partition("@")[2]
     async with _open_engine(socket_path, image) as engine:
-        body = b"" if await _is_mirrored(engine, image) else (await _request("GET", image, auth))[1]
+        body = b""
+        if not await _is_mirrored(engine, image):
+            _, body = await _request("GET", image, auth)
         with contextlib.suppress(*UNREADABLE):
             entries = msgspec.json.decode(body, type=_Index).manifests
             if entries and digest_of(body) == digest:
                 return [Manifest(str(entry.platform), entry.digest) for entry in entries]
-        platforms = (await _ask_engine(engine, image, auth)).platforms or (_Platform(),)
+        distribution = await _ask_engine(engine, image, auth)
+        platforms = distribution.platforms or (_Platform(),)
         return [Manifest(str(platform), digest) for platform in platforms]
 
 
@@ -119,6 +124,7 @@ async def _open_engine(socket_path: str, image: str) -> AsyncIterator[EngineCall
 
 
 async def _is_mirrored(engine: EngineCalls, image: str) -> bool:
+    """Return whether the image is on Docker Hub, and the engine pulls from a mirror of it."""
     if image.partition("/")[0] != _HUB:
         return False
     async with engine.stream("GET", "/info", {}) as answer:
@@ -160,7 +166,8 @@ def _read_login(auth: str) -> dict[str, str] | None:
         return None
     fields = {key.lower(): field for key, field in fields.items() if field}
     if "password" not in fields or "identitytoken" in fields:
-        return None if fields.keys() - {"serveraddress"} else {}
+        has_credentials = bool(fields.keys() - {"serveraddress"})
+        return None if has_credentials else {}
     pair = f"{fields.get('username', '')}:{fields['password']}"
     return {"Authorization": f"Basic {base64.b64encode(pair.encode()).decode()}"}
 
@@ -209,7 +216,9 @@ class _Lookup:
             return self._login
         fields = dict(re.findall(r'\b(realm|service)="([^"]*)"', challenge))
         realm = URL(fields.pop("realm", ""))
-        if realm.scheme != "https" and (realm.scheme, realm.host) != (url.scheme, url.host):
+        # The login is sent without TLS only to the registry's own host.
+        is_registry_itself = realm.scheme == url.scheme and realm.host == url.host
+        if realm.scheme != "https" and not is_registry_itself:
             return None
         realm = realm.update_query(fields | {"scope": f"repository:{self._repository}:pull"})
         async with self._session.get(realm, headers=self._login, allow_redirects=False) as answer:
@@ -242,7 +251,8 @@ def _read_pause(headers: Mapping[str, str]) -> Seconds | None:
     if re.fullmatch("[0-9]{1,12}", text):
         return int(text)
     try:
-        end, now = map(parsedate_to_datetime, (text, headers.get("Date", "")))
+        end = parsedate_to_datetime(text)
+        now = parsedate_to_datetime(headers.get("Date", ""))
         return end.timestamp() - now.timestamp()
     except (ValueError, OverflowError):
         return None
@@ -259,9 +269,9 @@ async def _ask_engine(engine: EngineCalls, image: str, auth: str) -> _Distributi
     host = image.partition("/")[0]
     path = f"/distribution/{quote(image, '/:@')}/json"
     async with engine.stream("GET", path, {}, headers={"X-Registry-Auth": auth}) as answer:
-        found = await _read_object(answer)
+        response = await _read_object(answer)
     with contextlib.suppress(msgspec.ValidationError):
-        distribution = msgspec.convert(found, _Distribution)
+        distribution = msgspec.convert(response, _Distribution)
         if _DIGEST.fullmatch(distribution.descriptor.digest):
             return distribution
     raise RegistryError(f"{host} named no SHA-256 digest")

@@ -186,7 +186,8 @@ def parse_writers(containers: bytes, cluster_id: str) -> Iterator[Writer]:
             if mount.is_writable and (mount.name or mount.source)
         ]
         has_ended = not is_running and container.state != "created"
-        is_skipped = has_ended if task_id else labels.get(SIDECAR_LABEL) == "yes"
+        is_sidecar = labels.get(SIDECAR_LABEL) == "yes"
+        is_skipped = has_ended if task_id else is_sidecar
         if not mounts or is_skipped:
             continue
         anonymous = (mount for mount in mounts if _ANONYMOUS.fullmatch(mount.name))
@@ -226,12 +227,12 @@ def add_aliases(writers: Sequence[Writer], volumes: bytes) -> list[Writer]:
 
 def starts_with_engine(container: bytes) -> bool:
     """Whether a stopped container starts with its engine, given `GET /containers/{id}/json`."""
-    found = decoded(container, _Inspected)
-    policy = found.host_config.restart_policy
+    details = decoded(container, _Inspected)
+    policy = details.host_config.restart_policy
     if policy.name == "on-failure":
         # It restarts even if `docker stop` caused the exit code (moby/moby#35166).
-        has_given_up = 0 < policy.maximum_retry_count <= found.restart_count
-        return found.state.exit_code != 0 and not has_given_up
+        has_given_up = 0 < policy.maximum_retry_count <= details.restart_count
+        return details.state.exit_code != 0 and not has_given_up
     return policy.name == "always"
 
 
@@ -256,8 +257,9 @@ def parse_disk_usage(data: bytes, *, has_containerd_store: bool = False) -> dict
     container_bytes = sum(max(container.size_rw, 0) for container in usage.containers or ())
     image_bytes = usage.layers_size
     if has_containerd_store:
-        # That store counts the containers' files among the layers, except in recent engines
-        # (https://github.com/moby/moby/pull/52901).  For those, the bound limits the error.
+        # That store counts the containers' files among the layers, so they are subtracted.  Recent
+        # engines do not count them (https://github.com/moby/moby/pull/52901), and the subtraction
+        # then takes off too much.  The lower bound limits that error.
         min_bytes = min(_compute_min_image_bytes(usage.images or ()), usage.layers_size)
         image_bytes = max(usage.layers_size - container_bytes, min_bytes)
     return {
