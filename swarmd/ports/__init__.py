@@ -4,7 +4,7 @@ No other effect differs between production and the simulator, so the simulator t
 That holds as long as the daemon's logic reaches the world only through these ports.
 
 clock         wall and monotonic time
-random        choices and unguessable ids
+random        random choices and unguessable ids
 crypto        keys and certificates
 disk          the node's files
 network       connections between nodes
@@ -19,8 +19,8 @@ resolver      the sockets of DNS
 volumes       the files of local volumes, and their backups
 trees         single files of a local volume
 pool          the btrfs file system for mirrored volumes
-log_files     the kept logs of ended tasks, and grep
-task_probes   requests to the servers in tasks
+log_files     the kept logs of ended tasks, and the search in them
+task_probes   readiness, liveness and port probes of containers
 echo          the doctor's pings and test connections
 notifier      mail, chat and webhooks, for notifications
 follower      the process that deploys the commits of a git branch

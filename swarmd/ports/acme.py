@@ -12,7 +12,10 @@ CHALLENGE_PATH = "/.well-known/acme-challenge/"
 
 
 class AcmeError(SwarmError):
-    """The CA or a DNS provider has not done what was asked.  The text is a clause."""
+    """The CA or a DNS provider has not done what was asked.
+
+    The text is worded so that it can be put into a longer sentence.
+    """
 
     def __init__(self, text: str, *, is_down: bool = False, wait_s: Seconds = 0.0) -> None:
         super().__init__(text)
@@ -60,9 +63,9 @@ class Acme(Protocol):
         ...
 
     async def find_silent_addresses(self, host: str) -> list[str]:
-        """Return the name's addresses that do not answer.
+        """Return those addresses of the host's name that do not answer.
 
-        `check` allows them, but a CA may not.
+        `check` passes in spite of such addresses, but a CA's validation may fail on them.
         """
         ...
 
@@ -88,8 +91,9 @@ class Acme(Protocol):
         ...
 
     async def hint(self, account: Account, chain: str) -> tuple[Seconds | None, Seconds]:
-        """Return the seconds until the renewal and until the next hint.
+        """Ask the CA when to renew the certificate (ACME Renewal Information, RFC 9773).
 
-        The first is None unless the CA names a time (RFC 9773).
+        Returns the seconds until the renewal, or None if the CA names no time, and the seconds
+        until the CA should be asked again.
         """
         ...

@@ -64,7 +64,8 @@ class Ports(msgspec.Struct, frozen=True, kw_only=True):
     resolver_sockets: Listen
     #: whether anything comes back from a node's address in a cluster network
     probe: Probe
-    #: answers containers' queries while no daemon does; None where the daemon is no process
+    #: answers containers' DNS queries while the daemon is stopped; None if the daemon has no process
+    #: of its own, as in the simulator
     standby: StandbyResolver | None = None
     crashes: Crashes = msgspec.field(default_factory=Crashes)
     #: None means this host's own sockets

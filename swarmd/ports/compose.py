@@ -75,11 +75,12 @@ class ComposeContainer(msgspec.Struct, frozen=True, kw_only=True, rename="pascal
 
     @property
     def has_run(self) -> bool:
-        """Whether it was ever started.  The engine gives the year 1 otherwise."""
+        """Whether the container was ever started.  If not, its start time is in the year 0001."""
         return not self.started_at.startswith("0")
 
     @property
     def has_default_hostname(self) -> bool:
         """Whether its host name is one that an engine or swarmd has made up."""
-        is_derived = bool(self.replaces and re.fullmatch("[0-9a-f]{12}", self.hostname))
-        return is_derived or self.hostname == self.id[:12]
+        # A replacement has taken over the default host name of the container that it replaces.
+        is_inherited = bool(self.replaces and re.fullmatch("[0-9a-f]{12}", self.hostname))
+        return is_inherited or self.hostname == self.id[:12]

@@ -33,8 +33,8 @@ class NameFacts(msgspec.Struct, frozen=True, kw_only=True):
 
     #: The target of the name's own CNAME record.  A record from a wildcard does not count.
     alias: str = ""
-    #: True if the name's parent resolves only by a wildcard, which a record at this name would stop
-    #: (RFC 4592).
+    #: True if a record at this name would make the name's parent unresolvable.  That happens if the
+    #: parent resolves only by a wildcard, which stops matching once a name exists below (RFC 4592).
     hides_parent: bool = False
 
 

@@ -43,7 +43,7 @@ class Container(msgspec.Struct, frozen=True, kw_only=True):
     health: str = ""
     #: the end of what the last failed check printed, unless a later one passed
     health_output: str = ""
-    #: including the anonymous ones that its image declares
+    #: whether it mounts any volume, including the anonymous ones that its image declares
     has_volumes: bool = False
     started_at: Timestamp = 0
     finished_at: Timestamp = 0
@@ -51,11 +51,11 @@ class Container(msgspec.Struct, frozen=True, kw_only=True):
     image: str = ""
     #: The id of that image.
     image_id: str = ""
-    #: the container's or its image's; empty = SIGTERM
+    #: the signal that stops it, as set for the container or in its image; empty means SIGTERM
     stop_signal: str = ""
     #: network name -> address
     addresses: Mapping[str, str] = {}
-    #: by network name
+    #: the container's endpoints, by network name
     ends: Mapping[str, ContainerEnd] = {}
     hostname: str = ""
     #: the name servers that the user set
@@ -64,7 +64,8 @@ class Container(msgspec.Struct, frozen=True, kw_only=True):
     ports: tuple[tuple[str, int, int], ...] = ()
     #: the driver of each of its volumes, by name
     volume_drivers: Mapping[str, str] = {}
-    #: as `ContainerStatus.remote_volumes`; the agent adds it
+    #: the volumes that other nodes may share (see `ContainerStatus.remote_volumes`).  The engine does
+    #: not report this; the agent fills it in
     remote_volumes: tuple[str, ...] | None = None
 
 
@@ -186,7 +187,8 @@ class Volume(msgspec.Struct, frozen=True, kw_only=True):
     target: str = ""
     #: its mountpoint, if that is a link into the pool
     link: str = ""
-    #: The content of the volume's stamp.  It is set only in a node's answer to a manager.
+    #: The content of the volume's stamp, the file that tells which copy of the volume this is.  It is
+    #: set only in a node's answer to a manager.
     stamp: bytes | None = None
 
     @property
@@ -360,7 +362,7 @@ class Engine(Protocol):
         ...
 
     async def image_manifests(self, digest: str) -> Sequence[bytes]:
-        """Return the registry's index and manifests of a pulled image, or "" if they are not found."""
+        """Return the registry's index and manifests of a pulled image, as far as they are found."""
         ...
 
     async def load_image(self, archive: AsyncIterator[bytes]) -> str:
@@ -378,8 +380,8 @@ class Engine(Protocol):
     async def remove_volume(self, name: str) -> None:
         """Remove a volume.
 
-        A missing volume is no error.  Raises EngineError 409 while a container other than its
-        holder has it.
+        A missing volume is no error.  Raises EngineError 409 while a container mounts it.  The
+        stopped container with which `hold_volumes` protects it does not count.
         """
         ...
 

@@ -17,7 +17,7 @@ class FollowerJob(msgspec.Struct, frozen=True, kw_only=True):
     commit: str = ""
     credentials: bytes = b""
     variables: bytes = b""
-    #: The fingerprint of the project that runs.  A commit with the same one is not deployed.
+    #: The fingerprint of the deployed project.  A commit with the same fingerprint is not deployed.
     fingerprint: str = ""
     #: the commit is not deployed if it would drop data or a protection
     is_cautious: bool = False
@@ -38,7 +38,7 @@ class FollowerResult(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Follower(Protocol):
-    """Starts such processes."""
+    """Starts a process for each `FollowerJob`."""
 
     async def run(self, job: FollowerJob, token_digest: str) -> FollowerResult:
         """Do a job with the rights of a token.  Cancelling the call ends the process.

@@ -85,10 +85,10 @@ class Entry(NamedTuple):
 class UdpFlow(msgspec.Struct, frozen=True):
     """A UDP flow that conntrack knows."""
 
-    #: where its client sends to
+    #: the destination address, as the client has sent it
     address: str
     port: int
-    #: the address that NAT leads it to; empty without NAT
+    #: the destination address after NAT; empty without NAT
     backend: str = ""
 
 
@@ -149,14 +149,17 @@ class Kernel(Protocol):
         ...
 
     def release_namespaces(self) -> None:
-        """Close what is kept open in containers.  Call when one ends, so that its devices can go."""
+        """Close the handles that are kept open on containers' network namespaces.
+
+        Call this when a container ends.  An open handle keeps its namespace and devices alive.
+        """
         ...
 
     async def touched(self, pids: Collection[int]) -> Collection[int]:
         """Return the pids in whose namespace another program has changed nftables since `nft`.
 
-        Pid 0 stands for the host.  `pids` are all processes whose namespaces are of interest, and
-        those that are gone are left out.  Each change is reported once.
+        Pid 0 stands for the host.  `pids` must name all processes whose namespaces are of interest.
+        A process that has ended is left out of the result.  Each change is reported once.
         """
         ...
 
@@ -241,7 +244,8 @@ class Kernel(Protocol):
     ) -> None:
         """Delete one family's stale UDP flows, here or in the network namespace of process `pid`.
 
-        `ports`, if any, has the ports of all stale flows.  `is_stale` runs in another thread.
+        If `ports` is not empty, it must include the port of every stale flow, so that other flows
+        can be skipped.  `is_stale` runs in another thread.
         """
         ...
 
@@ -306,7 +310,10 @@ class Kernel(Protocol):
         ...
 
     def links_gone(self) -> AsyncGenerator[str, None]:
-        """Yield the names of links deleted from now on, and "" for a routing rule or missed events."""
+        """Yield the name of each link that is deleted from now on.
+
+        An empty name means that a routing rule was deleted, or that events were missed.
+        """
         ...
 
     def rules_touched(self) -> AsyncGenerator[tuple[str, str], None]:

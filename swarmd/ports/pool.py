@@ -1,7 +1,9 @@
 """The btrfs file system that holds a host's mirrored volumes.
 
-`model.storage.pool` has its layout.  Every method raises ProgramError, with what to do about it, or
-OSError.
+`model.storage.pool` describes its layout.  A *tree* is a writable btrfs subvolume that holds volumes
+as directories, so that one snapshot covers them all at the same instant.
+
+Every method raises ProgramError, whose message says what to do, or OSError.
 """
 
 from collections.abc import Sequence
@@ -42,7 +44,7 @@ class PoolInfo(msgspec.Struct, frozen=True, kw_only=True):
     #: True if the pool is a file system of its own, and not a part of the engine's disk.
     is_separate: bool = True
     space: DiskSpace = DiskSpace()
-    #: a node before `features.POOL_GROWTH_LEVEL` reports none
+    #: the file that holds the pool, if any; a node before `features.POOL_GROWTH_LEVEL` reports none
     file: PoolFile | None = None
 
 
@@ -62,9 +64,9 @@ class PoolMaker(Protocol):
     """
 
     async def check(self, engine_root: str, device: str) -> int:
-        """Raise unless a pool can be created there, given enough room.
+        """Check that a pool can be created there, and return the device's size in bytes.
 
-        Return the device's size in bytes.
+        Whether there is enough room is not checked.
         """
         ...
 
@@ -96,8 +98,8 @@ class Pool(Protocol):
     async def probe(self, path: str, *, should_write: bool) -> str:
         """Return why the pool takes no writes if that is its disk's fault, or else "".
 
-        The call may never return.  It reaches the disk only with `should_write`, and each such
-        probe wears the disk a little.
+        The call may never return if the disk hangs.  Only with `should_write` does the probe reach
+        the disk itself, and each such probe wears the disk a little.
         """
         ...
 
@@ -176,7 +178,10 @@ class Pool(Protocol):
         *,
         reserve_bytes: int,
     ) -> None:
-        """Store durably what the peer sends, if it has these volumes and leaves the reserve free."""
+        """Store the snapshot that the peer sends, durably.
+
+        It is refused unless it has these volumes, and leaves `reserve_bytes` of the pool free.
+        """
         ...
 
     async def delete(self, path: str) -> None:

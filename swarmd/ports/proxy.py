@@ -14,8 +14,9 @@ from swarmd.ports.traffic import Traffic
 Tasks = Mapping[str, int | None]
 #: The tasks by service id.
 Servers = Mapping[str, Tasks]
-#: Where each class of answer times ends.  One more class has all answers that took longer.
-ANSWER_TIMES_MS = tuple(25 << number for number in range(12))
+#: The upper bounds of the buckets in a histogram of response times: 25, 50, 100 ms and so on.  One
+#: more bucket has all responses that took longer.
+ANSWER_TIMES_MS = tuple(25 * 2**number for number in range(12))
 
 
 class Target(msgspec.Struct, frozen=True):
@@ -88,14 +89,15 @@ class ProxyRoute(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     timeout_s: int = 60
     #: 0 = no limit
     max_body_bytes: int = 0
-    #: How many slots to reserve if the service may have canaries, so that they need no restart of
-    #: the proxy.
+    #: How many server slots (see `Sample`) to reserve if the service may have canaries, so that
+    #: adding them needs no restart of the proxy.
     canary_room: int = 0
     #: the header by which a request asks for a canary, or for none
     canary_header: str = ""
     #: The route leads only to canaries.
     is_preview: bool = False
-    #: Set only with `users`, because the routes of a stack share the time for checking passwords.
+    #: The service's stack.  It is set only if the route has `users`: the routes of one stack share a
+    #: budget of time for checking passwords.
     stack: str = ""
     #: (version, target) for the service's versions that have another port or protocol
     other_targets: tuple[tuple[int, Target], ...] = ()
@@ -122,18 +124,30 @@ class ProxyRoute(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def needs_new_proxy(self) -> bool:
-        """Whether a node of 0.3, which ignores unknown fields, would serve it wrongly."""
-        guards = self.forward_auth or self.rate or self.response_headers or self.request_headers
-        return bool(guards or self.is_tls or self.redirect_to) and not self.is_closed
+        """Whether a node of version 0.3, which ignores unknown fields, would serve it wrongly."""
+        newer_settings = (
+            self.forward_auth,
+            self.rate,
+            self.response_headers,
+            self.request_headers,
+            self.is_tls,
+            self.redirect_to,
+        )
+        return any(newer_settings) and not self.is_closed
 
     def find_targets(self, versions: Mapping[str, int]) -> Targets:
         """Return how to reach each task.
 
         `versions` has the version of each task, by its address.
         """
-        others = dict(self.other_targets)
-        tasks = versions.items() if others else ()
-        exceptions = {address: others[version] for address, version in tasks if version in others}
+        if not self.other_targets:
+            return Targets(self.target, {})
+        target_by_version = dict(self.other_targets)
+        exceptions = {
+            address: target_by_version[version]
+            for address, version in versions.items()
+            if version in target_by_version
+        }
         return Targets(self.target, exceptions)
 
     @property
@@ -167,7 +181,7 @@ class ProxyTable(msgspec.Struct, frozen=True, kw_only=True):
 
     routes: tuple[ProxyRoute, ...] = ()
     certificates: tuple[SiteCertificate, ...] = ()
-    #: hosts whose routes found no room: they get 404, also if a wildcard matches them
+    #: the hosts whose routes did not fit into the proxy.  They get 404, even if a wildcard matches
     reserved: tuple[str, ...] = ()
     #: networks whose forwarded headers are believed
     trusted: tuple[str, ...] = ()
@@ -189,8 +203,8 @@ class Serving(msgspec.Struct, frozen=True):
     #: Identifies the proxy's table, and the version of swarmd that has configured it.
     digest: str
     ports: tuple[int, ...]
-    #: The proxy lacks a part of the table.  A restarted swarmd does not know why, so it tries the
-    #: whole table again.
+    #: Whether the proxy has refused a part of the table, and runs without it.  A restarted swarmd
+    #: does not know which part and why, so it tries the whole table again.
     has_refusals: bool = False
     #: The source of its connections to tasks, which keeps them in the ingress network.  Empty for
     #: any.
@@ -208,14 +222,18 @@ class Counts(msgspec.Struct, frozen=True, gc=False):
 
     def plus(self, other: "Counts", factor: int = 1) -> "Counts":
         """Return the sum or, with `factor` -1, the difference."""
-        pairs = zip(*map(msgspec.structs.astuple, (self, other)), strict=True)
-        return Counts(*(mine + factor * theirs for mine, theirs in pairs))
+        return Counts(
+            requests=self.requests + factor * other.requests,
+            errors=self.errors + factor * other.errors,
+            retries=self.retries + factor * other.retries,
+        )
 
 
 class Sample(msgspec.Struct, frozen=True, kw_only=True):
     """The counters of one server slot.
 
-    They grow, and may include tasks that had the slot before.
+    A server slot is a place for one task's address in a backend of the proxy, and has nothing to do
+    with a service's slots.  The counters only grow, and may include tasks that had the slot before.
     """
 
     service_id: str
@@ -225,9 +243,9 @@ class Sample(msgspec.Struct, frozen=True, kw_only=True):
     address: str
     #: attempts that have ended
     requests: int
-    #: those with a status of 500 and above, or without an answer, even if another task gave one
+    #: the attempts that got a status of 500 and above or no answer, even if a retry then succeeded
     errors: int
-    #: answers by the classes of `ANSWER_TIMES_MS`
+    #: the number of answers in each bucket of `ANSWER_TIMES_MS`
     times: tuple[int, ...]
     #: answers with a status of 4xx; 0 from a node of 0.3
     client_errors: int = 0
@@ -243,15 +261,16 @@ class Proxy(Protocol):
     async def serving(self) -> Serving | None:
         """Return what the proxy serves, even if an earlier swarmd started it, or None if none runs.
 
-        Once an update has replaced its program or a library, the digest is empty.  It then matches
-        no wanted table, so the proxy is restarted.
+        Once a package update has replaced the proxy's program or a library, `Serving.digest` is
+        empty.  That matches no table's digest, so the proxy is restarted.
         """
         ...
 
     async def kill_if_hung(self) -> bool:
         """Kill the processes that neither answer nor work, and say if there were any.
 
-        Call it once a second, also while other calls wait: the verdict takes several checks.
+        Call it once a second, also while other calls wait, because a process counts as hung only
+        after several checks.
         """
         ...
 
@@ -268,9 +287,9 @@ class Proxy(Protocol):
         ...
 
     async def start(self, table: ProxyTable, serving: Serving, servers: Servers) -> None:
-        """Serve this table instead of the last, and lose no request.  On failure the last stays.
+        """Replace the served table without losing a request.  On failure the old table stays.
 
-        A call of `set_servers` meanwhile does not wait for it, and holds for the new table too.
+        A call of `set_servers` meanwhile does not wait for this one, and applies to the new table too.
         """
         ...
 
@@ -325,9 +344,9 @@ class Proxy(Protocol):
     async def pop_traffic(
         self, routes: Collection[ProxyRoute]
     ) -> Sequence[tuple[RouteKey, Traffic]]:
-        """Return what these routes have done since the last call, which must have ended.
+        """Return the traffic of these routes since the last call.
 
-        A key may appear several times.
+        Calls must not overlap.  A key may appear several times.
         """
         ...
 

@@ -1,4 +1,4 @@
-"""What the resolver of a node needs of the world: its sockets, a probe, and a stand-in."""
+"""The ports of a node's DNS resolver: its sockets, a probe of nodes, and its standby process."""
 
 from collections.abc import Awaitable, Callable
 from typing import Protocol

@@ -10,7 +10,11 @@ SINCE = "since-"
 
 
 class Signers(Protocol):
-    """HTTPS client.  The server needs a certificate for the URL's host from the trusted root."""
+    """An HTTPS client for external CAs.
+
+    `shown` has the client certificate to present, and the trusted roots.  The server needs a
+    certificate for the URL's host from one of those roots.
+    """
 
     async def ask(self, url: str, body: bytes, shown: Credentials) -> bytes:
         """Return the answer to a POST of JSON.  Raises UnavailableError, naming the URL."""

@@ -19,7 +19,7 @@ class Tally(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, gc=Fa
 
     #: The requests that got an answer or have failed.
     requests: Count = 0
-    #: Those with a status of 500 and above, and those that are `dropped` or `unreachable`.
+    #: The requests with a status of 500 and above, and those that are `dropped` or `unreachable`.
     errors: Count = 0
     #: the task gave no answer, or only a part
     dropped: Count = 0
@@ -30,7 +30,7 @@ class Tally(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, gc=Fa
     #: The requests that were sent to a task.  For a route without tasks, those that began to wait
     #: for one.
     started: Count = 0
-    #: a sample of the answers below 500, by the classes of `proxy.ANSWER_TIMES_MS`
+    #: a sample of the answers below 500, counted in the buckets of `proxy.ANSWER_TIMES_MS`
     times: Annotated[tuple[Count, ...], msgspec.Meta(max_length=32)] = ()
     #: For a task, how many of the `client_errors` were 401, estimated from the log.  A node of 0.4
     #: reports 0.
@@ -50,7 +50,10 @@ class Tally(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, gc=Fa
 
     @property
     def may_be_login(self) -> bool:
-        """Whether 401 explains the `client_errors`.  A third is enough, since it is an estimate."""
+        """Whether the `client_errors` may just be requests for a login (status 401).
+
+        A share of one third is enough, because `unauthorized` is only an estimate.
+        """
         return 3 * self.unauthorized >= self.client_errors
 
     @property
@@ -103,7 +106,7 @@ class LoggedRequest(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     method: Text = ""
     #: without the query string
     path: Text = ""
-    #: for how many requests it stands
+    #: how many requests this entry represents, since the log is a sample
     weight: Count = 1
 
     @property

@@ -44,7 +44,10 @@ class VolumeFiles(Protocol):
         ...
 
     async def read_stamp(self, mountpoint: str) -> bytes | None:
-        """Return the stamp beside a volume's files, or None if it has none."""
+        """Return the volume's stamp, or None if it has none.
+
+        The stamp is a file beside the volume's data, which tells which copy of the volume this is.
+        """
         ...
 
     async def write_stamp(self, mountpoint: str, data: bytes) -> None:
@@ -62,14 +65,14 @@ class VolumeFiles(Protocol):
     async def sync(self, path: str) -> None:
         """Write the volume to the disk.
 
-        Any later change of a file then changes the file's time.
+        After this call, any change of a file also changes the file's timestamp.
         """
         ...
 
     async def send(self, path: str, connection: Connection) -> None:
         """Send the volume to the peer's `receive`.
 
-        The peer can read nothing else, and write nothing.
+        The peer can read no other files of this host, and can write none.
         """
         ...
 
@@ -116,9 +119,9 @@ class VolumeFiles(Protocol):
         ...
 
     async def edit(self, paths: Sequence[str], work: Callable[..., _T]) -> _T:
-        """Call `work` with a `Tree` of each volume, after any other such work.
+        """Call `work` with a `Tree` of each volume, and return its result.
 
-        It cannot be cancelled.
+        Such calls run one at a time, and cannot be cancelled.
         """
         ...
 
@@ -139,7 +142,7 @@ class VolumeFiles(Protocol):
     async def create_staged(self, root: str, name: str) -> None:
         """Make a private directory for the new content of a host's path at or below `root`.
 
-        Like the next three methods, it follows no link.
+        This method and the other `*_staged` methods follow no symbolic link.
         """
         ...
 

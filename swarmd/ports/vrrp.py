@@ -8,14 +8,19 @@ import msgspec
 
 #: The holder advertises itself this often.  Another router takes over after three to four intervals.
 ADVERT_INTERVAL_S = 0.4
-#: A fitness that is not renewed for this long counts as `FAILING`, and the router takes over no more.
+#: A fitness that is not renewed for this long counts as `FAILING`, and the router no longer takes
+#: the address over.
 FITNESS_LIFETIME_S = 30
-#: A relay ends by itself after this time, which is longer than any hand-over.
+#: A relay (`Vrrp.relay_connections`) ends by itself after this time, which is longer than any
+#: hand-over of the address.
 RELAY_LIFETIME_S = 20
 
 
 class Fitness(IntEnum):
-    """The fittest node holds the address.  Among equals it stays where it is."""
+    """How well a node can serve the floating address.
+
+    The fittest node holds the address.  Among equally fit nodes, the address stays where it is.
+    """
 
     FAILING = 0
     #: Also the fitness of a node that reaches most services, but not all.
@@ -24,7 +29,7 @@ class Fitness(IntEnum):
 
 
 class VrrpConfig(msgspec.Struct, frozen=True, kw_only=True):
-    """One node's part.  All addresses are IPv4, and have been validated."""
+    """The settings of one node's router.  All addresses are IPv4, and have been validated."""
 
     address: str
     #: The interface that has `source`, and gets `address`.
@@ -67,7 +72,10 @@ class Vrrp(Protocol):
         ...
 
     async def restart(self, config: VrrpConfig) -> None:
-        """Give up the address, and start anew as `FAILING`.  A relay and a retention go on."""
+        """Give up the address, and start anew as `FAILING`.
+
+        The effects of `relay_connections` and `retain_address` continue.
+        """
         ...
 
     async def reload(self, config: VrrpConfig) -> None:
@@ -87,7 +95,7 @@ class Vrrp(Protocol):
         ...
 
     async def relay_connections(self, config: VrrpConfig, old_holder: str) -> None:
-        """If the address comes here, pass the TCP connections that began elsewhere to that peer."""
+        """When the address moves here, forward the older TCP connections to `old_holder`."""
         ...
 
     async def retain_address(self, config: VrrpConfig) -> None:
