@@ -13,7 +13,8 @@ term.
 
 A *turn* is one iteration of a member's loop.  An *image* is a serialized snapshot, and its *head*
 is its metadata.  To *seal* is to encrypt and authenticate.  D1, D2 and so on are defects of
-pysyncobj, listed in `tests/unit/raft`; "paper" and "diss." are the sources that `guard` names.
+pysyncobj, listed in `tests/unit/raft`.  In citations, "paper" is the Raft paper by Ongaro and
+Ousterhout, and "diss." is Ongaro's dissertation.
 
     interface          the protocols, settings and errors that callers use
     member             runs the turns, and implements the interface (I/O)
@@ -24,11 +25,11 @@ pysyncobj, listed in `tests/unit/raft`; "paper" and "diss." are the sources that
     core               one member without I/O, assembled from the modules below
     guard              the filter that every message passes, out and in
     prevote_readindex  pre-votes and reads
-    catchup            when a learner may vote
+    catchup            decides when a learner has caught up, and may become a voter
     membership         who votes, as a function of snapshot and log
-    syncobj            the one importer of pysyncobj
-    translate          converts its dictionaries to typed calls and back
-    pinned             refuses any other version of its source
+    syncobj            adapts pysyncobj; no other module imports that library
+    translate          converts pysyncobj's message dictionaries to typed calls and back
+    pinned             refuses any version of pysyncobj but the tested one
     messages           the wire messages
     records            the log in memory, and its changes as records
     journal            the journal's format: segments that hold sealed batches of records
@@ -37,9 +38,9 @@ pysyncobj, listed in `tests/unit/raft`; "paper" and "diss." are the sources that
     transfers          snapshot transfers to followers
     snapshotfile       snapshots on a disk (I/O)
     reconcile          reconciles log and snapshot at startup
-    storage            journal and snapshot together, and their order (I/O)
+    storage            writes keys, snapshot and journal in a crash-safe order (I/O)
     snapshotter        writes and loads snapshots in the background (I/O)
-    waiting            callers that wait for a turn
+    waiting            queues of the proposals and reads that wait for a result
     seal               encryption of the files
     keys               keys stored outside the log, so they can be destroyed (I/O)
 """

@@ -1,8 +1,8 @@
 """Whether a learner has caught up (diss. §4.2.1).
 
 Replication to a learner is cut into rounds: each round carries the log as it was at the round's
-start.  A learner whose last round took less than an election timeout would, as a voter, not hold
-the cluster up for longer than an election would.
+start.  A learner has caught up if its last round took less than an election timeout.  Making it a
+voter then delays commits by no more than an election would.
 """
 
 from swarmd.ports import Seconds

@@ -6,9 +6,11 @@ then sends the messages from `take_late`.  Nothing may change the core between `
 sync.  The same core runs under asyncio (`member.py`) and in the seeded simulator
 (`tests/sim/raft`).
 
-In the tick in which a lone voter elects itself, pysyncobj counts its first entry before the sync.
-That entry is empty, everything before it was read from the disk, and no message or result leaves
-before the sync; every other entry of a leader is counted in a later tick than it was appended (D23).
+A leader must count its own entry towards a majority only after it has synced that entry (D23).
+This holds because an entry is counted in a later tick than the one that appended it.  There is one
+exception: when a lone voter elects itself, pysyncobj counts the term's first entry in the same
+tick.  That is harmless: the entry is empty, all earlier entries were read from the disk, and no
+message or result leaves the member before the sync.
 """
 
 import itertools
@@ -277,12 +279,12 @@ class Core:
         """
         syncobj = self.syncobj
         member, term = witness
-        return (
-            syncobj.leads
-            and term == syncobj.term
-            and syncobj.applied >= syncobj.commit >= syncobj.first_own_index()
-            and self.configuration.is_majority((self.me, member))
-        )
+        if not syncobj.leads or term != syncobj.term:
+            return False
+        has_committed_in_term = syncobj.commit >= syncobj.first_own_index()
+        if not has_committed_in_term or syncobj.applied < syncobj.commit:
+            return False
+        return self.configuration.is_majority((self.me, member))
 
     def drop_read(self, read: int) -> None:
         """Forget a read that no caller waits for any more."""
@@ -308,8 +310,8 @@ class Core:
         head = Head(FORMAT, self.log.entry(index - 1), self.log.entry(index), configuration)
         parts = iter(self._machine.snapshot())
         # Fetch the first slice at once, so that a generator captures the current state.
-        first = list(itertools.islice(parts, 1))
-        return head, itertools.chain(first, parts)
+        first_slice = list(itertools.islice(parts, 1))
+        return head, itertools.chain(first_slice, parts)
 
     def finish_snapshot(self, head: Head, keep_entries: int) -> None:
         """Compact the log once a snapshot is on disk; keep `keep_entries` for slow followers."""
@@ -377,9 +379,8 @@ class Core:
         """Assert the invariants; for tests and the simulator."""
         syncobj = self.syncobj
         entries = self.log.entries
-        assert [entry[1] for entry in entries] == list(
-            range(entries[0][1], entries[0][1] + len(entries))
-        )
+        indexes = [index for _, index, _ in entries]
+        assert indexes == list(range(self.log.first_index, self.log.first_index + len(entries)))
         assert syncobj.applied <= syncobj.commit <= self.log.last_index
         assert self.transfers.index <= syncobj.applied
         others = [voter for voter in self.configuration.voters if voter != self.me]

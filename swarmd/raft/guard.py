@@ -6,8 +6,8 @@ after some restarts.  Each rule here names the defect that it repairs (the D-num
 an Understandable Consensus Algorithm* (extended version), and "diss." is Ongaro's dissertation.
 
 The guard does no I/O: it queues outgoing messages in `early` and `late`.  Appends (diss. §10.2.1)
-and messages for reads may be sent before the local journal is synced.  All others make or answer a
-promise, and are sent after the sync.
+and messages for reads may be sent before the local journal is synced.  All other messages, such as
+votes and acknowledgements, rely on state that must survive a crash, so they wait for the sync.
 """
 
 import logging
@@ -121,8 +121,9 @@ class Guard:
         for part in _split_entries(entries, self._config.piece_bytes):
             is_withheld = bool(part) and not self.takes_bulk(to)
             if is_withheld:  # keep the send queue bounded, but still send the heartbeat
-                self._withhold(to, part[0][1])
-            number = self._last_sent_number[to] = self._last_sent_number.get(to, 0) + 1
+                _, first_index, _ = part[0]
+                self._withhold(to, first_index)
+            number = self._next_append_number(to)
             raw = self._encode_cached([] if is_withheld else part)
             self.early.append((to, m.Append(term, index, previous_term, commit, number, raw)))
             if is_withheld:
@@ -131,19 +132,31 @@ class Guard:
                 _, index, previous_term = part[-1]
                 self._bulk_bytes[to] = self._bulk_bytes.get(to, 0) + len(bytes(raw))
 
+    def _next_append_number(self, to: RaftID) -> int:
+        number = self._last_sent_number.get(to, 0) + 1
+        self._last_sent_number[to] = number
+        return number
+
     def _encode_cached(self, part: list[Entry]) -> msgspec.Raw:
         """Encode entries once for all peers.
 
         The cache key is safe because an entry's index and term identify all entries before it.
         """
-        key = (part[0][1], part[-1][1], part[-1][2]) if part else (0, 0, 0)
+        key = (0, 0, 0)
+        if part:
+            _, first_index, _ = part[0]
+            _, last_index, last_term = part[-1]
+            key = (first_index, last_index, last_term)
         if key != self._encoded_key:
             self._encoded_key = key
             self._encoded = m.encode_entries(part)
         return self._encoded
 
     def takes_bulk(self, member: RaftID) -> bool:
-        """Return whether the peer's send backlog is small enough for a heartbeat to arrive in time."""
+        """Return whether more entries or snapshot pieces may be queued for the peer.
+
+        Its send backlog is limited, so that a heartbeat behind the backlog still arrives in time.
+        """
         unsent = self.unsent_bytes(member) + self._bulk_bytes.get(member, 0)
         return unsent < self._config.unsent_bytes
 
@@ -160,25 +173,25 @@ class Guard:
         self.late = []
         return messages
 
-    def _withhold(self, to: RaftID, first: int) -> None:
-        """Postpone the entries from `first` on; `restore_withheld` schedules them again.
+    def _withhold(self, to: RaftID, first_index: int) -> None:
+        """Postpone the entries from `first_index` on; `restore_withheld` schedules them again.
 
         Until then pysyncobj must believe that they were sent, or its send loop would not end.
         """
-        self._withheld[to] = min(first, self._withheld.get(to, first))
+        self._withheld[to] = min(first_index, self._withheld.get(to, first_index))
         self.syncobj.set_next_index(to, self._log.last_index + 1)
 
     def restore_withheld(self) -> None:
         """Rewind pysyncobj's next indexes to the entries held back, which it counts as sent."""
-        for peer, first in self._withheld.items():
+        for peer, first_index in self._withheld.items():
             next_index = self.syncobj.next_index(peer)
-            if next_index is not None and next_index > first:
-                self.syncobj.set_next_index(peer, first)
+            if next_index is not None and next_index > first_index:
+                self.syncobj.set_next_index(peer, first_index)
         self._withheld.clear()
 
     def send_piece(self, to: RaftID, term: int, piece: m.Piece | None, commit: int) -> None:
         """Queue a piece of a snapshot, numbered like an append."""
-        number = self._last_sent_number[to] = self._last_sent_number.get(to, 0) + 1
+        number = self._next_append_number(to)
         self.early.append((to, m.Chunk(term, commit, number, piece)))
         if piece is not None:
             self._bulk_bytes[to] = self._bulk_bytes.get(to, 0) + len(piece.data)
@@ -323,10 +336,14 @@ class Guard:
                 self._adopt_term(peer, message.term)
         elif message.term <= syncobj.term:
             self.post(peer, m.Behind(syncobj.term))
-        elif not syncobj.leads and self.now - self.leader_heard_at >= self._config.election_min_s:
-            last = (self._log.last_term, self._log.last_index)
-            if (message.last_term, message.last_index) >= last:
+        elif not self._has_live_leader():
+            our_log_end = (self._log.last_term, self._log.last_index)
+            if (message.last_term, message.last_index) >= our_log_end:
                 self.post(peer, m.PreVoteYes(message.term))
+
+    def _has_live_leader(self) -> bool:
+        """Return whether we lead, or heard from a leader within the shortest election timeout."""
+        return self.syncobj.leads or self.now - self.leader_heard_at < self._config.election_min_s
 
     def _on_election(self, peer: RaftID, message: m.RequestVote | m.Vote | m.TimeoutNow) -> None:
         """Pass an election message to pysyncobj, but answer a stale candidate with our term."""
@@ -346,7 +363,9 @@ class Guard:
         if vote in self._counted_votes or peer not in self._log.membership.current.voters:
             return
         current_term = self.syncobj.term
-        self._counted_votes = {old: None for old in self._counted_votes if old[0] >= current_term}
+        self._counted_votes = {
+            (term, voter): None for term, voter in self._counted_votes if term >= current_term
+        }
         self._counted_votes[vote] = None
         self.translator.deliver_vote(peer, message.term)
 
@@ -375,22 +394,28 @@ class Guard:
         # pysyncobj truncates everything after prev_index, even matching entries, so a delayed
         # message would delete acknowledged ones (D3; paper §5.3: only a conflict deletes).  So skip
         # the entries that we already have.
-        skip = 0
-        while skip < len(entries) and log.term_at(entries[skip][1]) == entries[skip][2]:
-            skip += 1
-        matched = message.prev_index + skip
-        if skip == len(entries) and log.last_index > matched:
-            # Our entries after `matched` are not known to match the leader's.
-            commit = min(message.commit, matched)
+        duplicate_count = 0
+        for _, index, term in entries:
+            if log.term_at(index) != term:
+                break
+            duplicate_count += 1
+        match_index = message.prev_index + duplicate_count
+        if duplicate_count == len(entries) and log.last_index > match_index:
+            # Our entries after `match_index` are not known to match the leader's.
+            commit = min(message.commit, match_index)
             self.translator.deliver_heartbeat(peer, message.term, commit)
-            self.send_ack(peer, matched + 1, success=True, reset=False)
+            self.send_ack(peer, match_index + 1, success=True, reset=False)
             return
-        if log.last_index > matched and matched + 1 <= self.syncobj.commit:
-            raise ContradictionError(f"leader {peer} contradicts committed entry {matched + 1}")
-        matched_term = log.term_at(matched)
+        if log.last_index > match_index and match_index + 1 <= self.syncobj.commit:
+            raise ContradictionError(f"leader {peer} contradicts committed entry {match_index + 1}")
+        matched_term = log.term_at(match_index)
         assert matched_term is not None
         self.translator.deliver_entries(
-            peer, message.term, (matched, matched_term), entries[skip:], message.commit
+            peer,
+            message.term,
+            (match_index, matched_term),
+            entries[duplicate_count:],
+            message.commit,
         )
 
     def _on_chunk(self, peer: RaftID, message: m.Chunk) -> None:
@@ -401,11 +426,12 @@ class Guard:
         commit = self.syncobj.commit
         if piece is not None and self._log_covers_snapshot(piece):
             # Keep the entries after the snapshot: they may have been acknowledged (D6).
-            known = max(commit, piece.index)
-            self.translator.deliver_piece(peer, message.term, None, known)
-            self.send_ack(peer, known + 1, success=True, reset=False)
+            known_committed = max(commit, piece.index)
+            self.translator.deliver_piece(peer, message.term, None, known_committed)
+            self.send_ack(peer, known_committed + 1, success=True, reset=False)
             return
-        # pysyncobj would take the leader's commit index for our own, unverified tail (D5).
+        # Pass on no commit index above our own.  pysyncobj would commit the end of our log up to
+        # that index, although those entries may differ from the leader's (D5).
         self.translator.deliver_piece(peer, message.term, piece, min(message.commit, commit))
 
     def _log_covers_snapshot(self, piece: m.Piece) -> bool:
@@ -485,5 +511,6 @@ def _split_entries(entries: list[Entry], size_bytes: int) -> list[list[Entry]]:
             parts.append([])
             size = 0
         parts[-1].append(entry)
-        size += len(entry[0])
+        command, _, _ = entry
+        size += len(command)
     return parts

@@ -106,7 +106,9 @@ class StateMachine(Protocol):
         ...
 
 
-#: A member, and the term that it was in at some moment after a read began.
+#: A member's id, and the term that the member was in at some moment after a read began.  A follower
+#: sends this with a read that it forwards.  If the term is the leader's, it counts as that
+#: follower's confirmation of the leadership, which can save the leader a round trip.
 Witness = tuple[RaftID, int]
 
 

@@ -11,8 +11,8 @@ batch of a segment is written atomically, together with the file.
 Batch n + 1 is written only after batch n was synced.  So if a damaged batch is followed by an
 intact one, in any segment, it had been synced, and parsing raises `CorruptError`.  A damaged batch
 with nothing intact after it is a torn write that was never acknowledged, and is truncated.
-Corruption of the very last batch also looks torn, so the member writes an empty batch soon after
-the last one.
+Corruption of the very last batch cannot be told from a torn write.  So the member soon follows its
+last batch with an empty one, after which damage to the real batch is recognized as corruption.
 """
 
 import struct
@@ -88,10 +88,10 @@ def parse_segment(data: bytes, sealer: Sealer, after: int | None) -> Segment:
     segment = Segment(salt=salt, batches=[], number=0, end=FIRST_BATCH, is_torn=False)
     while (batch := _parse_batch(data, segment.end, salt)) is not None:
         number, body, end = batch
-        previous = segment.number if segment.batches else after
-        expected = previous + 1 if previous else previous
-        if expected is not None and number != expected:
-            raise CorruptError(f"journal: batch {expected} is missing, {number} is there")
+        previous_number = segment.number if segment.batches else after
+        expected_number = previous_number + 1 if previous_number else previous_number
+        if expected_number is not None and number != expected_number:
+            raise CorruptError(f"journal: batch {expected_number} is missing, {number} is there")
         segment.batches.append(_unseal(sealer, salt, number, body))
         segment.number = number
         segment.end = end
@@ -125,10 +125,13 @@ def _parse_batch(data: bytes, offset: int, salt: bytes) -> tuple[int, bytes, int
 
 def _has_later_intact_batch(data: bytes, segment: Segment) -> bool:
     """Search for an intact batch after a torn one, at every offset: lengths may be damaged."""
-    first = segment.number + 1
-    last = segment.number + _SEARCHED_BATCH_NUMBERS
+    lowest_number = segment.number + 1
+    highest_number = segment.number + _SEARCHED_BATCH_NUMBERS
     for offset in range(segment.end + 1, len(data.rstrip(b"\0"))):
         number = int.from_bytes(data[offset + 8 : offset + HEAD_BYTES], "little")
-        if first <= number <= last and _parse_batch(data, offset, segment.salt) is not None:
+        if (
+            lowest_number <= number <= highest_number
+            and _parse_batch(data, offset, segment.salt) is not None
+        ):
             return True
     return False

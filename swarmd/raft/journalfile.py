@@ -52,7 +52,7 @@ class JournalFile:
         self._is_torn = False
         #: set when the open file may have been replaced on disk; every later write raises it
         self._failure: JournalError | None = None
-        #: whether preallocation failed: there is space for the writes in progress, but no more
+        #: whether the disk is short of space: the last batch fitted, but preallocation failed
         self.is_short = False
         #: whether the last batch is empty, so that corruption of the one before it is detectable
         self.is_confirmed = True
@@ -156,8 +156,9 @@ class JournalFile:
         number = self._last_batch_number + 1
         data = begin_segment(salt)
         data += frame_batch(self._sealer, salt, number, batch.state() + batch.records)
-        last = next(reversed(self._segments), PREFIX + "0")
-        name = f"{PREFIX}{int(last.removeprefix(PREFIX)) + 1:010d}"
+        last_name = next(reversed(self._segments), PREFIX + "0")
+        segment_number = int(last_name.removeprefix(PREFIX)) + 1
+        name = f"{PREFIX}{segment_number:010d}"
         try:
             reserved = self._write_segment(name, data)
             file = self._disk.open(name)
@@ -258,7 +259,8 @@ class JournalFile:
         if data is None:
             return  # the segment was trimmed meanwhile
         data = resealed(data, self._sealer)
-        if name != next(reversed(self._segments)) or self._file is None:
+        newest_name = next(reversed(self._segments))
+        if name != newest_name or self._file is None:
             self._disk.write(name, data)
             return
         is_replaced = False

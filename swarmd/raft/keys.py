@@ -1,9 +1,10 @@
 """Stores the encryption keys in commands and snapshots separately, so they can be destroyed.
 
 Log entries stay on disk until their segment is deleted, and longer in copies.  So a proposer
-encrypts data that must vanish sooner with a key of its own, and only the key is stored separately.
-The journal and the snapshots have zeros in its place; `raft/keys-*` has the key until it is
-destroyed.  A command or slice with keys begins with them:
+encrypts data that must vanish sooner with a key of its own, and puts the key into the command.  The
+key is then written to `raft/keys-*`, while the journal and the snapshots get zeros in its place.
+Deleting the key from that file makes the data unreadable.  A command or snapshot slice that has
+keys begins with them:
 
     MARK | u16 count | (u8 length | name | key of 32 bytes)* | body
 
@@ -61,7 +62,8 @@ def taken_out(data: bytes, start: int = 0) -> tuple[Keys, bytes]:
         return {}, data
     stripped = bytearray(data)
     keys = {}
-    for name, offset in _locate_keys(data, start)[0]:
+    offsets, _ = _locate_keys(data, start)
+    for name, offset in offsets:
         keys[name] = data[offset : offset + KEY_BYTES]
         stripped[offset : offset + KEY_BYTES] = NO_KEY
     return keys, bytes(stripped)
@@ -72,7 +74,8 @@ def put_back(data: bytes, keys: Keys, start: int = 0) -> bytes:
     if data[start : start + 1] != MARK:
         return data
     restored = bytearray(data)
-    for name, offset in _locate_keys(data, start)[0]:
+    offsets, _ = _locate_keys(data, start)
+    for name, offset in offsets:
         restored[offset : offset + KEY_BYTES] = keys.get(name, NO_KEY)
     return bytes(restored)
 
@@ -116,7 +119,8 @@ class KeyFile:
             data = self._disk.read(name) or b""
             try:
                 body = self._sealer.unseal(data[:SALT_BYTES], 0, data[SALT_BYTES:])
-                self._keys.update(parted(body)[0])
+                keys, _ = parted(body)
+                self._keys.update(keys)
             except WireError as error:
                 raise CorruptError(f"{name}: {error}") from error
 
@@ -129,18 +133,18 @@ class KeyFile:
         """Store keys durably.  Raises OSError, after which the call may be repeated."""
         if not keys:
             return
-        new = {
+        new_keys = {
             name: key for name, key in keys.items() if key != NO_KEY and self._keys.get(name) != key
         }
-        self._write_shards({**self._keys, **new}, new)
+        self._write_shards({**self._keys, **new_keys}, new_keys)
 
     def retain(self, names: Collection[str]) -> None:
         """Destroy all keys except `names`.
 
         Raises OSError, after which the call may be repeated.
         """
-        kept = {name: key for name, key in self._keys.items() if name in names}
-        self._write_shards(kept, self._keys.keys() - kept.keys())
+        retained_keys = {name: key for name, key in self._keys.items() if name in names}
+        self._write_shards(retained_keys, self._keys.keys() - retained_keys.keys())
 
     def _write_shards(self, keys: dict[str, bytes], changed: Iterable[str]) -> None:
         """Make `keys` the stored keys, rewriting only the files with a `changed` name."""
@@ -169,4 +173,5 @@ def names_in(commands: Iterable[bytes], start: int = 0) -> Iterator[str]:
     """Yield the names of all keys contained in the commands."""
     for command in commands:
         if command[start : start + 1] == MARK:
-            yield from (name for name, _ in _locate_keys(command, start)[0])
+            offsets, _ = _locate_keys(command, start)
+            yield from (name for name, _ in offsets)

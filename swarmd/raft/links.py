@@ -5,9 +5,9 @@ Only the newest connection to each peer is kept.  When a connection ends, its qu
 dropped, because the guard tracks append numbers and resets per connection (D6).
 
 A peer's permission is checked again before its messages are delivered, because it may have been
-demoted or removed since it connected.  The Raft configuration cannot decide that.  A lagging
-follower may not know the leader yet, and an uncommitted entry may remove the only member that can
-lead.
+demoted or removed since it connected.  The `believes` callback decides that, because the Raft
+configuration would refuse peers that we need.  A lagging follower's configuration may not name the
+leader yet, and an uncommitted entry may remove the only member that can lead.
 
 Received messages wait in the inbox for the member's turn.  While it is full, reading stops and TCP
 holds back the rest.
@@ -65,7 +65,7 @@ class RaftLinks:
         self._wake = wake
         self._is_authorized = believes
         self._handle_read = hear
-        self._current: dict[RaftID, _Link] = {}
+        self._connected_links: dict[RaftID, _Link] = {}
         #: the links that were reported to the core
         self._known_to_core: dict[RaftID, _Link] = {}
         self._inbox: list[tuple[_Link, m.Message]] = []
@@ -80,21 +80,23 @@ class RaftLinks:
             connection.close()
             return
         link = _Link(peer, connection)
-        old = self._current.get(peer)
-        self._current[peer] = link
+        old = self._connected_links.get(peer)
+        self._connected_links[peer] = link
         if old is not None:
             old.connection.close()
         self._wake()
         try:
-            while link.malformed < _MAX_MALFORMED_FRAMES and self._current.get(peer) is link:
+            while (
+                link.malformed < _MAX_MALFORMED_FRAMES and self._connected_links.get(peer) is link
+            ):
                 await self._has_room.wait()
                 self._on_frame(link, await connection.receive())
         except ConnectionError:
             log.debug("Raft connection ended", extra={"peer": peer})
         finally:
             connection.close()
-            if self._current.get(peer) is link:
-                del self._current[peer]
+            if self._connected_links.get(peer) is link:
+                del self._connected_links[peer]
             self._wake()
 
     def _on_frame(self, link: _Link, frame: bytes) -> None:
@@ -124,18 +126,18 @@ class RaftLinks:
     @property
     def has_peers(self) -> bool:
         """Whether any other member is connected."""
-        return bool(self._current)
+        return bool(self._connected_links)
 
     def deliver(self, core: Core, now: Seconds) -> None:
         """Report closed and new connections to the core, then deliver the queued messages."""
-        if not (self._current or self._known_to_core or self._inbox):
+        if not (self._connected_links or self._known_to_core or self._inbox):
             return
         self._close_unauthorized()
         for peer, link in list(self._known_to_core.items()):
-            if self._current.get(peer) is not link:
+            if self._connected_links.get(peer) is not link:
                 del self._known_to_core[peer]
                 core.link_down(now, peer)
-        for peer, link in self._current.items():
+        for peer, link in self._connected_links.items():
             if peer not in self._known_to_core:
                 self._known_to_core[peer] = link
                 core.link_up(now, peer)
@@ -149,30 +151,30 @@ class RaftLinks:
 
     def _close_unauthorized(self) -> None:
         """Close the connections of peers that are no longer managers."""
-        for peer, link in list(self._current.items()):
+        for peer, link in list(self._connected_links.items()):
             if not self._is_authorized(link.connection.peer):
                 log.info(
                     "closing the Raft connection of a node that is no longer a manager",
                     extra={"peer": peer},
                 )
                 link.connection.close()
-                del self._current[peer]
+                del self._connected_links[peer]
 
     def send(self, posts: Sequence[Post]) -> None:
         """Send messages; drop those whose connection has changed since the core made them."""
         for peer, message in posts:
             link = self._known_to_core.get(peer)
-            if link is not None and self._current.get(peer) is link:
+            if link is not None and self._connected_links.get(peer) is link:
                 link.connection.send(m.encode(message))
 
     def unsent_bytes(self, peer: RaftID) -> int:
         """Return the bytes queued for a peer that the operating system has not accepted yet."""
-        link = self._current.get(peer)
+        link = self._connected_links.get(peer)
         return link.connection.pending_bytes() if link else 0
 
     def is_up(self, peer: RaftID) -> bool:
         """Return whether the peer is connected."""
-        return peer in self._current
+        return peer in self._connected_links
 
     def close(self) -> None:
         """Close all connections, and refuse new ones until `reopen`."""
@@ -185,7 +187,7 @@ class RaftLinks:
 
     def hang_up(self) -> None:
         """Close all current connections; new ones are still accepted."""
-        for link in list(self._current.values()):
+        for link in list(self._connected_links.values()):
             link.connection.close()
 
 

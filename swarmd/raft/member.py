@@ -60,7 +60,8 @@ log = logging.getLogger(__name__)
 _DISK_INTERVAL_S: Seconds = 1.0
 #: How many times the watchdog checks for progress per maximum election timeout.
 _WATCHDOG_CHECKS = 4
-#: The pause between turns while a long log is applied: answering a peer takes several loop steps.
+#: The pause between turns while a long log is applied.  `sleep(0)` would not do, because answering
+#: a peer takes several iterations of the event loop.
 _REPLAY_PAUSE_S: Seconds = 0.001
 _DISK_FULL_MESSAGE = (
     "the disk with the state directory of this manager is full: free some space there, and it "
@@ -136,9 +137,11 @@ class RaftDriver:
                     self._config,
                     self._ports.random,
                 )
-                helpers = [group.create_task(dialler.run(group))]
-                helpers.append(group.create_task(cast(Snapshotter, self._snapshotter).run()))
-                helpers.append(group.create_task(self._run_watchdog(core)))
+                helpers = [
+                    group.create_task(dialler.run(group)),
+                    group.create_task(cast(Snapshotter, self._snapshotter).run()),
+                    group.create_task(self._run_watchdog(core)),
+                ]
                 try:
                     await self._run_turns(core)
                 except SwarmError as error:
@@ -394,7 +397,7 @@ class RaftDriver:
     async def barrier(self) -> int:
         """Wait until a local read is linearizable; see `interface.Raft`."""
         core = self._require_leader()
-        # True only if this is the sole voter.
+        # A sole voter is a majority by itself, so it need not ask anybody.
         if core.is_confirmed_by((self._me, core.syncobj.term)):
             return core.syncobj.applied
         future = self._barriers.add()
@@ -439,7 +442,12 @@ class RaftDriver:
         self._transfer_sent_at = float("-inf")
         self._wakeup.set()
         stepped_down = asyncio.Event()
-        unsubscribe = self.subscribe(lambda: None if core.syncobj.leads else stepped_down.set())
+
+        def check_stepped_down() -> None:
+            if not core.syncobj.leads:
+                stepped_down.set()
+
+        unsubscribe = self.subscribe(check_stepped_down)
         try:
             async with asyncio.timeout(3 * self._config.election_max_s):
                 await stepped_down.wait()

@@ -78,7 +78,8 @@ class Configuration(msgspec.Struct, frozen=True):
 
     def is_majority(self, members: Collection[RaftID]) -> bool:
         """Return whether `members` includes more than half of the voters."""
-        return 2 * sum(map(members.__contains__, self.voters)) > len(self.voters)
+        vote_count = sum(map(members.__contains__, self.voters))
+        return 2 * vote_count > len(self.voters)
 
 
 class Tracker:
@@ -89,7 +90,7 @@ class Tracker:
         self._base = Configuration()
         self._base_index = 0
         #: (index, change) of the later membership entries, ascending
-        self._changes: list[(tuple[int, Change])] = []
+        self._changes: list[tuple[int, Change]] = []
         #: the configuration in force now
         self.current = Configuration()
 
@@ -103,15 +104,18 @@ class Tracker:
 
     def cut(self, first: int) -> None:
         """Undo the changes of the truncated entries, from index `first` on."""
-        if self._changes and self._changes[-1][0] >= first:
-            self._changes = [pair for pair in self._changes if pair[0] < first]
+        remaining = [(index, change) for index, change in self._changes if index < first]
+        if len(remaining) < len(self._changes):
+            self._changes = remaining
             self.current = self.at(None)
 
     def rebase(self, index: int, base: Configuration) -> None:
         """Take a snapshot's configuration at `index` as the new base."""
         self._base = base
         self._base_index = index
-        self._changes = [pair for pair in self._changes if pair[0] > index]
+        self._changes = [
+            (changed_at, change) for changed_at, change in self._changes if changed_at > index
+        ]
         self.current = self.at(None)
 
     def last_voter_change(self) -> int:
@@ -136,8 +140,10 @@ class Tracker:
 def founding_entries(founders: Sequence[RaftID]) -> list[Entry]:
     """Return the log of a new cluster: pysyncobj's own first entry, then one for each founder.
 
-    Every empty log begins with the same first entry, so that a joiner's fits the founder's.
+    Every empty log begins with the same first entry, so a joining member's log matches the
+    founder's at index 1.
     """
     entries: list[Entry] = [(bytes((NO_OP,)), 1, 0)]
-    entries += [(Change("add", founder).command(), 2 + i, 1) for i, founder in enumerate(founders)]
+    for index, founder in enumerate(founders, start=2):
+        entries.append((Change("add", founder).command(), index, 1))
     return entries

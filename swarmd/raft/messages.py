@@ -137,7 +137,7 @@ Message = (
     | ReadOk
 )
 
-#: ValueError is msgspec's for text that is not UTF-8.
+#: msgspec raises ValueError for text that is not UTF-8.
 _DECODE_ERRORS = (msgspec.MsgspecError, ValueError, RecursionError)
 
 _encoder = msgspec.msgpack.Encoder()
@@ -187,7 +187,11 @@ def decode_entries(append: Append, max_command_bytes: int) -> list[Entry] | None
 
 
 def _is_valid_command(command: bytes, max_command_bytes: int) -> bool:
-    if not 1 <= len(command) <= max_command_bytes + 1 or command[0] > MEMBERSHIP:
+    # A command is a type byte and then the body, to which the limit applies.
+    if not 1 <= len(command) <= max_command_bytes + 1:
+        return False
+    has_known_type = command[0] <= MEMBERSHIP
+    if not has_known_type:
         return False
     try:
         parse_change(command)

@@ -36,7 +36,9 @@ _MAX_KEPT_BYTES = 4 << 20
 
 def keys_of(entry: Entry) -> Keys:
     """Return the keys contained in the entry's command."""
-    return taken_out(entry[0], _BODY_OFFSET)[0]
+    command, _, _ = entry
+    keys, _ = taken_out(command, _BODY_OFFSET)
+    return keys
 
 
 def without_keys(entry: Entry) -> Entry:
@@ -125,26 +127,34 @@ class Log:
     @property
     def first_index(self) -> int:
         """Index of the first entry held.  The log is never empty once pysyncobj runs on it."""
-        return self.entries[0][1]
+        _, index, _ = self.entries[0]
+        return index
 
     @property
     def last_index(self) -> int:
         """Index of the last entry."""
-        return self.entries[-1][1]
+        _, index, _ = self.entries[-1]
+        return index
 
     @property
     def last_term(self) -> int:
         """Term of the last entry."""
-        return self.entries[-1][2]
+        _, _, term = self.entries[-1]
+        return term
 
     def term_at(self, index: int) -> int | None:
         """Return the term of entry `index`, or None if it is not held."""
-        position = index - self.entries[0][1]
-        return self.entries[position][2] if 0 <= position < len(self.entries) else None
+        _, first_index, _ = self.entries[0]
+        position = index - first_index
+        if not 0 <= position < len(self.entries):
+            return None
+        _, _, term = self.entries[position]
+        return term
 
     def entry(self, index: int) -> Entry:
         """Return the entry at `index`, which must be in the log."""
-        return self.entries[index - self.entries[0][1]]
+        _, first_index, _ = self.entries[0]
+        return self.entries[index - first_index]
 
     # ---- persistence -----------------------------------------------------------------------------
 
@@ -196,7 +206,8 @@ class Log:
 
     def _truncate_from(self, first: int) -> None:
         if self.entries:
-            del self.entries[max(0, first - self.entries[0][1]) :]
+            position = max(0, first - self.first_index)
+            del self.entries[position:]
         self.membership.cut(first)
 
     def put_back(self, keys: Keys) -> None:
@@ -207,10 +218,10 @@ class Log:
         """Drop the entries that a snapshot covers, except up to `keep_entries` for slow followers."""
         # The snapshot's last two entries stay: pysyncobj looks at both ends of the log (D16).
         drop_count = snapshot_index - self.first_index - 1
+        droppable = self.entries[: max(0, drop_count)]
+        keepable = droppable[max(0, drop_count - keep_entries) :]
         size = 0
-        for command, _, _ in reversed(
-            self.entries[max(0, drop_count - keep_entries) : max(0, drop_count)]
-        ):
+        for command, _, _ in reversed(keepable):
             size += len(command)
             if size > _MAX_KEPT_BYTES:
                 break
@@ -222,8 +233,8 @@ class Log:
         for position, entry in enumerate(self.entries):
             command, index, _ = entry
             if index <= last and command.startswith(MARK, _BODY_OFFSET):
-                kept = {name: key for name, key in keys_of(entry).items() if name in needed}
-                self.entries[position] = with_keys_of(kept, entry)
+                needed_keys = {name: key for name, key in keys_of(entry).items() if name in needed}
+                self.entries[position] = with_keys_of(needed_keys, entry)
 
     # ---- the journal interface that pysyncobj calls ----------------------------------------------
 
@@ -243,8 +254,11 @@ class Log:
     def deleteEntriesFrom(self, at: int) -> None:  # noqa: N802  pysyncobj's name
         """Drop the entries from position (not index) `at` on."""
         if at < len(self.entries):
-            # Index 0 also voids entries that were trimmed, but are still in an old segment.
-            first = self.entries[at][1] if at else 0
+            if at:
+                _, first, _ = self.entries[at]
+            else:
+                # Index 0 also voids entries that were trimmed, but are still in an old segment.
+                first = 0
             self._records.append(_RECORD.pack(_INDEX.size, CUT) + _INDEX.pack(first))
             self._truncate_from(first)
 

@@ -44,7 +44,8 @@ def depart(log: Log, me: RaftID, first_term: int) -> bool:
     if me not in configuration.voters:
         raise StateError(f"raft member {me} has no vote: it may not know all of the swarm's state")
     changes = departures(configuration, me)
-    term = max(log.term + 1 if changes else log.term, first_term)
+    lowest_term = log.term + 1 if changes else log.term
+    term = max(lowest_term, first_term)
     if term == log.term:
         return False
     log.setCurrentTerm(term, None)

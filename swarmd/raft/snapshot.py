@@ -60,7 +60,8 @@ def decode_head(part: bytes) -> Head:
         raise WireError(f"snapshot head: {error}") from error
     if head.format != FORMAT:
         raise WireError(f"snapshot of format {head.format}: written by a newer version?")
-    if head.previous[1] + 1 != head.last[1] or head.previous[1] < 1:
+    _, previous_index, _ = head.previous
+    if previous_index + 1 != head.index or previous_index < 1:
         raise WireError("snapshot head: its two entries are not consecutive")
     return head
 
@@ -85,7 +86,8 @@ def keys_in(image: bytes) -> Keys:
     for entry in (head.previous, head.last):
         keys.update(keys_of(entry))
     for part in parts:
-        keys.update(taken_out(part)[0])
+        slice_keys, _ = taken_out(part)
+        keys.update(slice_keys)
     return keys
 
 
@@ -129,6 +131,6 @@ def head_of(image: bytes) -> Head:
     if first is None:
         raise WireError("snapshot: empty")
     head = decode_head(first)
-    for _ in parts:
+    for _ in parts:  # `split` raises when it reaches a truncated part
         pass
     return head

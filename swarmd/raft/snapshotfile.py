@@ -79,7 +79,8 @@ class SnapshotWriter:
     def add(self, parts: Iterable[bytes]) -> None:
         """Append slices of the state."""
         for part in parts:
-            self._write_part(_SLICE, taken_out(part)[1])
+            _, stripped = taken_out(part)
+            self._write_part(_SLICE, stripped)
 
     def set_aside(self, index: int, keep: int) -> None:
         """Archive the current snapshot under `index`, and delete all but the newest `keep` archives.
@@ -156,7 +157,11 @@ def names(disk: Disk) -> list[str]:
 
 
 def clear(disk: Disk) -> None:
-    """Delete half-written snapshots: their key may have been stored unencrypted."""
+    """Delete half-written snapshots.
+
+    They are never re-encrypted, so they may be readable with an old key that was once stored on
+    the disk unencrypted.
+    """
     complete = names(disk)
     for name in disk.list(NAME):
         if name not in complete:
@@ -188,13 +193,15 @@ def _parse(data: bytes, sealer: Sealer) -> Stored:
     bodies = list(_decrypt_records(data, sealer))
     if len(bodies) < 2 or bodies[0][:1] != _HEAD or bodies[-1][:1] != _END:
         raise WireError("its beginning or end is missing")
-    if any(body[:1] != _SLICE for body in bodies[1:-1]):
+    head_body, *slice_bodies, end_body = bodies
+    if any(body[:1] != _SLICE for body in slice_bodies):
         raise WireError("it has a part of an unknown kind")
-    image = join(body[1:] for body in bodies[:-1])
+    # The first byte of each body is its kind, and the rest is its payload.
+    image = join(body[1:] for body in (head_body, *slice_bodies))
     digest = hashlib.sha256(image).digest()
-    if digest != bodies[-1][1:]:
+    if digest != end_body[1:]:
         raise WireError("its digest does not match")
-    return Stored(decode_head(bodies[0][1:]), image, digest)
+    return Stored(decode_head(head_body[1:]), image, digest)
 
 
 def _decrypt_records(data: bytes, sealer: Sealer) -> Iterator[bytes]:

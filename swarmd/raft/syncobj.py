@@ -72,7 +72,8 @@ class _ClockAndRandom:
         self.uniform: Callable[[float, float], float] = lambda low, _high: low
 
     def time(self) -> Seconds:
-        # pysyncobj asks for an election "at once" with a deadline of 0, so now is never 0.
+        # To start an election at once, pysyncobj sets its deadline to 0.  That works only if the
+        # time is later than 0, and a simulated clock may start at 0.
         return self.now + 1.0
 
     def random(self) -> float:
@@ -204,7 +205,8 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # pysyncobj has no types
     def _node(self, member: RaftID) -> Peer:
         node = self._nodes.get(member)
         if node is None:
-            node = self._nodes[member] = Peer(member)
+            node = Peer(member)
+            self._nodes[member] = node
         return node
 
     # ---- reading ----------------------------------------------------------------------------------
@@ -265,16 +267,18 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # pysyncobj has no types
         Followers learn of a commit with the next entries, which saves a round trip.  If none
         come, they are told after `commit_s`.
         """
-        last = self._log.last_index
-        commit = self.commit
+        last_index_before = self._log.last_index
+        commit_before = self.commit
         self.doTick(0)
-        is_due = self._announce_at is not None and self._announce_at <= _environment.now
+        is_announcement_due = (
+            self._announce_at is not None and self._announce_at <= _environment.now
+        )
         if not self.leads:
             self._announce_at = None
-        elif is_due or self._log.last_index != last:
+        elif is_announcement_due or self._log.last_index != last_index_before:
             self._announce_at = None
             self._SyncObj__sendAppendEntries()  # pysyncobj alone would wait for the next heartbeat
-        elif self.commit != commit and self._has_peers and not self.owes_commit:
+        elif self.commit != commit_before and self._has_peers and not self.owes_commit:
             self._announce_at = _environment.now + self._config.commit_s
 
     @property
@@ -300,7 +304,8 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # pysyncobj has no types
 
     def start_at(self, index: int) -> None:
         """Mark the entries up to `index` committed and applied, after loading a snapshot."""
-        self._SyncObj__raftLastApplied = self._SyncObj__raftCommitIndex = index
+        self._SyncObj__raftLastApplied = index
+        self._SyncObj__raftCommitIndex = index
 
     def propose(self, command: bytes, done: Done) -> None:
         """Queue a command, type byte first, for the next tick, which refuses it if we do not lead."""
@@ -379,7 +384,8 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # pysyncobj has no types
         limit = min(self.commit, self.applied + self._config.turn_entries)
         size = 0
         for index in range(self.applied + 1, limit + 1):
-            size += len(self._log.entry(index)[0])
+            command, _, _ = self._log.entry(index)
+            size += len(command)
             if size >= self._config.turn_bytes:
                 return index
         return limit
@@ -414,6 +420,7 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # pysyncobj has no types
         self.set_voters(self._log.membership.current.voters)
         waiting = self._SyncObj__commandsWaitingCommit
         # pysyncobj would never call back the proposals that the snapshot covers.
-        for covered in [pending for pending in waiting if pending <= index]:
-            for _, callback in waiting.pop(covered):
+        covered_indexes = [entry_index for entry_index in waiting if entry_index <= index]
+        for entry_index in covered_indexes:
+            for _, callback in waiting.pop(entry_index):
                 callback(None, FAIL_REASON.UNKNOWN_OUTCOME)

@@ -60,6 +60,7 @@ class Transfers:
         #: an image that was received and installed, but is not on disk yet
         self.unsaved: bytes | None = None
         self._image: bytes | None = None
+        #: a piece without data, which has the index, term, size and digest of `_image`
         self._header: Piece | None = None
         self._outgoing: dict[RaftID, _Outgoing] = {}
         self._incoming: _Incoming | None = None

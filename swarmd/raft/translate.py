@@ -109,8 +109,9 @@ class Translator:
             previous = (message["prevLogIdx"], message["prevLogTerm"])
             self._outgoing.send_entries(to, term, previous, message["entries"], commit)
         else:
-            data = message["serialized"]
-            self._outgoing.send_piece(to, term, None if data is None else data[0], commit)
+            transmission = message["serialized"]  # (piece, is first, is last), or None
+            piece = None if transmission is None else transmission[0]
+            self._outgoing.send_piece(to, term, piece, commit)
 
     def addNode(self, _node: object) -> None:
         """Report that a voter was added."""
