@@ -1,4 +1,6 @@
-"""SWIM membership among all nodes.  Its verdicts can remove backends, but never add any.
+"""SWIM membership among all nodes: finds out quickly which nodes are alive.
+
+Load balancing drops the backends on a node that gossip reports dead.  Gossip never adds a backend.
 
 The invariant is that a member's record is only ever replaced by one with a higher (incarnation,
 status), and that only the member itself raises its incarnation.  `table` enforces that order, so

@@ -1,12 +1,14 @@
-"""Rejects incarnations that are ahead of the clocks, because no node could refute them.
+"""Rejects incarnations that are far ahead of this node's clock.
 
+A node refutes a report about itself by announcing a higher incarnation.  A report with the highest
+possible incarnation could never be refuted, so incarnations need a bound, and the clock gives one.
 An incarnation begins as the seconds since 1970 and rises by one with each refutation, so a correct
-one is no further ahead than its node's clock.
+one stays close to or below its node's clock.
 
-A node whose clock is badly wrong can still take part.  If its clock is ahead, its own announcements
-count as the next incarnation after the known one, and what others report about it in such an
-incarnation is ignored.  If its clock is behind, it treats the others' announcements in the same
-way, and detects failures only by its own probes.
+A node whose clock is badly wrong can still take part.  If its clock is ahead, the others lower the
+incarnation in its own announcements to the last one that they know, plus one.  They ignore what
+third nodes report about it with too high an incarnation.  If its clock is behind, all other nodes
+seem to be ahead, and it treats them in that way.  It then detects failures only by its own probes.
 """
 
 import msgspec
@@ -30,8 +32,9 @@ def believed(
         return member
     if by != member.node_id:
         return None
+    # The node speaks of itself, so its clock is wrong, or ours is.
     if known is not None and _with_incarnation(member, known.incarnation) == known:
-        return known
+        return known  # nothing but the incarnation differs
     return _with_incarnation(member, next_incarnation)
 
 

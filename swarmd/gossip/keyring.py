@@ -37,7 +37,8 @@ def keyring(keys: Sequence[bytes]) -> Keyring:
     """
     assert 1 <= len(keys) <= MOST_KEYS, f"{len(keys)} gossip keys"
     assert all(len(key) == KEY_BYTES for key in keys), "gossip keys have 32 bytes"
-    return Keyring(primary=keys[min(1, len(keys) - 1)], keys={key_id(key): key for key in keys})
+    primary = keys[1] if len(keys) > 1 else keys[0]
+    return Keyring(primary=primary, keys={key_id(key): key for key in keys})
 
 
 def rotated(keys: Sequence[bytes], new: bytes) -> tuple[bytes, ...]:

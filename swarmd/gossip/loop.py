@@ -168,9 +168,9 @@ class Gossip:
         """Sleep until the core's next timer, or until woken."""
         self._wake.clear()
         self._sleeps_until = self._core.next_timer()
-        has_no_timer = self._sleeps_until == math.inf
+        timeout_s = None if self._sleeps_until == math.inf else self._sleeps_until - self._now()
         try:
-            async with asyncio.timeout(None if has_no_timer else self._sleeps_until - self._now()):
+            async with asyncio.timeout(timeout_s):
                 await self._wake.wait()
         except TimeoutError:
             return

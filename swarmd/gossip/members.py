@@ -153,8 +153,8 @@ class GossipCore:
         """Run the timers that are due: probes, suspicions, sync, reconnects and gossip."""
         own_time = self._stall_clock.own(now, self._next_deadline())
         if not self._has_left:
-            for failed in self._prober.run(own_time):
-                self._on_probe_failed(failed, own_time)
+            for silent_target in self._prober.run(own_time):
+                self._on_probe_failed(silent_target, own_time)
             self._expire_members(own_time)
             self._sync(own_time)
             self._reconnect(own_time)
@@ -233,34 +233,38 @@ class GossipCore:
         The member may have refuted its death since.  After a partition each side has marked the
         other as dead, and merging their tables must not kill all members again.
         """
-        known = self._table.get(row.node_id)
-        is_unconfirmed = row.status is Status.DEAD and known is not None and known.is_live
+        our_record = self._table.get(row.node_id)
+        is_unconfirmed = row.status is Status.DEAD and our_record is not None and our_record.is_live
         return row.seen_as(Status.SUSPECT) if is_unconfirmed else row
 
-    def _handle_update(self, member: GossipMember, by: str, own_time: Seconds) -> None:
-        """Validate an update that `by` reported, and merge it; refute one about this node."""
+    def _handle_update(self, member: GossipMember, reporter: str, own_time: Seconds) -> None:
+        """Validate an update that `reporter` reported, and merge it; refute one about this node."""
         if not member.is_sane:
             return
         if member.node_id == self.me.node_id:
             self._refute(member, own_time)
             return
-        known = self._table.get(member.node_id)
-        accepted = believed(member, by, known, self._wall_s)
+        old_record = self._table.get(member.node_id)
+        accepted = believed(member, reporter, old_record, self._wall_s)
         if accepted is not None:
-            self._merge_update(accepted, by, known, own_time)
+            self._merge_update(accepted, reporter, old_record, own_time)
 
     def _merge_update(
-        self, member: GossipMember, by: str, known: GossipMember | None, own_time: Seconds
+        self,
+        member: GossipMember,
+        reporter: str,
+        old_record: GossipMember | None,
+        own_time: Seconds,
     ) -> None:
-        """Apply an update that is newer than `known`, or count it as confirming a suspicion."""
-        if known is None:
+        """Apply an update if it is newer than `old_record`, or let it confirm a suspicion."""
+        if old_record is None:
             # A dead member that we never knew as alive needs no row.
             if member.is_live and len(self._table) < self._settings.most_members:
-                self._apply_update(member, by, own_time)
-        elif member.overrules(known):
-            self._apply_update(member, by, own_time)
-        elif member.status is Status.SUSPECT and member.incarnation == known.incarnation:
-            self._confirm_suspicion(known, by, own_time)
+                self._apply_update(member, reporter, own_time)
+        elif member.overrules(old_record):
+            self._apply_update(member, reporter, own_time)
+        elif member.status is Status.SUSPECT and member.incarnation == old_record.incarnation:
+            self._confirm_suspicion(old_record, reporter, own_time)
 
     def _refute(self, member: GossipMember, own_time: Seconds) -> None:
         """Override a newer update about this node by announcing a higher incarnation."""
@@ -270,21 +274,21 @@ class GossipCore:
             self._awareness.worsen(1)
         self._announce(self.me.reborn(member.incarnation + 1, self.me.meta), own_time)
 
-    def _apply_update(self, member: GossipMember, by: str, own_time: Seconds) -> None:
+    def _apply_update(self, member: GossipMember, reporter: str, own_time: Seconds) -> None:
         """Store an update, start or end its suspicion, pass it on, and report the change."""
-        known = self._table.get(member.node_id)
+        old_record = self._table.get(member.node_id)
         self._table.put(member)
         if member.status is Status.SUSPECT:
-            self._suspects.suspect(member.node_id, by, self._table.live_count, own_time)
+            self._suspects.suspect(member.node_id, reporter, self._table.live_count, own_time)
             self._changes.append(Suspected(member.node_id))
         else:
             self._suspects.clear(member.node_id)
-        self._broadcast(member, by, own_time)
-        if member.is_live and (known is None or not known.is_live):
-            self._on_member_up(member, own_time, is_back=known is not None)
+        self._broadcast(member, reporter, own_time)
+        if member.is_live and (old_record is None or not old_record.is_live):
+            self._on_member_up(member, own_time, is_back=old_record is not None)
         elif not member.is_live:
             self._gone_at.setdefault(member.node_id, own_time)
-        if known is None or _visible_state(known) != _visible_state(member):
+        if old_record is None or _visible_state(old_record) != _visible_state(member):
             self._changes.append(Changed(member))
 
     def _on_member_up(self, member: GossipMember, own_time: Seconds, *, is_back: bool) -> None:
@@ -302,12 +306,12 @@ class GossipCore:
         self._table.put(me)
         self._broadcast(me, me.node_id, own_time)
 
-    def _broadcast(self, member: GossipMember, by: str, own_time: Seconds) -> None:
-        """Queue an update for gossip; all but ALIVE updates of other nodes are urgent."""
+    def _broadcast(self, member: GossipMember, reporter: str, own_time: Seconds) -> None:
+        """Queue an update for gossip; it is urgent unless it says that another node is alive."""
         if not self._broadcasts:
             self._gossip_at = max(self._gossip_at, own_time)
         is_urgent = member.status is not Status.ALIVE or member.node_id == self.me.node_id
-        encoded = wire.encode(News(member=member, by=by))
+        encoded = wire.encode(News(member=member, by=reporter))
         self._broadcasts.put(member.node_id, encoded, is_urgent=is_urgent)
 
     def _notify_if_marked_dead(self, sender: str, origin: Address, own_time: Seconds) -> None:
@@ -316,13 +320,13 @@ class GossipCore:
         Notices are rate-limited, because the sender's reply may fail to revive it, and would then
         trigger the next notice.
         """
-        known = self._table.get(sender)
-        if known is None or known.is_live or self._has_left:
+        record = self._table.get(sender)
+        if record is None or record.is_live or self._has_left:
             return
         told_at = self._death_notified_at.get(sender)
         if told_at is None or own_time - told_at >= self._settings.reconnect_interval_s:
             self._death_notified_at[sender] = own_time
-            self._outbox.add(origin, News(member=known, by=self.me.node_id))
+            self._outbox.add(origin, News(member=record, by=self.me.node_id))
 
     # Timers.
 
@@ -341,17 +345,17 @@ class GossipCore:
 
     def _on_probe_failed(self, target: GossipMember, own_time: Seconds) -> None:
         """Suspect `target`, which is the member's record from the start of the failed probe."""
-        known = self._table.get(target.node_id)
+        record = self._table.get(target.node_id)
         # A later incarnation shows that it was alive meanwhile.
-        if known is not None and known.is_live and known.incarnation == target.incarnation:
-            self._handle_update(known.seen_as(Status.SUSPECT), self.me.node_id, own_time)
+        if record is not None and record.is_live and record.incarnation == target.incarnation:
+            self._handle_update(record.seen_as(Status.SUSPECT), self.me.node_id, own_time)
 
-    def _confirm_suspicion(self, suspect: GossipMember, by: str, own_time: Seconds) -> None:
-        """Record that `by` suspects the member too, and pass that on if it counted."""
+    def _confirm_suspicion(self, suspect: GossipMember, reporter: str, own_time: Seconds) -> None:
+        """Record that `reporter` suspects the member too, and pass that on if it counted."""
         if suspect.status is not Status.SUSPECT:
             return
-        if self._suspects.confirm(suspect.node_id, by, own_time):
-            self._broadcast(suspect, by, own_time)
+        if self._suspects.confirm(suspect.node_id, reporter, own_time):
+            self._broadcast(suspect, reporter, own_time)
 
     def _expire_members(self, own_time: Seconds) -> None:
         """Notify suspects, declare the timed-out ones dead, and forget members long gone."""
@@ -398,7 +402,8 @@ class GossipCore:
         self._reconnect_at = own_time + self._settings.reconnect_interval_s
         for seed in self._pick_seeds_to_retry():
             self._outbox.add(seed, Digest(self._table.digest()))
-        dead = [row for row in map(self._table.get, sorted(self._gone_at)) if row and _is_dead(row)]
+        gone = [self._table.get(node_id) for node_id in sorted(self._gone_at)]
+        dead = [row for row in gone if row is not None and row.status is Status.DEAD]
         if dead:
             member = dead[self._random.below(len(dead))]
             self._outbox.add(member.address, News(member=member, by=self.me.node_id))
@@ -406,9 +411,10 @@ class GossipCore:
 
     def _pick_seeds_to_retry(self) -> Iterator[Address]:
         """Yield random seeds without a live member: several if this node is alone, else one."""
-        live = {self._address_of(node_id) for node_id in self._table.live_others}
-        lost = [seed for seed in self._seeds if seed not in live]
-        yield from some(lost, 1 if live else _MAX_SEEDS_PER_ATTEMPT, self._random)
+        live_addresses = {self._address_of(node_id) for node_id in self._table.live_others}
+        silent_seeds = [seed for seed in self._seeds if seed not in live_addresses]
+        count = 1 if live_addresses else _MAX_SEEDS_PER_ATTEMPT
+        yield from some(silent_seeds, count, self._random)
 
     def _drain_outputs(self) -> list[Output]:
         """Return and clear the pending events and packets."""
@@ -429,7 +435,3 @@ class GossipCore:
 def _visible_state(member: GossipMember) -> tuple[bool, Address, bytes]:
     """Return the fields whose change is reported as `Changed`."""
     return member.is_live, member.address, member.meta
-
-
-def _is_dead(member: GossipMember) -> bool:
-    return member.status is Status.DEAD

@@ -66,12 +66,10 @@ class Prober:
         deadlines = [self._next_probe_at if probe is None else probe.ends_at]
         if probe is not None and probe.indirect_at is not None and not probe.is_answered:
             deadlines.append(probe.indirect_at)
-        relays = self._relays.values()
-        return min(
-            *deadlines,
-            *(relay.ends_at if relay.nack_at is None else relay.nack_at for relay in relays),
-            float("inf"),
-        )
+        for relay in self._relays.values():
+            relay_deadline = relay.ends_at if relay.nack_at is None else relay.nack_at
+            deadlines.append(relay_deadline)
+        return min(deadlines)
 
     def run(self, own: Seconds) -> Iterator[GossipMember]:
         """Advance the probes and relays, and yield the target of a probe that failed.
@@ -87,7 +85,8 @@ class Prober:
                 silent_relays = probe.asked_count - probe.nack_count
                 self._awareness.worsen(silent_relays if probe.asked_count else 1)
                 yield probe.target
-        if own >= (self._next_probe_at if probe is None else probe.ends_at):
+        next_probe_at = self._next_probe_at if probe is None else probe.ends_at
+        if own >= next_probe_at:
             self._start_probe(own)
         self._expire_relays(own)
 
@@ -133,7 +132,7 @@ class Prober:
             ends_at=own_time + self._awareness.scaled_s(self._settings.probe_interval_s),
         )
         if target.status is Status.SUSPECT:
-            # The first to know of a suspicion should be the one that can refute it (Lifeguard).
+            # Only the suspect can refute the suspicion, so tell it with the ping (Lifeguard).
             self.tell(target)
         self._outbox.add(target.address, Ping(self._probe.sequence, target.node_id))
 
@@ -142,15 +141,15 @@ class Prober:
         probe.indirect_at = None
         self._ping_nat_address(probe.target.node_id, probe.sequence)
         live = self._table.live_others
-        others = some(
+        relay_ids = some(
             live, self._settings.indirect_count, self._random, excluding=probe.target.node_id
         )
-        probe.asked_count = len(others)
+        probe.asked_count = len(relay_ids)
         request = PingRequest(probe.sequence, probe.target.node_id, probe.target.address)
-        for node_id in others:
-            other = self._table.get(node_id)
-            assert other is not None
-            self._outbox.add(other.address, request)
+        for node_id in relay_ids:
+            relay_member = self._table.get(node_id)
+            assert relay_member is not None
+            self._outbox.add(relay_member.address, request)
 
     def _on_ack(self, sequence: int) -> None:
         """Complete our own probe, or forward the Ack to the member that requested the ping."""

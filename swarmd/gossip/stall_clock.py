@@ -37,8 +37,12 @@ class StallClock:
         """
         late_s = now - self._stalled_s - due
         if late_s > TOLERANCE_S:
-            self._grace_count = (self._grace_count + 1) % (MOST_BREATHS + 1)
-            self._stalled_s += late_s + (BREATH_S if self._grace_count else 0.0)
+            if self._grace_count < MOST_BREATHS:
+                self._grace_count += 1
+                self._stalled_s += late_s + BREATH_S
+            else:
+                self._grace_count = 0
+                self._stalled_s += late_s
         elif late_s >= -_ROUNDING_S:
             self._grace_count = 0
             # Rounding may leave the result just below `due`, but a punctual caller must find it

@@ -51,6 +51,7 @@ class Suspects:
     def confirm(self, node_id: str, by: str, own: Seconds) -> bool:
         """Record that `by` suspects the node too, and return whether that shortened the timeout."""
         suspicion = self._suspicions[node_id]
+        # The first accuser is no confirmation, so this is the count once `by` is added.
         confirmations = len(suspicion.accusers)
         if by in suspicion.accusers or confirmations > suspicion.expected:
             return False
