@@ -7,22 +7,24 @@ difference, adding a route before the rules that use it and deleting it after th
 checks repair what other programs changed.  NAT chooses a backend once per connection, so TCP
 connections are unaffected by a change, and UDP flows, which never end, are moved explicitly.
 
-A *way* is a published port or a VIP together with its backends; in `routes` it is a next hop.
-A *guard* is a rule that drops traffic which must not cross between networks.
+The *data plane*, or *plane*, is the leader's description of the networks, published ports and
+backends that this node needs.  The *mesh* is Docker's routing mesh: a published port answers on
+every node.  A *way* is a published port or a VIP together with its backends; in `routes` it is a
+next hop.  A *guard* is a rule that drops traffic which must not cross between networks.
 
 marks              swarmd's packet marks and names (pure)
 balance            a chain that spreads new connections (pure)
 published          the published ports and their backends (pure)
-entry_rules        the rules by which connections to them enter (pure)
+entry_rules        the base chains that catch connections to published ports (pure)
 port_reservations  reserves published ports and detects conflicts with local programs
 _pauses            lets other loops run during work on thousands of ports
 rules              the host's routing mesh as nftables tables (pure)
-node_sets          the sets of those tables that name the nodes (pure)
+node_sets          the nftables sets that hold the nodes' addresses (pure)
 guards             the rules that keep networks apart (pure)
 _confinement       keeps a published task of internal networks from connecting out (pure)
 routes             the route changes that the mesh needs (pure)
 overlay_routes     keeps the overlays' subnets out of the host's main routing table (pure)
-overlay_router     writes those routes and their rules
+overlay_router     writes the overlays' routes and routing rules to the kernel
 hairpin            lets a task reach itself through a published port (pure)
 _half_closed       lets half-closed connections wait for a late answer
 udp_flows          moves UDP flows off a removed backend
@@ -31,7 +33,7 @@ recent_clients     tracks for which services clients connected through this node
 firewall           what the host's iptables must accept (pure)
 host               writes the mesh to the host's kernel
 listing            reads swarmd's tables back for comparison
-loop               reconciles the host's mesh with the newest data plane; `leave`
+loop               reconciles the host's mesh with the newest data plane, or removes it
 virtual_ips/       the tables in each container that lead virtual addresses to tasks
 ipv6_relay/        the process that forwards IPv6 clients of published ports
 """

@@ -2,8 +2,9 @@
 
 A task is *confined* if it is in the ingress network and all its own networks are internal.  Its
 default route is in the ingress network, so that it can answer its clients.  Its host drops every
-connection that the task opens by that route, starting before the container does.  The host may not
-see what is bridged to other tasks, so the container's own table refuses these connections too.
+connection that the task opens by that route; the rule is in place before the container starts.
+Traffic to other tasks on the same bridge may bypass the host's rules, so the container's own table
+refuses these connections too.
 """
 
 from collections.abc import Iterator, Mapping
@@ -24,14 +25,14 @@ def find_confined(known: Confined, here: TasksHere) -> Confined:
 
     A task stays confined until it is gone, even if its internal network is removed while it stops.
     """
-    found: dict[TaskID, frozenset[str]] = {}
+    confined: dict[TaskID, frozenset[str]] = {}
     for endpoints in here.values():
         for endpoint in endpoints:
             task_id = endpoint.task_id
             if endpoint.is_confined or task_id in known:
-                earlier = found.get(task_id) or known.get(task_id, frozenset())
-                found[task_id] = earlier.union(endpoint.addresses)
-    return found
+                earlier_addresses = confined.get(task_id) or known.get(task_id, frozenset())
+                confined[task_id] = earlier_addresses.union(endpoint.addresses)
+    return confined
 
 
 def list_host_parts(plane: DataPlane, confined: Confined, family: Family) -> list[Chain | Set]:
@@ -39,7 +40,9 @@ def list_host_parts(plane: DataPlane, confined: Confined, family: Family) -> lis
 
     Without such tasks nothing is returned, because every packet would have to pass the chain.
     """
-    addresses = family.among(address for own in confined.values() for address in own)
+    addresses = family.among(
+        address for task_addresses in confined.values() for address in task_addresses
+    )
     if plane.ingress is None or not addresses:
         return []
     bridge = bridge_name(plane.ingress.vni)

@@ -20,8 +20,8 @@ from swarmd.linux.firewall.ruleset import Chain, Set
 from swarmd.model.networking.dataplane import Backend
 from swarmd.model.networking.dataplane_diff import differing
 
-#: From this many backends on, a chain uses slots.  It keeps them down to half as many, so that an
-#: update does not create and delete the map at each step.
+#: A chain starts to use slots at this many backends, and stops only below half as many.  So a
+#: rolling update near the threshold does not create and delete the map at each step.
 _MIN_BACKENDS_FOR_SLOTS = 10
 #: A connection draws a slot at most this many times, and then goes to the fallback backend.
 _MAX_DRAWS = 3
@@ -73,37 +73,52 @@ class Slots(msgspec.Struct, frozen=True):
         return len(self.places) + len(self.empty)
 
     def changed(self, gone: Collection[str], come: Collection[str]) -> "Slots":
-        """Return the slots with `gone` removed and `come` added; most others keep their slot."""
-        backend_count = len(self.places) - len(gone) + len(come)
-        count = self.count
-        if backend_count > count:
+        """Return the slots without the addresses `gone`, and with the addresses `come`.
+
+        The other addresses keep their slots, unless the map has to be compacted.
+        """
+        removed = gone
+        added = come
+        backend_count = len(self.places) - len(removed) + len(added)
+        slot_count = self.count
+        if backend_count > slot_count:
             # Spare slots let a large service grow without a new rule each time.
-            count = backend_count + (_max_empty_slots(backend_count) // 2 if count else 0)
-        vacated = (self.places[address] for address in gone)
-        free = [*sorted((*self.empty, *vacated)), *range(self.count, count)]
-        if count - backend_count > _max_empty_slots(backend_count):
+            is_first_fill = slot_count == 0
+            spare_count = 0 if is_first_fill else _max_empty_slots(backend_count) // 2
+            slot_count = backend_count + spare_count
+        vacated = (self.places[address] for address in removed)
+        free_slots = sorted((*self.empty, *vacated))
+        free_slots += range(self.count, slot_count)
+        if slot_count - backend_count > _max_empty_slots(backend_count):
             # Too many slots are empty: move the backends from the highest slots into the gaps.
             moved = [
                 address
                 for address, slot in self.places.items()
-                if slot >= backend_count and address not in gone
+                if slot >= backend_count and address not in removed
             ]
-            gone = [*gone, *moved]
-            come = [*come, *moved]
-            count = backend_count
-            free = [slot for slot in free if slot < count]
-        placed = dict(zip(come, free, strict=False))
-        places = edited(self.places, gone, placed)
+            removed = [*removed, *moved]
+            added = [*added, *moved]
+            slot_count = backend_count
+            free_slots = [slot for slot in free_slots if slot < slot_count]
+        new_places = dict(zip(added, free_slots, strict=False))
+        still_empty = tuple(free_slots[len(added) :])
+        places = edited(self.places, removed, new_places)
         elements = self.elements.edited(
-            (f"{self.places[address]} : {address}" for address in gone),
-            (f"{slot} : {address}" for address, slot in placed.items()),
+            (f"{self.places[address]} : {address}" for address in removed),
+            (f"{slot} : {address}" for address, slot in new_places.items()),
         )
-        fits = count <= self.capacity < _MAX_CAPACITY_RATIO * count
-        capacity = self.capacity if fits else 1 << count.bit_length()
+        capacity = self._capacity_for(slot_count)
         fallback = self.fallback or next(iter(places))
         if fallback not in places:
-            *_, fallback = places  # An update replaces the newest backend last.
-        return Slots(places, elements, tuple(free[len(come) :]), capacity, fallback)
+            # Take the newest backend, because a rolling update replaces that one last.
+            fallback = list(places)[-1]
+        return Slots(places, elements, still_empty, capacity, fallback)
+
+    def _capacity_for(self, slot_count: int) -> int:
+        """Return the present capacity if it suits `slot_count`, or else the next power of two."""
+        if slot_count <= self.capacity < _MAX_CAPACITY_RATIO * slot_count:
+            return self.capacity
+        return 1 << slot_count.bit_length()
 
     def maps(self, chain: str) -> tuple[Set, ...]:
         """Return the map that the rules of this chain use, if they use one."""
@@ -128,7 +143,12 @@ NO_SLOTS = Slots()
 
 
 def _max_empty_slots(backend_count: int) -> int:
-    """Return how many slots may be empty without overloading the fallback backend."""
+    """Return how many slots may be empty without overloading the fallback backend.
+
+    If a fraction `share` of the slots is empty, then `share ** _MAX_DRAWS` of all connections draw
+    only empty slots.  That may be at most `_MAX_FALLBACK_EXCESS` of what one backend gets, which is
+    `1 / backend_count`.
+    """
     share: float = (_MAX_FALLBACK_EXCESS / backend_count) ** (1 / _MAX_DRAWS)
     return int(backend_count * share / (1 - share))
 
@@ -153,9 +173,12 @@ class Targets(msgspec.Struct, frozen=True):
         """Return the targets updated to `backends`.  Raises ValueError for an invalid address."""
         if backends is self.backends:
             return self
-        # Without canaries so far, only a new backend can be one.
-        added = backends if self.canaries else differing(self.backends, backends)[1]
-        if any(backend.canary_share is not None for backend in added):
+        if self.canaries:
+            possible_canaries: Iterable[Backend] = backends
+        else:
+            # There were no canaries so far, so only an added backend can be one.
+            _, possible_canaries = differing(self.backends, backends)
+        if any(backend.canary_share is not None for backend in possible_canaries):
             canaries = Canaries(
                 tuple(family.of(backend for backend in backends if backend.canary_share)),
                 max(backend.canary_share or 0 for backend in backends),
@@ -166,10 +189,9 @@ class Targets(msgspec.Struct, frozen=True):
         minimum = _MIN_BACKENDS_FOR_SLOTS // 2 if self.slots.places else _MIN_BACKENDS_FOR_SLOTS
         if len(addresses) < minimum:
             return Targets(backends, addresses)
-        known = self.addresses if self.slots.places else Members()
-        return Targets(
-            backends, addresses, self.slots.changed(known - addresses, addresses - known)
-        )
+        slotted = self.addresses if self.slots.places else Members()
+        slots = self.slots.changed(gone=slotted - addresses, come=addresses - slotted)
+        return Targets(backends, addresses, slots)
 
     def _updated_addresses(self, backends: tuple[Backend, ...], family: Family) -> Members[str]:
         """Return the addresses of `backends`, computed as a difference if there are many."""

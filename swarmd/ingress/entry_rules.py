@@ -13,7 +13,8 @@ def entry_chains(
 ) -> Iterator[Chain]:
     """Yield the base chains that apply `statements` to new connections to the host's addresses.
 
-    On `loopback`, the ports of `inside` are left to local programs.
+    `loopback` is the nftables match for loopback destinations.  Connections that the host makes to
+    the ports `inside` on such an address are exempt, so that they reach local programs.
     """
     rules = tuple(f"fib daddr type local {statement}" for statement in statements)
     local_ports = ", ".join(f"{protocol} . {number}" for protocol, number in sorted(inside))
@@ -43,5 +44,5 @@ def unserved(ports: Mapping[int, Addresses], family: Family) -> Iterator[Chain]:
         for match, numbers in ports_by_match.items()
     )
     if rules:
-        for chain, hook_name in (("unserved", "prerouting"), ("unserved_here", "output")):
-            yield Chain(chain, rules, hook("filter", hook_name, -300))
+        yield Chain("unserved", rules, hook("filter", "prerouting", -300))
+        yield Chain("unserved_here", rules, hook("filter", "output", -300))

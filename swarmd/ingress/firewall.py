@@ -3,9 +3,10 @@
 Containers query this node's resolver through the host's INPUT chain, which many hosts close.  The
 engine's FORWARD chain drops what the engine did not publish itself.
 
-The chain `SWARMD-FORWARD` accepts what the mesh forwards.  It runs after an administrator's rules
-in DOCKER-USER: as the last rule there, and again after that chain for packets that left it by
-RETURN.  The engine keeps DOCKER-USER across restarts, and inserts its own chains between the two.
+The chain `SWARMD-FORWARD` accepts what the mesh forwards.  An administrator's rules in DOCKER-USER
+must run before it, so there are two jumps to it.  The first is the last rule of DOCKER-USER.  The
+second is in FORWARD, after the jump to DOCKER-USER, for packets that left that chain by RETURN.
+When the engine restarts, it keeps DOCKER-USER, and inserts its own chains before the second jump.
 """
 
 import re
@@ -59,13 +60,15 @@ def lacks_rules(plane: DataPlane, listed: str) -> bool:
     """
     current = _FilterTable(listed)
     accepts = _forward_rules(plane)
-    wanted = {
+    wanted_by_chain = {
         FORWARD: accepts,
         "FORWARD": (_JUMP,) if accepts else (),
         "INPUT": _INPUT_RULES if plane.networks else (),
     }
     return any(
-        rule not in current.rules_in(chain) for chain, rules in wanted.items() for rule in rules
+        rule not in current.rules_in(chain)
+        for chain, rules in wanted_by_chain.items()
+        for rule in rules
     )
 
 
@@ -74,14 +77,18 @@ def is_ours(table: str, chain: str) -> bool:
 
     An empty `chain` means that the table was deleted.  An empty `table` means an unknown place.
     """
-    is_deleted = not chain and table in (TABLE, ROUTING_TABLE_NAME, _TABLE)
-    return not table or is_deleted or (table, chain) in _WATCHED_CHAINS
+    if not table:
+        return True
+    if not chain:
+        return table in (TABLE, ROUTING_TABLE_NAME, _TABLE)
+    return (table, chain) in _WATCHED_CHAINS
 
 
 class _FilterTable:
     """The filter table, parsed from `iptables -S`."""
 
     def __init__(self, listed: str) -> None:
+        # Each line is `-N CHAIN`, `-P CHAIN POLICY` or `-A CHAIN RULE`.
         lines = [line.split(" ", 2) for line in listed.splitlines()]
         self.chains = {words[1] for words in lines if words[0] == "-N"}
         #: whether FORWARD drops by default, and the engine has no rules that open it for bridges
@@ -100,26 +107,30 @@ class _FilterTable:
 
 def _diff_commands(plane: DataPlane, current: _FilterTable) -> Iterator[str]:
     """Yield the iptables arguments that turn the current rules into the wanted ones."""
-    accepts = (*_forward_rules(plane), *_intra_network_rules(plane, current))
-    if accepts and FORWARD not in current.chains:
+    accept_rules = (*_forward_rules(plane), *_intra_network_rules(plane, current))
+    if accept_rules and FORWARD not in current.chains:
         yield f"-N {FORWARD}"
     # Add before deleting, and never flush, so that traffic is accepted throughout.
-    yield from (f"-A {FORWARD} {rule}" for rule in accepts if rule not in current.rules_in(FORWARD))
-    yield from (f"-D {FORWARD} {rule}" for rule in current.rules_in(FORWARD) if rule not in accepts)
-    if (
-        accepts
-        and _DOCKER_USER in current.chains
-        and _JUMP_TO_USER not in current.rules_in("FORWARD")
-    ):
+    yield from (
+        f"-A {FORWARD} {rule}" for rule in accept_rules if rule not in current.rules_in(FORWARD)
+    )
+    yield from (
+        f"-D {FORWARD} {rule}" for rule in current.rules_in(FORWARD) if rule not in accept_rules
+    )
+    lacks_jump_to_user = _DOCKER_USER in current.chains and _JUMP_TO_USER not in current.rules_in(
+        "FORWARD"
+    )
+    if accept_rules and lacks_jump_to_user:
         # Reloading saved rules removes the engine's jump to DOCKER-USER.  Without it, the traffic
         # that we accept would bypass the administrator's rules there.
         yield current.insert_first("FORWARD", _JUMP_TO_USER)
-    for chain, position in (
-        (_DOCKER_USER, _position_in_docker_user(current)),
-        ("FORWARD", _position_in_forward(current)),
-    ):
-        yield from _place_jump(chain, position if accepts else None, current)
-    if not accepts and FORWARD in current.chains:
+    if accept_rules:
+        yield from _place_jump(_DOCKER_USER, _position_in_docker_user(current), current)
+        yield from _place_jump("FORWARD", _position_in_forward(current), current)
+    else:
+        yield from _place_jump(_DOCKER_USER, None, current)
+        yield from _place_jump("FORWARD", None, current)
+    if not accept_rules and FORWARD in current.chains:
         yield f"-X {FORWARD}"
     if plane.networks:
         yield from (
@@ -156,15 +167,17 @@ def _intra_network_rules(plane: DataPlane, current: _FilterTable) -> list[str]:
     """Return rules that accept traffic inside each network: br_netfilter sends it to FORWARD.
 
     An engine that filters here accepts it as well, but only after several rules for each of its
-    networks.  Internal networks are left to it, because it also checks their addresses.
+    networks.  Internal networks are left to the engine's rules, which also check the addresses.
     """
-    bridges = (
-        bridge_name(network.vni)
-        for network in plane.networks
-        if not network.is_ingress
-        and (current.drops_bridged or ("DOCKER" in current.chains and not network.is_internal))
-    )
-    return [f"-i {bridge} -o {bridge} -j ACCEPT" for bridge in bridges]
+    engine_filters_here = "DOCKER" in current.chains
+    rules = []
+    for network in plane.networks:
+        if network.is_ingress:
+            continue
+        if current.drops_bridged or (engine_filters_here and not network.is_internal):
+            bridge = bridge_name(network.vni)
+            rules.append(f"-i {bridge} -o {bridge} -j ACCEPT")
+    return rules
 
 
 def _position_in_docker_user(current: _FilterTable) -> int | None:
@@ -181,7 +194,7 @@ def _position_in_docker_user(current: _FilterTable) -> int | None:
 def _position_in_forward(current: _FilterTable) -> int:
     """Return where our jump belongs in FORWARD: right after the jump to DOCKER-USER.
 
-    It goes last if there is none, because the engine filters with nftables or not at all.
+    If there is no such jump, the engine filters with nftables or not at all, and ours goes last.
     """
     foreign = _foreign_rules(current.rules_in("FORWARD"))
     return foreign.index(_JUMP_TO_USER) + 1 if _JUMP_TO_USER in foreign else len(foreign)
@@ -195,10 +208,10 @@ def _foreign_rules(rules: Sequence[str]) -> list[str]:
 def _place_jump(chain: str, position: int | None, current: _FilterTable) -> Iterator[str]:
     """Yield the commands that put our jump after `position` foreign rules, or remove it if None."""
     rules = current.rules_in(chain)
-    wanted = _foreign_rules(rules)
+    wanted_rules = _foreign_rules(rules)
     if position is not None:
-        wanted.insert(position, _JUMP)
-    if rules != wanted:
+        wanted_rules.insert(position, _JUMP)
+    if rules != wanted_rules:
         yield from (
             f"-D {chain} {rule}" for rule in rules if rule == _JUMP or _LEGACY_RULE.fullmatch(rule)
         )

@@ -44,7 +44,7 @@ def ipv4_guards(plane: DataPlane, left: Collection[int], nodes: NodeSets) -> Ite
     # From outside the overlays, only published ports are reachable.
     inward = f"iifname != {_OVERLAY} oifname {_OVERLAY}"
     # The engine may leave these networks open to everyone, including the swarm's other networks
-    # (`dataplane.overlay.quirks`).
+    # (`dataplane.overlay.quirks`).  So they get a rule here that closes them.
     open_vnis = [
         network.vni
         for network in plane.networks
@@ -59,7 +59,7 @@ def ipv4_guards(plane: DataPlane, left: Collection[int], nodes: NodeSets) -> Ite
         *_internal_network_rules(plane),
         f"{inward} ct status dnat accept",
         f"{inward} ct state new drop",
-        *map(_replies_only_rule, (*open_vnis, *left)),
+        *(_replies_only_rule(vni) for vni in (*open_vnis, *left)),
     )
     yield from _forward_chains(plane, left, IPV4, rules)
     yield Chain("guard_vrrp", _DROP_LEAVING)
@@ -76,7 +76,8 @@ def ipv4_guards(plane: DataPlane, left: Collection[int], nodes: NodeSets) -> Ite
 def ipv6_guards(plane: DataPlane, left: Collection[int], nodes: NodeSets | None = None) -> Table:
     """Return the table of guards for IPv6.
 
-    Networks without IPv6 need them too, because a container can still send IPv6 packets.
+    Networks without IPv6 need them too, because a container can still send IPv6 packets.  `left`
+    has the VXLAN ids of removed networks that still have a bridge.
     """
     table = Table(f"ip6 {TABLE}_guards")
     if not (plane.networks or left):
@@ -100,8 +101,9 @@ def ipv6_guards(plane: DataPlane, left: Collection[int], nodes: NodeSets | None 
 def from_nodes() -> Chain:
     """Return the bridge table's chain that marks what other nodes send to this host.
 
-    Later hooks see only the bridge, and a source address is no proof.  With br_netfilter, IP's
-    prerouting hook has run already, and its mark for answers to outside clients must stay.
+    The mark is needed because later hooks see only the bridge, not its VXLAN port, and a source
+    address can be forged.  A packet that has the mark `TO_OUTSIDE` keeps it: with br_netfilter,
+    IP's prerouting hook has already run, and may have set that mark.
     """
     rule = f'iifname "{VXLAN_PREFIX}*" meta mark != {TO_OUTSIDE:#x} meta mark set {FROM_NODE:#x}'
     return Chain("from_nodes", (rule,), hook("filter", "input", 0))
@@ -113,34 +115,38 @@ def _drop_forged_vxlan(plane: DataPlane, removed_vnis: Collection[int]) -> str:
     It checks the reverse path: the route to that node does not lead to the container's bridge.
     Kernels before 5.19 allow this lookup only in the prerouting hook.
     """
-    frames = f"udp dport {plane.vxlan_port} {_VNI} {_vni_set(plane, removed_vnis)}"
-    return f'{frames} meta iifkind "bridge" fib daddr type local fib saddr . iif oif missing drop'
+    our_vxlan = f"udp dport {plane.vxlan_port} {_VNI} {_vni_set(plane, removed_vnis)}"
+    return (
+        f'{our_vxlan} meta iifkind "bridge" fib daddr type local fib saddr . iif oif missing drop'
+    )
 
 
 def _input_chains(
     plane: DataPlane, removed_vnis: Collection[int], family: Family
 ) -> Iterator[Chain]:
     """Yield the chains that filter VXLAN and overlay traffic addressed to the host itself."""
-    frames = (
+    vxlan_rule = (
         f"udp dport {plane.vxlan_port} {_VNI} {_vni_set(plane, removed_vnis)} goto guard_sender"
     )
-    rules = (frames, f"iifname {_OVERLAY} goto guard_host")
+    rules = (vxlan_rule, f"iifname {_OVERLAY} goto guard_host")
     yield Chain("guard_tunnel", rules, hook("filter", "input", 0))
 
     # Frames of our networks come from other nodes only.  WireGuard has verified its own senders.
-    senders = [f'iifname "{TUNNEL}" accept'] if family is IPV6 else []
-    senders.append('iifname "lo" drop')
+    sender_rules = [f'iifname "{TUNNEL}" accept'] if family is IPV6 else []
+    sender_rules.append('iifname "lo" drop')
     if plane.nodes:
-        senders.append(f"{family.keyword} saddr != @data_paths drop")
-    yield Chain("guard_sender", tuple(senders))
+        sender_rules.append(f"{family.keyword} saddr != @data_paths drop")
+    yield Chain("guard_sender", tuple(sender_rules))
 
     # A task reaches its own host, as in Docker, unless its network is internal.
-    internal = [bridge_name(network.vni) for network in plane.networks if network.is_internal]
+    internal_bridges = [
+        bridge_name(network.vni) for network in plane.networks if network.is_internal
+    ]
     host_rules = (
         "ct state established,related accept",
         f"meta l4proto {{ tcp, udp }} th dport {RESOLVER_PORT} accept",
         f"meta l4proto {'ipv6-icmp' if family is IPV6 else 'icmp'} accept",
-        *(f'iifname "{bridge}" drop' for bridge in internal),
+        *(f'iifname "{bridge}" drop' for bridge in internal_bridges),
         f"meta mark {FROM_NODE:#x} ct status dnat accept",
         f"meta mark {FROM_NODE:#x} drop",
     )
@@ -151,27 +157,29 @@ def _forward_chains(
     plane: DataPlane, removed_vnis: Collection[int], family: Family, rules: Collection[str]
 ) -> Iterator[Chain | Set]:
     """Yield the chains that filter forwarded traffic; `rules` decide the other new connections."""
-    first = (
+    first_rules = (
         f"udp dport {plane.vxlan_port} jump guard_frames",
         "oifname vmap @bridges",
         "ct state established accept",
     )
-    # Another node's task would leave with this host's address, and reach what only this host may.
-    last = f"meta mark {FROM_NODE:#x} oifname != {_OVERLAY} goto guard_open"
-    yield Chain("guard_forward", (*first, *rules, last), hook("filter", "forward", -10))
+    # A task on another node must not use this host as its gateway.  Its packets would leave with
+    # this host's address, and so reach whatever admits only this host.
+    last_rule = f"meta mark {FROM_NODE:#x} oifname != {_OVERLAY} goto guard_open"
+    yield Chain("guard_forward", (*first_rules, *rules, last_rule), hook("filter", "forward", -10))
     yield from _per_bridge_chains(plane, family)
     yield Chain("guard_open", ("ct state related accept", "ct status dnat accept", "drop"))
 
-    # A container's VXLAN packets would be masqueraded to this node's address, and another node
-    # accepts those on any of its addresses.  That node may have networks that this one does not
-    # know.
+    # A container must not send VXLAN packets out of its bridge.  They would be masqueraded to this
+    # node's address, and another node would accept them on any of its addresses.  That node may
+    # have networks that this one does not know, so the whole range of swarmd's VXLAN ids is
+    # covered.
     ip = family.keyword
-    guards = (
+    vxlan_rules = (
         f"{ip} daddr @data_paths {ip} saddr != @data_paths drop",
         f"{_VNI} < {VNIS.start} {_VNI} != {_vni_set(plane, removed_vnis)} return",
         *_DROP_LEAVING,
     )
-    yield Chain("guard_frames", guards)
+    yield Chain("guard_frames", vxlan_rules)
 
 
 def _internal_network_rules(plane: DataPlane) -> Iterator[str]:
@@ -195,9 +203,11 @@ def _replies_only_rule(vni: int) -> str:
 def _per_bridge_chains(plane: DataPlane, family: Family) -> Iterator[Chain | Set]:
     """Yield a chain for the traffic forwarded into each network, and the map to these chains.
 
-    Each chain accepts traffic inside its network, so that costs the same with any number of
-    networks.  It drops packets from elsewhere that claim to belong to such a connection, because
-    with br_netfilter the host tracks these connections, and would accept the packets as
+    Each chain accepts the traffic inside its network.  The map finds the chain in one lookup, so
+    the cost does not grow with the number of networks.
+
+    The chain drops packets from elsewhere that pretend to belong to a connection inside the
+    network.  With br_netfilter the host tracks those connections, and would accept the packets as
     established.  Only the mesh's answers are exempt.
     """
     jumps = []
@@ -206,11 +216,11 @@ def _per_bridge_chains(plane: DataPlane, family: Family) -> Iterator[Chain | Set
         if not network.segments:
             bridge = bridge_name(network.vni)
             subnets = () if network.is_ingress else family.among(network.subnets)
-            forged = (
+            drop_forged = (
                 f"ct original {ip} saddr {subnet} ct reply {ip} saddr {subnet} {_NO_DNAT} drop"
                 for subnet in subnets
             )
-            yield Chain(f"into_{bridge}", (f'iifname "{bridge}" accept', *forged))
+            yield Chain(f"into_{bridge}", (f'iifname "{bridge}" accept', *drop_forged))
             jumps.append(f'"{bridge}" : jump into_{bridge}')
     yield Set("bridges", "type ifname : verdict", frozenset(jumps))
 

@@ -78,7 +78,7 @@ class HostMesh:
         #: how many published ports the last plane changed
         self._changed_port_count = 0
         #: backend address → the name of the connection counter of its current or last service
-        self._counters: dict[str, str] = {}
+        self._counter_by_backend: dict[str, str] = {}
         #: ports that other programs use
         self.taken = NONE_TAKEN
         #: the plane whose routes are in the kernel; None if unknown
@@ -96,10 +96,10 @@ class HostMesh:
         self._router = OverlayRouter(kernel, IPV4)
         self._ipv6_router = OverlayRouter(kernel, IPV6)
         #: the containers that the host's programs must be able to reach
-        self._direct: set[TaskID] = set()
-        #: the containers that were added to `_direct` since the routes were last written
-        self._unrouted: set[TaskID] = set()
-        self._keeps_half_closed = False
+        self._direct_tasks: set[TaskID] = set()
+        #: the containers that were added to `_direct_tasks` since the routes were last written
+        self._new_direct_tasks: set[TaskID] = set()
+        self._has_raised_close_timeout = False
         #: why the IPv6 guards are missing; empty if they are not
         self._ipv6_problem = ""
         #: the VXLAN ids of the last plane's networks; None before the first plane
@@ -124,8 +124,10 @@ class HostMesh:
             "WARNING: this node does not isolate its overlay networks over IPv6. Switch IPv6 off, "
             f"or use a kernel that has nftables for it: {self._ipv6_problem}"
         )
-        ports = (*self._reservations.warnings, *self._reservations.shortage_warnings)
-        return (*ports, *([unguarded] if self._ipv6_problem else []))
+        warnings = [*self._reservations.warnings, *self._reservations.shortage_warnings]
+        if self._ipv6_problem:
+            warnings.append(unguarded)
+        return tuple(warnings)
 
     @property
     def port_warnings(self) -> tuple[str, ...]:
@@ -151,9 +153,9 @@ class HostMesh:
 
         See `MeshLoop.route_directly`.
         """
-        added = set(task_ids) - self._direct
-        self._direct = set(task_ids)
-        self._unrouted = self._unrouted | added
+        added = set(task_ids) - self._direct_tasks
+        self._direct_tasks = set(task_ids)
+        self._new_direct_tasks = self._new_direct_tasks | added
         return bool(added)
 
     def forget(self, *, rules_too: bool) -> None:
@@ -174,8 +176,9 @@ class HostMesh:
         """
         await self._update_ports(plane)
         udp_backends = self._lingering_udp.ways(self.ports.datagrams, now) if plane.ingress else {}
-        is_same_zone = self._rules.ways is not None and not has_lost(self._rules.ways, udp_backends)
-        zone = self._rules.zone if is_same_zone else next_zone(self._rules.zone, now)
+        zone = self._rules.zone
+        if self._rules.ways is None or has_lost(self._rules.ways, udp_backends):
+            zone = next_zone(zone, now)
         await self.pause()
         self.taken = await self._reservations.take(self.ports)
         await self._update_removed_vnis(plane)
@@ -183,10 +186,10 @@ class HostMesh:
         if self._tables is None:
             await self._stale_flows.read()
             name = f"ip {TABLE}"
-            self._tables = HostRules(read_table(name, await list_table(self._kernel, name)))
-        rules = _Rules(
-            self._tables.of(self.ports, self.taken, self._removed_vnis), udp_backends, zone, guarded
-        )
+            earlier_table = read_table(name, await list_table(self._kernel, name))
+            self._tables = HostRules(earlier_table)
+        tables = self._tables.of(self.ports, self.taken, self._removed_vnis)
+        rules = _Rules(tables, udp_backends, zone, guarded)
         await self.pause()
         routed_plane = self._routed_plane
         self._routed_plane = None
@@ -201,7 +204,8 @@ class HostMesh:
 
     async def make_hairpins(self, plane: DataPlane) -> None:
         """Enable hairpin mode on new ports of the ingress bridge (`hairpin`).  Raises OSError."""
-        await self._kernel.bridge((await self._ingress_ports(plane)).lines)
+        bridge_ports = await self._ingress_ports(plane)
+        await self._kernel.bridge(bridge_ports.lines)
 
     async def move_idle_flows(self, backends: Collection[str]) -> None:
         """Move idle UDP flows off these removed backends.  Raises OSError."""
@@ -219,16 +223,18 @@ class HostMesh:
         """
         by_counter: dict[str, list[str]] = {}
         for address in backends:
-            by_counter.setdefault(self._counters.pop(address, ""), []).append(address)
-        tables = self._rules.tables
+            counter_name = self._counter_by_backend.pop(address, "")
+            by_counter.setdefault(counter_name, []).append(address)
+        tables = self._rules.tables  # the first is the IPv4 table, which has the counters
         self._recent_clients.keep_only(tables[0].counters if tables else ())
         # A backend without a known counter may have had connections.
-        used = by_counter.pop("", [])
-        for name, addresses in by_counter.items():
-            if self._recent_clients.is_used(name, await self._kernel.counter(TABLE, name), now):
-                used += addresses
-        if used:
-            await self._kernel.forget_closed(used)
+        used_backends = by_counter.pop("", [])
+        for counter_name, addresses in by_counter.items():
+            count = await self._kernel.counter(TABLE, counter_name)
+            if self._recent_clients.is_used(counter_name, count, now):
+                used_backends += addresses
+        if used_backends:
+            await self._kernel.forget_closed(used_backends)
 
     async def remove(self) -> None:
         """Remove the mesh's routes and rules, except guards of remaining bridges.  Raises OSError."""
@@ -248,6 +254,8 @@ class HostMesh:
             return
         self._has_iptables = True
         changes = firewall.changes(plane, listed)
+        # A missing rule is another program's doing only if the last check found everything in
+        # place, and if the rule is not simply new in this plane.
         if (
             self.is_firewall_right
             and firewall.lacks_rules(plane, listed)
@@ -269,30 +277,31 @@ class HostMesh:
 
     async def _update_ports(self, plane: DataPlane) -> None:
         """Update the published ports, and note which service's counter each new backend has."""
-        before = self.ports.ways
+        old_ways = self.ports.ways
         derived = self.ports.derive(plane)
-        changed = changed_keys(before, derived.values)
-        self._changed_port_count = len(changed)
+        changed_ports = changed_keys(old_ways, derived.values)
+        self._changed_port_count = len(changed_ports)
         await self.pause()
-        self.ports = self.ports.having(derived, changed)
+        self.ports = self.ports.having(derived, changed_ports)
         await self.pause()
-        for port in changed:
+        for port in changed_ports:
             if way := self.ports.ways.get(port):
-                old = before.get(port)
-                added = way.targets.addresses
-                if old and old.service_id == way.service_id:
-                    added -= old.targets.addresses
-                self._counters.update(dict.fromkeys(added, COUNTER_PREFIX + way.service_id))
+                old_way = old_ways.get(port)
+                added_backends = way.targets.addresses
+                if old_way and old_way.service_id == way.service_id:
+                    added_backends -= old_way.targets.addresses
+                self._counter_by_backend.update(
+                    dict.fromkeys(added_backends, COUNTER_PREFIX + way.service_id)
+                )
         await self.pause()
 
     async def _update_removed_vnis(self, plane: DataPlane) -> None:
         """Track removed networks that still have a bridge: their containers still need guards."""
         vnis = frozenset(network.vni for network in plane.networks)
-        if (
-            self._vnis is None
-            or self._vnis - vnis
-            or (self._removed_vnis and self._routed_plane is None)
-        ):
+        may_have_lost_network = self._vnis is None or bool(self._vnis - vnis)
+        # A full check also finds out whether the bridges of removed networks are gone by now.
+        is_full_check = self._routed_plane is None
+        if may_have_lost_network or (self._removed_vnis and is_full_check):
             self._removed_vnis = _bridge_vnis(await self._kernel.list_links())
         self._vnis = vnis
         self._removed_vnis = self._removed_vnis - vnis
@@ -300,18 +309,19 @@ class HostMesh:
     async def _write_all(self, plane: DataPlane, rules: _Rules) -> bool:
         """Reconcile with the kernel's actual routes; return False if the bridge is not ready."""
         observed = own_routes(await self._kernel.list_routes(), await self._kernel.list_rules())
-        ports = await self._ingress_ports(plane)
-        if not ports.has_tunnel:
+        bridge_ports = await self._ingress_ports(plane)
+        if not bridge_ports.has_tunnel:
             await self._write_rules(rules)
             await self._route_overlays(plane)
             return False
         work = route_work(plane, observed)
         placeholder = nobody_lines(plane)
+        # A route that the previous plane needed too was there once, so another program deleted it.
         missing = set(work.before)
         if missing and missing.intersection(route_work(self._expected_plane, observed).before):
             self.mended.append("the routes of published ports")
         await self._kernel.ip([*placeholder.neighbours, *work.before])
-        await self._kernel.bridge([*placeholder.forwarding, *ports.lines])
+        await self._kernel.bridge([*placeholder.forwarding, *bridge_ports.lines])
         await self._write_rules(rules)
         await self._route_overlays(plane)
         await self._kernel.ip(work.after)
@@ -321,8 +331,8 @@ class HostMesh:
     async def _route_overlays(self, plane: DataPlane) -> None:
         """Keep the overlays out of the main routing table.  An IPv6 failure becomes a warning."""
         links = await self._kernel.list_links()
-        direct = self._direct | self._unrouted
-        self._unrouted = set()
+        direct = self._direct_tasks | self._new_direct_tasks
+        self._new_direct_tasks = set()
         is_repaired = await self._router.write(links, plane, direct)
         try:
             if self._kernel.has_ipv6():
@@ -334,7 +344,7 @@ class HostMesh:
 
     async def _write_rules(self, rules: _Rules) -> None:
         """Write the nftables tables, with the rules that move UDP flows.  Raises OSError."""
-        before = self._rules
+        old_rules = self._rules
 
         async def full_flow_rules() -> str:
             if not rules.ways:
@@ -342,10 +352,10 @@ class HostMesh:
             listed = await listed_backends(self._kernel)
             return leading_rules(listed, rules.ways, rules.zone, are_ports=True)
 
-        if (rules.ways, rules.zone) == (before.ways, before.zone):
+        if (rules.ways, rules.zone) == (old_rules.ways, old_rules.zone):
             flow_rules = ""
-        elif before.ways and rules.ways:
-            flow_rules = moved_rules(before.ways, rules.ways, rules.zone, are_ports=True)
+        elif old_rules.ways and rules.ways:
+            flow_rules = moved_rules(old_rules.ways, rules.ways, rules.zone, are_ports=True)
         else:
             flow_rules = await full_flow_rules()
         await self.pause()
@@ -357,9 +367,9 @@ class HostMesh:
             raise
         self._rules = rules
         self.guarded = rules.guarded
-        if self.ports.plane.networks and not self._keeps_half_closed:
+        if self.ports.plane.networks and not self._has_raised_close_timeout:
             # The setting exists only once rules have loaded connection tracking.
-            self._keeps_half_closed = True
+            self._has_raised_close_timeout = True
             await keep_half_closed(self._kernel)
 
     async def _write_ipv6_guards(self) -> None:

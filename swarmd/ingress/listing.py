@@ -24,7 +24,9 @@ async def listed_tables(
         listed_families = (IPV4, IPV6) if pid and IPV6.keyword in families else (IPV4,)
         for family in listed_families:
             if flows := await list_table(kernel, flows_table(family), "--terse", pid=pid):
-                texts += flows, *sorted(await listed_backends(kernel, family, pid=pid) or ())
+                backends = await listed_backends(kernel, family, pid=pid)
+                texts.append(flows)
+                texts.extend(sorted(backends or ()))
     except TimeoutError:
         return ""  # The text only decides whether a repair is reported.
     return "\n".join(texts)

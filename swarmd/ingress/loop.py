@@ -32,7 +32,7 @@ PERIOD_S = 5.0
 FREED_S = 1.0
 #: Retry delay after a round that failed or was incomplete.
 AGAIN_S = 2.0
-#: Longest pause after a round that read the kernel.
+#: After a round that read the kernel, the loop rests as long as the round took, but at most this.
 REST_S = 0.25
 #: Longest time that the creation of a network waits for its guards.
 GUARDS_S = 1.0
@@ -65,6 +65,7 @@ class MeshLoop:
         self._is_full_check_due = True
         #: when the next periodic full check is due, on the event loop's clock
         self._full_check_at: Seconds = 0.0
+        #: whether a container has started, whose port on the ingress bridge needs hairpin mode
         self._has_new_ports = False
 
     @property
@@ -156,7 +157,6 @@ class MeshLoop:
 
     async def run(self) -> None:
         """Keep the mesh up to date until cancelled; its rules and routes stay afterwards."""
-        loop = asyncio.get_running_loop()
         pause_s: Seconds | None = 0.0
         try:
             while True:
@@ -165,23 +165,29 @@ class MeshLoop:
                     pause_s = None
                     await separate_unused_overlays(self._kernel)
                 else:
-                    is_full_check = self._is_full_check_due
-                    self._is_full_check_due = False
-                    began_at = loop.time()
-                    has_new_ports = self._has_new_ports
-                    is_full_check = is_full_check or began_at >= self._full_check_at
-                    if await self._reconcile(self._plane, is_full_check=is_full_check):
-                        if is_full_check:
-                            now = loop.time()
-                            self._full_check_at = now + self._pace.pause_after(now - began_at)
-                        pause_s = max(0.0, self._full_check_at - loop.time())
-                    else:
-                        self._is_full_check_due = True
-                        pause_s = AGAIN_S
-                    if is_full_check or has_new_ports:
-                        await asyncio.sleep(min(loop.time() - began_at, REST_S))
+                    pause_s = await self._run_round(self._plane)
         finally:
             self._host.release_ports()
+
+    async def _run_round(self, plane: DataPlane) -> Seconds:
+        """Reconcile once, with a full check if one is due; return the time until the next round."""
+        loop = asyncio.get_running_loop()
+        began_at = loop.time()
+        is_full_check = self._is_full_check_due or began_at >= self._full_check_at
+        self._is_full_check_due = False
+        reads_kernel = is_full_check or self._has_new_ports
+        is_complete = await self._reconcile(plane, is_full_check=is_full_check)
+        if is_complete:
+            if is_full_check:
+                now = loop.time()
+                self._full_check_at = now + self._pace.pause_after(now - began_at)
+            pause_s = max(0.0, self._full_check_at - loop.time())
+        else:
+            self._is_full_check_due = True
+            pause_s = AGAIN_S
+        if reads_kernel:
+            await asyncio.sleep(min(loop.time() - began_at, REST_S))
+        return pause_s
 
     async def _wait_for_work(self, pause_s: Seconds | None) -> None:
         """Wait for a change, the end of the pause, or another program to free a published port."""
@@ -204,13 +210,14 @@ class MeshLoop:
         if converged is None:
             self._host.is_firewall_right = False
         try:
+            # Has another program written to nftables?  Pid 0 stands for the host's namespace.
             is_touched = is_full_check and bool(await self._kernel.touched((0,)))
             if is_full_check:
                 self._host.forget(rules_too=is_touched)
             # Comparing the listings before and after the write reveals another program's change
             # only if the wanted rules have stayed the same.
-            listed = await self._list_rules() if is_touched and is_same_mesh else None
-            rules = self._host.rules
+            listing_before = await self._list_rules() if is_touched and is_same_mesh else None
+            rules_before = self._host.rules
             is_complete = await self._host.write(plane, asyncio.get_running_loop().time())
             self._settled.end(generation)
             await self._host.pause()
@@ -222,12 +229,13 @@ class MeshLoop:
             elif has_new_ports:
                 await self._host.make_hairpins(plane)
             await self._host.forget_stale_flows()
-            # The wanted rules can change without a new plane: when a bridge is deleted, a program
-            # frees a port, or UDP flows expire.
+            # A changed listing counts as a repair only if our own rules are still the same.  They
+            # can change without a new plane: when a bridge is deleted, a program frees a port, or
+            # UDP flows expire.
             if (
-                listed is not None
-                and rules == self._host.rules
-                and listed != await self._list_rules()
+                listing_before is not None
+                and rules_before == self._host.rules
+                and listing_before != await self._list_rules()
             ):
                 self._host.mended.append("the rules of published ports")
         except OSError as error:
@@ -250,18 +258,22 @@ class MeshLoop:
 
 def _has_same_mesh(old: DataPlane, new: DataPlane) -> bool:
     """Return whether two planes need the same mesh; unpublished services do not matter."""
-    removed, added = map(_published_services, changed_services(old, new))
-    return removed == added and _mesh_inputs(old) == _mesh_inputs(new)
+    old_changed, new_changed = changed_services(old, new)
+    has_same_ports = _published_services(old_changed) == _published_services(new_changed)
+    return has_same_ports and _mesh_inputs(old) == _mesh_inputs(new)
 
 
 def _published_services(plane: DataPlane) -> list[tuple[object, ...]]:
     """Return the id, the ports and the ingress backends of each service that publishes ports."""
     if (ingress := plane.ingress) is None:
         return []
-    parts = (
-        (service, service.in_network(ingress.id)) for service in plane.services if service.ports
-    )
-    return [(service.id, service.ports, part.backends if part else ()) for service, part in parts]
+    published: list[tuple[object, ...]] = []
+    for service in plane.services:
+        if service.ports:
+            in_ingress = service.in_network(ingress.id)
+            backends = in_ingress.backends if in_ingress else ()
+            published.append((service.id, service.ports, backends))
+    return published
 
 
 def _mesh_inputs(plane: DataPlane) -> tuple[object, ...]:

@@ -31,8 +31,8 @@ REFUSED = MARK | 0x00FF_FFFF
 LED_ON = 0x5E00_0000
 #: Marks what has come to the host from another node, through an overlay network (`guards`).
 FROM_NODE = 0x5B00_0000
-#: Bits in the mark of a connection whose client is outside the overlays, though its address is in
-#: one's subnet.  `MARK` has all of them, and `LED_ON` does not.
+#: These bits mark a connection from an outside client whose address happens to lie in an overlay's
+#: subnet.  `MARK` includes all of these bits, and `LED_ON` does not.
 FROM_OUTSIDE = 0x5100_0000
 #: Marks the tasks' answers to such a client.
 TO_OUTSIDE = 0x5900_0000
@@ -68,12 +68,14 @@ RELAY_ENTRY = "127.93.0.1"
 
 def node_mark(ingress_address: str) -> int:
     """Return the mark of connections that came through the node with this ingress address."""
-    return MARK | int(ipaddress.IPv4Address(ingress_address)) & 0x00FF_FFFF
+    last_three_bytes = int(ipaddress.IPv4Address(ingress_address)) & 0x00FF_FFFF
+    return MARK | last_three_bytes
 
 
 def node_zone(mark: int) -> int:
     """Return the conntrack zone of connections that came through the node with this mark; never 0."""
-    return mark & 0xFFFF or 0xFFFF
+    last_two_bytes = mark & 0xFFFF
+    return last_two_bytes or 0xFFFF
 
 
 def relay_address(port: int) -> str:
@@ -83,5 +85,5 @@ def relay_address(port: int) -> str:
 
 def relayed_port(address: str | bytes) -> int:
     """Return the published port that a relay address encodes, or 0 for any other address."""
-    packed = ipaddress.IPv6Address(address)
-    return int(packed) & 0xFFFF if packed in ipaddress.IPv6Network(RELAY_NET) else 0
+    parsed = ipaddress.IPv6Address(address)
+    return int(parsed) & 0xFFFF if parsed in ipaddress.IPv6Network(RELAY_NET) else 0

@@ -45,28 +45,38 @@ class NodeSets(msgspec.Struct, frozen=True):
         """
         if (planes := narrowed(before, plane)) is None:
             return None
-        old_sets, new_sets = (msgspec.structs.astuple(node_sets(part)) for part in planes)
-        if any(old - new for old, new in zip(old_sets, new_sets, strict=True)):
+        # These two planes are narrowed to the nodes that the change concerns.
+        old_plane, new_plane = planes
+        old_sets = msgspec.structs.astuple(node_sets(old_plane))
+        new_sets = msgspec.structs.astuple(node_sets(new_plane))
+        has_lost_element = any(old - new for old, new in zip(old_sets, new_sets, strict=True))
+        if has_lost_element:
             return None
-        known = msgspec.structs.astuple(self)
-        return NodeSets(
-            *(members.edited((), new) for members, new in zip(known, new_sets, strict=True))
-        )
+        current_sets = msgspec.structs.astuple(self)
+        updated_sets = [
+            members.edited((), added) for members, added in zip(current_sets, new_sets, strict=True)
+        ]
+        return NodeSets(*updated_sets)
 
 
 def node_sets(plane: DataPlane) -> NodeSets:
     """Return the sets for all nodes of a plane."""
-    paths = [node.data_path for node in plane.nodes]
-    own = ipv4([*paths, *(address for node in plane.nodes for address in node.addresses)])
-    # A host drops what comes from its own address, so its tasks would not get its connections.
-    others = ipv4(address for node in plane.nodes for address in node.other_addresses)
+    data_paths = [node.data_path for node in plane.nodes]
+    main_addresses = ipv4(
+        [*data_paths, *(address for node in plane.nodes for address in node.addresses)]
+    )
+    # A node may connect from any of its addresses, and that source must be translated too.  If the
+    # backend runs on that very node, the node would drop packets that have its own source address.
+    other_addresses = ipv4(address for node in plane.nodes for address in node.other_addresses)
     bridges = list(_remote_bridges(plane))
-    sorted_addresses = sorted(int(ipaddress.IPv4Address(address)) for address in set(own))
+    sorted_addresses = sorted(
+        int(ipaddress.IPv4Address(address)) for address in set(main_addresses)
+    )
     subnets = (subnet for network in plane.networks for subnet in ipv4(network.subnets))
     return NodeSets(
-        data_paths=Members(IPV4.among(paths)),
-        data_paths6=Members(IPV6.among(paths)),
-        hosts=Members([*own, *others]),
+        data_paths=Members(IPV4.among(data_paths)),
+        data_paths6=Members(IPV6.among(data_paths)),
+        hosts=Members([*main_addresses, *other_addresses]),
         marks=Members(f"{mac} : {mark:#x}" for mac, mark in bridges),
         zones=Members(f"{mac} : {node_zone(mark)}" for mac, mark in bridges),
         macs=Members(f"{mark:#x} : {mac}" for mac, mark in bridges),

@@ -24,7 +24,7 @@ class OverlayRouter:
         self._writer = TableWriter(kernel)
         self._writer.forget()
         #: the bridges and the direct addresses of the last write
-        self._written: object = None
+        self._written_inputs: object = None
 
     def forget(self) -> None:
         """Make the next write read the nftables table from the kernel."""
@@ -43,19 +43,19 @@ class OverlayRouter:
             return False  # the mesh must move those first
         rules = await self._kernel.list_rules(is_ipv6=is_ipv6)
         bridges = list_bridges(links, self._family)
-        addresses = None if plane is None else _direct_addresses(plane, direct, routes)
-        work = plan_routes(bridges, routes, rules, self._family, addresses)
+        direct_addresses = None if plane is None else _direct_addresses(plane, direct, routes)
+        work = plan_routes(bridges, routes, rules, self._family, direct_addresses)
         if bridges or work.removals:
             await self._writer.write([build_table(bridges, self._family)])
         await self._ip(work.additions)
         for subnet in work.unused_subnets:
             await self._mark_connections(subnet)
         await self._ip(work.removals)
-        before = self._written
+        previous_inputs = self._written_inputs
         bridge_states = [(bridge.link_index, bridge.address, bridge.is_up) for bridge in bridges]
-        self._written = (bridge_states, addresses)
+        self._written_inputs = (bridge_states, direct_addresses)
         # Additions for an unchanged input mean that another program deleted something.
-        return before == self._written and bool(work.additions)
+        return previous_inputs == self._written_inputs and bool(work.additions)
 
     async def _ip(self, lines: Sequence[str]) -> None:
         if self._family is IPV4:
@@ -97,16 +97,15 @@ def _direct_addresses(
     containers yet, so two more kinds count: those that already have a route, and those that the
     leader lists as standalone.
     """
-    standalone_parts = (
-        part
+    # A standalone container appears in the plane as a service that is named after its id.
+    standalone_ids = (
+        backend.task_id
         for service in plane.services
         if service.name == service.id
-        for part in service.networks
+        for attachment in service.networks
+        for backend in attachment.backends
     )
-    task_ids = {
-        *task_ids,
-        *(backend.task_id for part in standalone_parts for backend in part.backends),
-    }
+    task_ids = {*task_ids, *standalone_ids}
     routed = {route.destination for route in routes if route.table == DIRECT_TABLE}
     if not (task_ids or routed):
         return set()

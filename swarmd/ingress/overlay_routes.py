@@ -79,14 +79,25 @@ class Work(msgspec.Struct, frozen=True):
 
 def list_bridges(links: Sequence[Link], family: Family) -> list[Bridge]:
     """Return the overlays' bridges that have an address in this family."""
-    used = {link.master for link in links if link.vxlan is None}
-    return [
-        Bridge(link.name, link.index, str(own.ip), str(own.network), link.is_up, link.name in used)
-        for link in links
-        if link.kind == "bridge" and _is_overlay(link.name)
-        for own in map(ipaddress.ip_interface, link.subnets)
-        if family_of(str(own.ip)) is family and not own.is_link_local
-    ]
+    # Any port of a bridge other than its VXLAN device belongs to a container.
+    bridges_in_use = {link.master for link in links if link.vxlan is None}
+    bridges = []
+    for link in links:
+        if link.kind != "bridge" or not _is_overlay(link.name):
+            continue
+        for interface in map(ipaddress.ip_interface, link.subnets):
+            address = str(interface.ip)
+            if family_of(address) is family and not interface.is_link_local:
+                bridge = Bridge(
+                    name=link.name,
+                    link_index=link.index,
+                    address=address,
+                    subnet=str(interface.network),
+                    is_up=link.is_up,
+                    has_containers=link.name in bridges_in_use,
+                )
+                bridges.append(bridge)
+    return bridges
 
 
 def has_old_routes(routes: Iterable[Route]) -> bool:
@@ -108,19 +119,19 @@ def build_table(bridges: Collection[Bridge], family: Family) -> Table:
     declaration = f"type {family.name}_addr; flags interval"
     subnet_set = Set("subnets", declaration, _list_outer_subnets(bridges))
     subnets = f"@{subnet_set.name}"
-    outside = f"ct mark and {FROM_OUTSIDE:#x} == {FROM_OUTSIDE:#x}"
+    is_from_outside = f"ct mark and {FROM_OUTSIDE:#x} == {FROM_OUTSIDE:#x}"
     to_overlay = f"meta mark set {TO_OVERLAY:#x}"
-    client = f"{ip} saddr {subnets} ct direction original iifname != {_OVERLAY}"
+    from_outside_client = f"{ip} saddr {subnets} ct direction original iifname != {_OVERLAY}"
     arriving = [
         # These are bridged, are for the host itself, or have a mark already.  Most packets end here.
         f"iifname {_OVERLAY} ct status & dnat == 0 accept",
-        f"{client} ct mark set ct mark or {FROM_OUTSIDE:#x}",
+        f"{from_outside_client} ct mark set ct mark or {FROM_OUTSIDE:#x}",
         f"{ip} daddr {subnets} jump choose",
     ]
     choose = (
         f"ct direction original ct status dnat {to_overlay} return",
-        f"ct direction reply {outside} iifname {_OVERLAY} meta mark set {TO_OUTSIDE:#x}",
-        f"{outside} return",
+        f"ct direction reply {is_from_outside} iifname {_OVERLAY} meta mark set {TO_OUTSIDE:#x}",
+        f"{is_from_outside} return",
         f"ct direction reply {to_overlay}",
     )
     if family is not IPV4:
@@ -133,7 +144,7 @@ def build_table(bridges: Collection[Bridge], family: Family) -> Table:
         Chain("choose", choose),
     ]
     if family is IPV4:
-        chains.append(_source_nat_chain(f"ip saddr {subnets} {outside}"))
+        chains.append(_source_nat_chain(f"ip saddr {subnets} {is_from_outside}"))
     return table.having([subnet_set, *chains])
 
 
@@ -144,7 +155,8 @@ def _list_outer_subnets(bridges: Iterable[Bridge]) -> frozenset[str]:
     """
     outer: list[ipaddress.IPv4Network | ipaddress.IPv6Network] = []
     for subnet in sorted(ipaddress.ip_network(bridge.subnet) for bridge in bridges):
-        if not (outer and subnet.network_address in outer[-1]):
+        is_nested = bool(outer) and subnet.network_address in outer[-1]
+        if not is_nested:
             outer.append(subnet)
     return frozenset(_destination(str(subnet)) for subnet in outer)
 
@@ -178,17 +190,19 @@ def plan_routes(
     unknown (None), a bridge with containers keeps its route in the main table.
     """
     overlay_routes = [route for route in routes if _is_overlay(route.device)]
-    present = {(route.table, route.destination, route.device) for route in overlay_routes}
+    existing_routes = {(route.table, route.destination, route.device) for route in overlay_routes}
     host_routes = _index_host_routes(routes)
     additions = []
     removals = []
-    unused = []
-    for bridge in (bridge for bridge in bridges if bridge.is_up):
+    unused_subnets = []
+    for bridge in bridges:
+        if not bridge.is_up:
+            continue
         destination = _destination(bridge.subnet)
         target = f"{destination} dev {bridge.name}"
-        if (OVERLAY_TABLE, destination, bridge.name) not in present:
+        if (OVERLAY_TABLE, destination, bridge.name) not in existing_routes:
             additions.append(f"route replace {target} table {OVERLAY_TABLE} proto kernel")
-        # The engine adds a second route for IPv6.
+        # There can be two, because the engine adds a second route for IPv6.
         main_route_count = sum(
             (route.table, route.destination, route.device) == (MAIN_TABLE, destination, bridge.name)
             for route in overlay_routes
@@ -201,22 +215,26 @@ def plan_routes(
         elif direct is not None or not bridge.has_containers:
             removals += [f"route del {target}"] * main_route_count
             if main_route_count and not bridge.has_containers:
-                unused.append(bridge.subnet)
+                unused_subnets.append(bridge.subnet)
     if direct is not None:
-        wanted = dict(_direct_routes(bridges, family.among(direct)))
-        found = {
+        wanted_devices = dict(_direct_routes(bridges, family.among(direct)))
+        current_devices = {
             route.destination: route.device
             for route in overlay_routes
             if route.table == DIRECT_TABLE
         }
         additions += (
             f"route replace {address} dev {device} table {DIRECT_TABLE} proto kernel"
-            for address, device in wanted.items()
-            if found.get(address) != device
+            for address, device in wanted_devices.items()
+            if current_devices.get(address) != device
         )
-        removals += (f"route del {old} table {DIRECT_TABLE}" for old in found if old not in wanted)
+        removals += (
+            f"route del {stale_address} table {DIRECT_TABLE}"
+            for stale_address in current_devices
+            if stale_address not in wanted_devices
+        )
     added_rules, removed_rules = _rule_lines(bridges, rules, family)
-    return Work((*additions, *added_rules), (*removals, *removed_rules), tuple(unused))
+    return Work((*additions, *added_rules), (*removals, *removed_rules), tuple(unused_subnets))
 
 
 def _is_overlay(device: str) -> bool:
@@ -259,7 +277,9 @@ def _direct_routes(
     bridges: Iterable[Bridge], addresses: Sequence[str]
 ) -> Iterator[tuple[str, str]]:
     """Yield each address with the name of its bridge."""
-    for bridge in (bridge for bridge in bridges if bridge.is_up):
+    for bridge in bridges:
+        if not bridge.is_up:
+            continue
         subnet = ipaddress.ip_network(bridge.subnet)
         for address in map(ipaddress.ip_address, addresses):
             if address in subnet:
@@ -272,38 +292,45 @@ def _rule_lines(
     """Return the lines that add the missing routing rules, and those that delete unwanted ones."""
     wanted = dict(_wanted_rules(bridges, family)) if bridges else {}
     wanted |= _early_copies(wanted, rules, family)
-    found = [
-        rule
-        for rule in rules
-        if rule.table in (OVERLAY_TABLE, DIRECT_TABLE)
-        or (rule.table == ROUTE_TABLE and rule.mark == MARK and rule.priority < RULE_PREFERENCE)
+    existing = [rule for rule in rules if _is_our_rule(rule)]
+    additions = [
+        f"rule add {_describe(rule)} {selectors}protocol {RULE_PROTOCOL}"
+        for rule, selectors in wanted.items()
+        if rule not in existing
     ]
-    return (
-        [
-            f"rule add {_describe(rule)} {selectors}protocol {RULE_PROTOCOL}"
-            for rule, selectors in wanted.items()
-            if rule not in found
-        ],
-        [f"rule del {_describe(rule)}" for rule in found if rule not in wanted],
-    )
+    removals = [f"rule del {_describe(rule)}" for rule in existing if rule not in wanted]
+    return additions, removals
+
+
+def _is_our_rule(rule: RoutingRule) -> bool:
+    """Return whether this module manages the rule.
+
+    The rule for `ROUTE_TABLE` belongs to `routes`; only its copy from `_early_copies` is ours.
+    """
+    if rule.table in (OVERLAY_TABLE, DIRECT_TABLE):
+        return True
+    return rule.table == ROUTE_TABLE and rule.mark == MARK and rule.priority < RULE_PREFERENCE
 
 
 def _wanted_rules(bridges: Iterable[Bridge], family: Family) -> Iterator[tuple[RoutingRule, str]]:
-    """Yield each rule, with those of its selectors that are not read back."""
-    first = RULE_PREFERENCE + 1
-    yield RoutingRule(first, TO_OVERLAY, _OVERLAY_MASK, OVERLAY_TABLE), ""
-    yield RoutingRule(first, ROUTED_MARK, 0xFFFF_FFFF, OVERLAY_TABLE), ""
+    """Yield each rule, with its further selectors for `ip rule`, which `RoutingRule` cannot hold.
+
+    The module's docstring lists which packets the rules are for.
+    """
+    first_preference = RULE_PREFERENCE + 1
+    yield RoutingRule(first_preference, TO_OVERLAY, _OVERLAY_MASK, OVERLAY_TABLE), ""
+    yield RoutingRule(first_preference, ROUTED_MARK, 0xFFFF_FFFF, OVERLAY_TABLE), ""
     sources = [bridge.address for bridge in bridges]
     # NAT routes a packet for a published port again before it has a mark.
     all_sources = (*sources, "127.0.0.0/8") if family is IPV4 else sources
     for source in all_sources:
-        yield RoutingRule(first + 1, 0, 0, OVERLAY_TABLE, source), "iif lo "
+        yield RoutingRule(first_preference + 1, 0, 0, OVERLAY_TABLE, source), "iif lo "
     if family is IPV4:
         to_tasks = f"uidrange {_NOBODY}-{_NOBODY} ipproto 6 suppress_prefixlength 31 "
-        yield RoutingRule(first + 2, 0, 0, OVERLAY_TABLE, _NO_SOURCE), to_tasks
-        yield RoutingRule(first + 3, 0, 0, DIRECT_TABLE, _NO_SOURCE), ""
+        yield RoutingRule(first_preference + 2, 0, 0, OVERLAY_TABLE, _NO_SOURCE), to_tasks
+        yield RoutingRule(first_preference + 3, 0, 0, DIRECT_TABLE, _NO_SOURCE), ""
     else:
-        yield RoutingRule(first + 3, 0, 0, DIRECT_TABLE), "iif lo "
+        yield RoutingRule(first_preference + 3, 0, 0, DIRECT_TABLE), "iif lo "
     # Without any route, the kernel would drop a packet before it can get a mark.
     yield RoutingRule(_LAST_PREFERENCE, 0, 0, OVERLAY_TABLE), ""
 
@@ -318,20 +345,26 @@ def _early_copies(
     deleted when that rule is, so that the preferences do not get lower with each restart of the
     tunnel.
     """
-    own = {rule: text for rule, text in wanted.items() if rule.priority != _LAST_PREFERENCE}
-    last = max((rule.priority for rule in own), default=0)
+    originals = {
+        rule: selectors for rule, selectors in wanted.items() if rule.priority != _LAST_PREFERENCE
+    }
+    last_priority = max((rule.priority for rule in originals), default=0)
     priorities = [
         rule.priority - 1
         for rule in rules
-        if rule.table == MAIN_TABLE and _LOWEST_PREFERENCE < rule.priority <= last
+        if rule.table == MAIN_TABLE and _LOWEST_PREFERENCE < rule.priority <= last_priority
     ]
     if not priorities:
         return {}
     if family is IPV4:
-        own[RoutingRule(RULE_PREFERENCE, MARK, MARK_MASK, ROUTE_TABLE)] = ""
-    # No packet gets different routes from two of them, so they can share a number.
+        originals[RoutingRule(RULE_PREFERENCE, MARK, MARK_MASK, ROUTE_TABLE)] = ""
+    # No two copies route a packet differently, so their order does not matter, and they can share
+    # one priority.
     priority = min(RULE_PREFERENCE - 1, *priorities)
-    return {msgspec.structs.replace(rule, priority=priority): text for rule, text in own.items()}
+    return {
+        msgspec.structs.replace(rule, priority=priority): selectors
+        for rule, selectors in originals.items()
+    }
 
 
 def _describe(rule: RoutingRule) -> str:

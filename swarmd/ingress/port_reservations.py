@@ -64,22 +64,25 @@ class Reservations:
         """
         await self._update_wanted(ports, excluding)
         await self._reserve_with_freed_files()
-        taken = {}
-        inside = set()
-        for done, port in enumerate(list(self._missing)):
-            await pause_between(done)
-            others = await self._try_reserve(port, ports.plane)
-            if not others:
+        blocked_by = {}
+        taken_on_loopback = set()
+        for done_count, port in enumerate(list(self._missing)):
+            await pause_between(done_count)
+            programs = await self._try_reserve(port, ports.plane)
+            if not programs:
                 continue
-            outside = [other for other in others if not _is_loopback(other.address)]
+            non_loopback = [program for program in programs if not _is_loopback(program.address)]
             limited = self._limited_addresses(port)
-            if outside or (limited and all(map(_is_loopback, limited))):
-                taken[port] = (outside or others)[0]
+            is_limited_to_loopback = bool(limited) and all(map(_is_loopback, limited))
+            if non_loopback:
+                blocked_by[port] = non_loopback[0]
+            elif is_limited_to_loopback:
+                blocked_by[port] = programs[0]
             else:
-                inside.add(port)
-        self._log_conflicts(taken)
-        self._taken = taken
-        return Taken(everywhere=frozenset(taken), inside=frozenset(inside))
+                taken_on_loopback.add(port)
+        self._log_conflicts(blocked_by)
+        self._taken = blocked_by
+        return Taken(everywhere=frozenset(blocked_by), inside=frozenset(taken_on_loopback))
 
     @property
     def warnings(self) -> tuple[str, ...]:
@@ -126,16 +129,18 @@ class Reservations:
 
     async def _update_wanted(self, ports: Published, excluding: frozenset[Port]) -> None:
         """Release the ports that are no longer wanted, and note those that are missing."""
-        moved = changed_keys(self._addresses, ports.addresses)
+        readdressed = changed_keys(self._addresses, ports.addresses)
         changed = changed_keys(self._is_served, ports.is_served)
         self._addresses = ports.addresses
-        for done, port in enumerate(moved):
-            await pause_between(done)
+        for done_count, port in enumerate(readdressed):
+            await pause_between(done_count)
             self._release_port(port)
-        for done, port in enumerate((*changed, *moved, *sorted(self._excluded ^ excluding))):
-            await pause_between(done)
-            is_in_family = port not in self._addresses or self._limited_addresses(port)
-            if port in excluding or not (is_in_family and _should_reserve(port, ports.is_served)):
+        exclusion_changed = sorted(self._excluded ^ excluding)
+        for done_count, port in enumerate((*changed, *readdressed, *exclusion_changed)):
+            await pause_between(done_count)
+            is_in_family = port not in self._addresses or bool(self._limited_addresses(port))
+            is_wanted = is_in_family and _should_reserve(port, ports.is_served)
+            if port in excluding or not is_wanted:
                 self._release_port(port)
             elif port not in self._held and port not in self._unreserved:
                 self._missing[port] = None
@@ -144,8 +149,8 @@ class Reservations:
 
     async def _reserve_with_freed_files(self) -> None:
         """Reserve the ports that lacked a file descriptor, until descriptors run out again."""
-        for done, port in enumerate(list(self._unreserved)):
-            await pause_between(done)
+        for done_count, port in enumerate(list(self._unreserved)):
+            await pause_between(done_count)
             try:
                 self._held[port] = self._kernel.hold_port(*port, self._bind_address(port))
             except NoSpareFileError:
@@ -167,16 +172,18 @@ class Reservations:
     def _bind_address(self, port: Port) -> str:
         """Return the port's only address, or else the wildcard address."""
         limited = self._limited_addresses(port)
-        return (
-            limited[0] if len(limited) == 1 and "/" not in limited[0] else _WILDCARD[self._is_ipv6]
-        )
+        is_single_address = len(limited) == 1 and "/" not in limited[0]
+        return limited[0] if is_single_address else _WILDCARD[self._is_ipv6]
 
     def _conflicts(self, address: str, port: Port) -> bool:
         """Return whether a socket at this address gets clients that the published port would get."""
         if address in ("*", _WILDCARD[self._is_ipv6]):
             return True
         limited = self._limited_addresses(port)
-        return matches(limited, address) if limited else (":" in address) == self._is_ipv6
+        if limited:
+            return matches(limited, address)
+        is_ipv6_address = ":" in address
+        return is_ipv6_address == self._is_ipv6
 
     async def _try_reserve(self, port: Port, plane: DataPlane) -> Sequence[PortUser]:
         """Try to bind the port; return the conflicting programs, if any prevent it."""
@@ -188,16 +195,16 @@ class Reservations:
             # An outgoing connection may use this as its source port, which is no conflict.
             users = await self._kernel.port_users(*port)
             overlay_addresses = plane.own_addresses()
-            others = [
+            conflicting = [
                 user
                 for user in users
                 if user.address not in overlay_addresses and self._conflicts(user.address, port)
             ]
-            if not others:
+            if not conflicting:
                 log.debug(
                     "could not reserve a published port", extra={"port": port, "reason": str(error)}
                 )
-            return others
+            return conflicting
         del self._missing[port]
         return ()
 
@@ -220,7 +227,8 @@ def _is_loopback(address: str) -> bool:
 def _should_reserve(port: Port, is_served: Mapping[Port, bool]) -> bool:
     """Return whether to bind a published port: for TCP always, for UDP only while served."""
     protocol, number = port
-    # Binding this port on all addresses would keep the resolver from binding its own.
-    if port not in is_served or number == RESOLVER_PORT:
-        return False
+    if port not in is_served:
+        return False  # it is not published
+    if number == RESOLVER_PORT:
+        return False  # binding it on all addresses would keep the resolver from binding it
     return protocol == "tcp" or (protocol == "udp" and is_served[port])

@@ -1,6 +1,6 @@
 """The published ports of a data plane and their backends, updated from the services that changed."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 import msgspec
 
@@ -86,19 +86,21 @@ class Published(msgspec.Struct, frozen=True):
         `ports` are the ports whose `Way` has changed.
         """
         updated = {port: derived.values[port] for port in ports if port in derived.values}
-        udp = [number for protocol, number in ports if protocol == "udp"]
-        new_udp = {number: way for (protocol, number), way in updated.items() if protocol == "udp"}
-        addresses = {str(number): way.targets.addresses for number, way in new_udp.items()}
+        changed_udp = [number for protocol, number in ports if protocol == "udp"]
+        udp_ways = {number: way for (protocol, number), way in updated.items() if protocol == "udp"}
+        udp_backends = {str(number): way.targets.addresses for number, way in udp_ways.items()}
         refused = {
-            number: way.port.addresses for number, way in new_udp.items() if not way.is_served
+            number: way.port.addresses for number, way in udp_ways.items() if not way.is_served
         }
         limited = {port: way.port.addresses for port, way in updated.items() if way.port.addresses}
+        is_served = {port: way.is_served for port, way in updated.items()}
+        # `edited` removes the changed ports from a mapping, and then adds their new values.
         return Published(
-            derived,
-            edited(self.is_served, ports, {port: way.is_served for port, way in updated.items()}),
-            edited(self.datagrams, map(str, udp), addresses),
-            edited(self.refused, udp, refused),
-            edited(self.addresses, ports, limited),
+            derived=derived,
+            is_served=edited(self.is_served, ports, is_served),
+            datagrams=edited(self.datagrams, map(str, changed_udp), udp_backends),
+            refused=edited(self.refused, changed_udp, refused),
+            addresses=edited(self.addresses, ports, limited),
         )
 
     def changes(
@@ -108,20 +110,23 @@ class Published(msgspec.Struct, frozen=True):
 
         A port that another program uses is not served.
         """
-        others = sorted(taken.everywhere ^ taken_before.everywhere)
-        ports = dict.fromkeys((*changed_keys(before.ways, self.ways), *others))
-        old, new = (
-            [
-                published.ways[port]
-                for port in ports
-                if published.is_served.get(port) and port not in used.everywhere
-            ]
-            for published, used in ((before, taken_before), (self, taken))
-        )
-        return old, new
+        taken_or_freed = sorted(taken.everywhere ^ taken_before.everywhere)
+        changed_ports = dict.fromkeys((*changed_keys(before.ways, self.ways), *taken_or_freed))
+        old_ways = _served_ways(before, changed_ports, taken_before)
+        new_ways = _served_ways(self, changed_ports, taken)
+        return old_ways, new_ways
 
 
 NO_PORTS = Published()
+
+
+def _served_ways(published: Published, ports: Iterable[Port], taken: Taken) -> list[Way]:
+    """Return the `Way` of each of these ports that the mesh serves."""
+    return [
+        published.ways[port]
+        for port in ports
+        if published.is_served.get(port) and port not in taken.everywhere
+    ]
 
 
 def sources(plane: DataPlane) -> Iterator[tuple[Port, _Source]]:
@@ -129,10 +134,10 @@ def sources(plane: DataPlane) -> Iterator[tuple[Port, _Source]]:
     if (ingress := plane.ingress) is None:
         return
     for service in plane.services:
-        part = service.in_network(ingress.id) if service.ports else None
+        in_ingress = service.in_network(ingress.id) if service.ports else None
         is_wide = len(service.ports) >= _WIDE_RANGE
         for port in service.ports:
-            backends = part.backends if part else ()
+            backends = in_ingress.backends if in_ingress else ()
             yield (port.protocol, port.published_port), (service.id, port, backends, is_wide)
 
 
@@ -141,7 +146,7 @@ class _WayBuilder:
 
     def __init__(self) -> None:
         #: the previous targets of the port that was built last
-        self._earlier = NO_TARGETS
+        self._old_targets = NO_TARGETS
         #: the backends of that port
         self._backends: tuple[Backend, ...] = ()
         #: its new targets, which the next port reuses if it has the same two inputs
@@ -150,10 +155,10 @@ class _WayBuilder:
     def build(self, _: Port, source: _Source, before: Way | None) -> Way:
         """Build a port's `Way`, updating the targets of its previous one."""
         service_id, port, backends, is_wide = source
-        earlier = before.targets if before else NO_TARGETS
-        if earlier is not self._earlier or backends is not self._backends:
-            self._earlier = earlier
+        old_targets = before.targets if before else NO_TARGETS
+        if old_targets is not self._old_targets or backends is not self._backends:
+            self._old_targets = old_targets
             self._backends = backends
-            self._targets = earlier.following(backends, IPV4)
+            self._targets = old_targets.following(backends, IPV4)
         is_shared = is_wide and port.published_port == port.target_port and not port.addresses
         return Way(service_id, port, self._targets, is_shared)

@@ -33,8 +33,8 @@ class RecentClients:
         """
         if count is None:
             return True
-        before, changed_at = self._readings.get(counter, (0, -math.inf))
-        if count != before:
+        last_count, changed_at = self._readings.get(counter, (0, -math.inf))
+        if count != last_count:
             self._readings[counter] = count, now
             return True
         return now - changed_at < TIME_WAIT_S

@@ -4,8 +4,6 @@ A task on another node is reached through that node's bridge, so that its host s
 and can mark it.  On the way back, marked answers use a routing table of their own, whatever the
 client's address.  Local tasks have routes too, because an older HAProxy uses only routes to single
 addresses (`overlay_routes`).
-
-Local tasks have routes too: an older HAProxy uses only routes to single addresses (`overlay_routes`).
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
@@ -109,6 +107,7 @@ def route_work(plane: DataPlane, observed: Routes) -> RouteWork:
 
 def moved_work(before: DataPlane, plane: DataPlane) -> RouteWork:
     """Return the route changes from `before` to `plane`, without reading the kernel."""
+    # Where possible, compare only the parts of the planes that differ.
     before, plane = narrowed(before, plane) or (before, plane)
     return route_work(plane, wanted_routes(before))
 
@@ -132,14 +131,16 @@ def _wanted_next_hops(plane: DataPlane) -> Iterator[tuple[tuple[int, str], Way]]
     if ingress is None or not ipv4(ingress.node_addresses(plane.node_id)):
         return
     bridge = bridge_name(ingress.vni)
+    # A node's gateway is its address in the ingress network.  Local tasks need no gateway.
     gateways: dict[str, Sequence[str]] = {plane.node_id: ("",)}
     for endpoint in ingress.endpoints:
         if endpoint.task_id == NO_TASK and endpoint.node_id != plane.node_id:
             gateways[endpoint.node_id] = ipv4(endpoint.addresses)
     for endpoint in ingress.endpoints:
-        if endpoint.task_id != NO_TASK and gateways.get(endpoint.node_id):
+        node_gateways = gateways.get(endpoint.node_id)
+        if endpoint.task_id != NO_TASK and node_gateways:
             for address in ipv4(endpoint.addresses):
-                yield (OVERLAY_TABLE, address), Way(gateways[endpoint.node_id][0], bridge)
+                yield (OVERLAY_TABLE, address), Way(node_gateways[0], bridge)
     yield (ROUTE_TABLE, "default"), Way(BACK_ADDRESS, bridge)
 
 

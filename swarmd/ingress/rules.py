@@ -61,7 +61,10 @@ from swarmd.model.networking.port_addresses import of_family
 
 
 class _SharedChain(msgspec.Struct, frozen=True):
-    """The one chain of a wide range of ports; thousands would take the kernel many seconds."""
+    """The chain that all ports of a wide range share.
+
+    The kernel would need many seconds to load thousands of chains, one for each port.
+    """
 
     parts: tuple[Chain | Set, ...] = ()
     #: how many served ports lead to it
@@ -83,23 +86,35 @@ class _PortTable(msgspec.Struct, frozen=True):
 
     def following(self, ports: Published, taken: Taken) -> "_PortTable":
         """Return the table updated to these ports, rebuilding only those that changed."""
-        old, new = ports.changes(self.ports, taken, self.taken)
-        jumps = self.jumps.edited(map(_verdict_element, old), map(_verdict_element, new))
-        counts = self._changed_port_counts(ports)
-        remaining = {service_id: count for service_id, count in counts.items() if count}
-        removed: list[Part] = [*_own_chains(old), *map(_counter, counts)]
-        added: list[Part] = [*_own_chains(new), *map(_counter, remaining)]
-        changed = self._changed_shared_chains(old, new)
-        used = {name: chain for name, chain in changed.items() if chain.users}
-        removed += (part for name in changed for part in self._shared_chain(name).parts)
-        added += (part for chain in used.values() for part in chain.parts)
+        old_ways, new_ways = ports.changes(self.ports, taken, self.taken)
+        # The old version of everything that changed is removed, and the new version is added.
+        removed: list[Part] = list(_own_chains(old_ways))
+        added: list[Part] = list(_own_chains(new_ways))
+
+        port_counts = self._changed_port_counts(ports)
+        still_published = {service_id: count for service_id, count in port_counts.items() if count}
+        removed += map(_counter, port_counts)
+        added += map(_counter, still_published)
+
+        changed_chains = self._changed_shared_chains(old_ways, new_ways)
+        used_chains = {name: chain for name, chain in changed_chains.items() if chain.users}
+        removed += (part for name in changed_chains for part in self._shared_chain(name).parts)
+        added += (part for chain in used_chains.values() for part in chain.parts)
+
+        jumps = self.jumps.edited(map(_verdict_element, old_ways), map(_verdict_element, new_ways))
         added.append(Set("ports", "type inet_proto . inet_service : verdict", jumps))
+
         if ports.refused != self.ports.refused:
             removed += unserved(self.ports.refused, IPV4)
             added += unserved(ports.refused, IPV4)
-        table = self.table.having(added, instead_of=removed)
-        services = edited(self.services, counts, remaining)
-        return _PortTable(table, ports, taken, jumps, services, edited(self.shared, changed, used))
+        return _PortTable(
+            table=self.table.having(added, instead_of=removed),
+            ports=ports,
+            taken=taken,
+            jumps=jumps,
+            services=edited(self.services, port_counts, still_published),
+            shared=edited(self.shared, changed_chains, used_chains),
+        )
 
     def _shared_chain(self, name: str) -> _SharedChain:
         return self.shared.get(name, _SharedChain())
@@ -123,21 +138,26 @@ class _PortTable(msgspec.Struct, frozen=True):
 
     def _changed_port_counts(self, ports: Published) -> dict[ServiceID, int]:
         """Return the new number of ports of each service that has a changed one."""
-        counts: dict[ServiceID, int] = {}
+        differences: collections.Counter[ServiceID] = collections.Counter()
         for port in changed_keys(self.ports.ways, ports.ways):
-            for way, step in ((self.ports.ways.get(port), -1), (ports.ways.get(port), 1)):
-                if way is not None:
-                    service_id = way.service_id
-                    count = counts.get(service_id, self.services.get(service_id, 0))
-                    counts[service_id] = count + step
-        return counts
+            if (old_way := self.ports.ways.get(port)) is not None:
+                differences[old_way.service_id] -= 1
+            if (new_way := ports.ways.get(port)) is not None:
+                differences[new_way.service_id] += 1
+        return {
+            service_id: self.services.get(service_id, 0) + difference
+            for service_id, difference in differences.items()
+        }
 
 
 class _BaseTables(msgspec.Struct, frozen=True):
     """The parts of the host's tables that depend on neither services nor tasks."""
 
+    #: `table ip swarmd`
     routed: Table
+    #: `table bridge swarmd`
     bridged: Table
+    #: the guards for IPv6
     ipv6: Table
 
 
@@ -148,6 +168,7 @@ class HostRules:
     """
 
     def __init__(self, found: Table | None = None) -> None:
+        #: the addresses of local tasks that get no conntrack zone; see `_zone_rule`
         self._unzoned = _unzoned_in(found)
         #: the inputs of the last tables
         self._plane = DataPlane()
@@ -179,8 +200,8 @@ class HostRules:
         plane = ports.plane
         base = self._base
         table = self._port_table.table
-        is_same = (taken.inside, left) == (self._loopback_taken, self._removed_vnis)
-        if not (is_same and is_same_but_tasks(self._plane, plane)):
+        has_same_inputs = taken.inside == self._loopback_taken and left == self._removed_vnis
+        if not has_same_inputs or not is_same_but_tasks(self._plane, plane):
             self._nodes = self._nodes.following(self._plane, plane) or node_sets(plane)
             base = _build_base_tables(plane, self._nodes, taken.inside, left)
             table = table.having(base.routed.parts, instead_of=self._base.routed.parts)
@@ -192,16 +213,7 @@ class HostRules:
             self._ipv6 = base.ipv6
         else:
             if base is not self._base or local_tasks is not self._local_tasks:
-                local = _ipv4_addresses(local_tasks[plane.ingress.id])
-                self._unzoned &= local
-                address_sets = (("local", local), ("unzoned", self._unzoned))
-                table = table.having(
-                    Set(name, "type ipv4_addr", addresses) for name, addresses in address_sets
-                )
-                self._confined = find_confined(self._confined, local_tasks)
-                confining = list_host_parts(plane, self._confined, IPV4)
-                table = table.having(confining, instead_of=self._confining)
-                self._confining = confining
+                table = self._with_local_tasks(table, plane, plane.ingress, local_tasks)
                 self._ipv6 = base.ipv6.having(list_host_parts(plane, self._confined, IPV6))
             self._port_table = replace(self._port_table, table=table).following(ports, taken)
         self._plane = plane
@@ -211,6 +223,24 @@ class HostRules:
         self._removed_vnis = left
         return self._port_table.table, bridged
 
+    def _with_local_tasks(
+        self, table: Table, plane: DataPlane, ingress: PlaneNetwork, local_tasks: TasksHere
+    ) -> Table:
+        """Note the tasks on this node, and return the IPv4 table with their sets and rules."""
+        local_addresses = _ipv4_addresses(local_tasks[ingress.id])
+        self._unzoned &= local_addresses
+        table = table.having(
+            [
+                Set("local", "type ipv4_addr", local_addresses),
+                Set("unzoned", "type ipv4_addr", self._unzoned),
+            ]
+        )
+        self._confined = find_confined(self._confined, local_tasks)
+        confining = list_host_parts(plane, self._confined, IPV4)
+        table = table.having(confining, instead_of=self._confining)
+        self._confining = confining
+        return table
+
 
 def _ipv4_addresses(endpoints: Iterable[Endpoint]) -> frozenset[str]:
     return frozenset(ipv4(address for endpoint in endpoints for address in endpoint.addresses))
@@ -219,6 +249,7 @@ def _ipv4_addresses(endpoints: Iterable[Endpoint]) -> frozenset[str]:
 def _unzoned_in(table: Table | None) -> frozenset[str]:
     """Return the addresses of the tasks that get no conntrack zone in this table (`_zone_rule`)."""
     sets = table.sets if table else {}
+    # A table without the map `zones` is from a version that gave none of its tasks a zone.
     tasks = sets.get("unzoned" if "zones" in sets else "local")
     return frozenset(tasks.elements if tasks else ())
 
@@ -253,7 +284,7 @@ def _chain_parts(way: Way) -> Iterator[Chain | Set]:
     # Only the first packet of a connection passes a NAT chain.
     count = f'counter name "{_counter(way.service_id).name}"'
     if addresses:
-        target = 0 if way.is_shared else port.target_port
+        target = 0 if way.is_shared else port.target_port  # 0 keeps the destination port
         canaries = way.targets.canaries
         rules = to_ports(name, port.protocol, addresses, target, slots, canaries=canaries).rules
         yield Chain(name, (*_address_filter(port), count, *rules))
@@ -266,8 +297,8 @@ def _address_filter(port: PlanePort) -> Iterator[str]:
     """Yield the rule that leaves a port to the host on addresses where it is not published."""
     if port.addresses:
         relay = [RELAY_ENTRY] if of_family(port.addresses, is_ipv6=True) else []
-        own = of_family((*port.addresses, *relay), is_ipv6=False)
-        yield f"ip daddr != {{ {', '.join(own)} }} accept"
+        published_addresses = of_family((*port.addresses, *relay), is_ipv6=False)
+        yield f"ip daddr != {{ {', '.join(published_addresses)} }} accept"
 
 
 def _build_base_tables(
@@ -302,9 +333,9 @@ def _build_base_tables(
 
 def _dns_redirect(plane: DataPlane) -> Iterator[Chain]:
     """Yield the chain that redirects containers' queries on port 53 to this node's resolver."""
-    own = ipv4(plane.own_addresses())
-    if own:
-        match = f'ip daddr {{ {", ".join(own)} }} iifname "{BRIDGE_PREFIX}*"'
+    node_addresses = ipv4(plane.own_addresses())
+    if node_addresses:
+        match = f'ip daddr {{ {", ".join(node_addresses)} }} iifname "{BRIDGE_PREFIX}*"'
         rule = f"th dport 53 meta l4proto {{ tcp, udp }} {match} dnat to :{RESOLVER_PORT}"
         # This runs before the mesh's rules, which may include a published port 53.
         yield Chain("questions", (rule,), hook("nat", "prerouting", -111))
@@ -384,12 +415,14 @@ def _bridge_output_parts(
     # Answers leave by the interface that they came in on, so the host would send ICMP redirects,
     # and containers would obey them.  Dropping them in this table costs the host's other packets
     # nothing.
-    (own,) = ipv4(ingress.node_addresses(plane.node_id))
-    redirects = f"ip protocol icmp ip saddr {own} icmp type redirect drop"
+    (own_address,) = ipv4(ingress.node_addresses(plane.node_id))
+    drop_redirects = f"ip protocol icmp ip saddr {own_address} icmp type redirect drop"
     # With a mark, VXLAN would look up the outer route for each packet.
     unmark = f"meta mark {TO_OVERLAY:#x} meta mark set 0"
     yield Chain(
-        "back", (redirects, unmark, f"{marked_reply} {to_entry_node}"), hook("filter", "output", 0)
+        "back",
+        (drop_redirects, unmark, f"{marked_reply} {to_entry_node}"),
+        hook("filter", "output", 0),
     )
     # br_netfilter bridges a reply if NAT has restored its client's address (`overlay_routes`).
     yield Chain("back_bridged", (f"{marked_reply} {to_entry_node}",), hook("filter", "forward", 0))

@@ -46,15 +46,17 @@ class StalePortFlows:
             if ports.is_served[port] and port not in taken.everywhere:
                 served[number] = (ports.addresses.get(port, ()), port in taken.inside)
         opened = {
-            number: where for number, where in served.items() if self._served.get(number) != where
+            number: scope for number, scope in served.items() if self._served.get(number) != scope
         }
-        closed = None if self._published is None else self._published - published
-        if opened or closed or closed is None:
+        # After a start we may not know which ports were closed, and must look at all flows.
+        are_old_ports_known = self._published is not None
+        closed = (self._published or set()) - published
+        if opened or closed or not are_old_ports_known:
             links = await self._kernel.list_links() if opened else ()
             own_addresses = {address for link in links for address in link.addresses}
             await self._kernel.forget_udp_flows(
                 partial(self._is_stale, opened, own_addresses, published),
-                () if closed is None else {*opened, *closed},
+                {*opened, *closed} if are_old_ports_known else (),
                 is_ipv6=self._family is IPV6,
             )
         self._published = published
@@ -76,11 +78,19 @@ class StalePortFlows:
             return flow.port not in published and flow.port in (self._published or ())
         if flow.backend:
             return flow.port not in published and bool(relayed_port(flow.backend))
-        if flow.port not in opened:
-            return False
+        return flow.port in opened and self._goes_to_mesh(flow, opened[flow.port], own_addresses)
+
+    @staticmethod
+    def _goes_to_mesh(
+        flow: UdpFlow, scope: tuple[Addresses, bool], own_addresses: Collection[str]
+    ) -> bool:
+        """Return whether the mesh answers the flow's port on its address; see `_served`."""
         if flow.address == RELAY_ENTRY:
             return True
-        addresses, is_loopback_taken = opened[flow.port]
+        addresses, is_loopback_taken = scope
         is_loopback = ipaddress.ip_address(flow.address).is_loopback
-        is_ours = not is_loopback_taken if is_loopback else flow.address in own_addresses
-        return is_ours and (not addresses or matches(addresses, flow.address))
+        # On loopback the mesh answers unless another program has the port there.
+        is_mesh_address = not is_loopback_taken if is_loopback else flow.address in own_addresses
+        if not is_mesh_address:
+            return False
+        return not addresses or matches(addresses, flow.address)

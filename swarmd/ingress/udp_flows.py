@@ -43,9 +43,10 @@ _ZONE_TIMEOUT = "10m"
 _MAX_FLOWS_PER_TRANSACTION = 1000
 #: The error of nft for a key that is already mapped to another zone.
 _KEY_EXISTS_MESSAGE = "File exists"
-#: An idle flow stays in its new zone this much longer than its entry lasts.  Then it falls back to
-#: zone 0, where an entry may be left for as long as the kernel keeps a UDP stream.
-_MARGIN_S = 180
+#: An idle flow that was moved keeps its new zone this much longer than its old conntrack entry
+#: lasts.  Afterwards the flow falls back to zone 0, so its entry there must have expired.  The
+#: margin is as long as the kernel may keep the entry of a UDP stream.
+_ZONE_MARGIN_S = 180
 #: A line of conntrack.  Its groups are the entry's remaining seconds, the original tuple, its zone,
 #: and the backend's port.
 _CONNTRACK_LINE = re.compile(
@@ -74,16 +75,16 @@ def _subtract(first: Reachability, second: Reachability, frontends: Iterable[str
     The ports of a range share one set of backends, so each difference is computed only once.
     """
     differences: dict[tuple[int, int], Members[str]] = {}
-    found = {}
+    remaining = {}
     for frontend in frontends:
-        kept = first.get(frontend, _NO_BACKENDS)
-        other = second.get(frontend, _NO_BACKENDS)
-        pair = id(kept), id(other)
-        if pair not in differences:
-            differences[pair] = kept - other
-        if differences[pair]:
-            found[frontend] = differences[pair]
-    return found
+        backends = first.get(frontend, _NO_BACKENDS)
+        other_backends = second.get(frontend, _NO_BACKENDS)
+        cache_key = id(backends), id(other_backends)
+        if cache_key not in differences:
+            differences[cache_key] = backends - other_backends
+        if differences[cache_key]:
+            remaining[frontend] = differences[cache_key]
+    return remaining
 
 
 def has_same_goals(before: Reachability, now: Reachability) -> bool:
@@ -99,21 +100,21 @@ class Outlasting:
     """
 
     def __init__(self) -> None:
-        self._last: Reachability = {}
+        self._last_ports: Reachability = {}
         #: when the ports are forgotten; None while they are still published
-        self._until: Seconds | None = None
+        self._forget_at: Seconds | None = None
 
     def ways(self, published: Reachability, now: Seconds) -> Reachability:
         """Return the ports for the table of flows: the published ones, or else those lingering."""
         if published:
-            self._last = published
-            self._until = None
-        elif self._until is None:
-            self._last = dict.fromkeys(self._last, _NO_BACKENDS)
-            self._until = now + 2 * _MARGIN_S
-        elif now >= self._until:
-            self._last = {}
-        return self._last
+            self._last_ports = published
+            self._forget_at = None
+        elif self._forget_at is None:
+            self._last_ports = dict.fromkeys(self._last_ports, _NO_BACKENDS)
+            self._forget_at = now + 2 * _ZONE_MARGIN_S
+        elif now >= self._forget_at:
+            self._last_ports = {}
+        return self._last_ports
 
 
 def next_zone(zone: int, now: Seconds) -> int:
@@ -123,7 +124,9 @@ def next_zone(zone: int, now: Seconds) -> int:
     across restarts of the daemon.
     """
     clock_zone = int(now * _ZONES_PER_S) % _LAST_ZONE
-    is_ahead = zone and (zone - clock_zone) % _LAST_ZONE < _MAX_ZONES_AHEAD
+    # In a burst of changes the last zone may be at or ahead of the clock.  Count on from it then.
+    zones_ahead = (zone - clock_zone) % _LAST_ZONE
+    is_ahead = zone != 0 and zones_ahead < _MAX_ZONES_AHEAD
     new_zone = (zone + 1) % _LAST_ZONE if is_ahead else clock_zone
     return new_zone or 1  # Zone 0 is the kernel's default.
 
@@ -149,20 +152,20 @@ def leading_rules(
     """
     frontend = "udp dport" if are_ports else f"{family.keyword} daddr"
     table = flows_table(family)
-    address = f"{family.name}_addr"
-    kind = "inet_service" if are_ports else address
+    address_type = f"{family.name}_addr"
+    frontend_type = "inet_service" if are_ports else address_type
     served = _served_elements(ways)
-    known = listed or frozenset()
+    in_kernel = listed or frozenset()
     lines = [
         f"add table {table}",
         f"add map {table} zones {{ typeof {_flow_key(family)} : ct original zone; {_ZONES_OPTIONS} }}",
-        f"add set {table} served {{ type {kind} . {address}; }}",
+        f"add set {table} served {{ type {frontend_type} . {address_type}; }}",
         f"add chain {table} judge",
         f"add chain {table} move",
     ]
     if listed is None:
         lines.append(f"flush set {table} served")
-    lines += _served_set_lines(served - known, known - served, family)
+    lines += _served_set_lines(served - in_kernel, in_kernel - served, family)
     lines += _base_chain_lines(frontend, ways, family, are_ports=are_ports)
     lines += _judge_chain_lines(frontend, family)
     lines += _move_chain_lines(zone, family)
@@ -178,7 +181,8 @@ def moved_rules(
     removed = _served_elements(_subtract(before, ways, changed))
     frontend = "udp dport" if are_ports else f"{family.keyword} daddr"
     lines = [*_served_set_lines(added, removed, family), *_move_chain_lines(zone, family)]
-    if not all(key in before and key in ways for key in changed):
+    has_same_frontends = all(key in before and key in ways for key in changed)
+    if not has_same_frontends:
         lines += _base_chain_lines(frontend, ways, family, are_ports=are_ports)
     return "\n".join(lines) + "\n"
 
@@ -206,14 +210,15 @@ def _base_chain_lines(
     table = flows_table(family)
     is_udp = "ip protocol udp" if family is IPV4 else "meta l4proto udp"
     set_zone = f"ct original zone set {_flow_key(family)} map @zones"
-    listed = port_list(map(int, ways)) if are_ports else ", ".join(ways)
-    is_balanced = f"{frontend} {{ {listed} }}"
+    frontends = port_list(map(int, ways)) if are_ports else ", ".join(ways)
+    is_balanced = f"{frontend} {{ {frontends} }}"
     if family is not IPV4:  # The key has no addresses, and other flows must keep their zone.
         set_zone = f"{is_balanced} {set_zone}"
-    sent = f"ct direction original ct status dnat {is_balanced} jump judge"
-    chains = [("leaving", "output", -300, set_zone), ("left", "output", -150, sent)]
+    to_judge = f"ct direction original ct status dnat {is_balanced} jump judge"
+    chains = [("leaving", "output", -300, set_zone), ("left", "output", -150, to_judge)]
     if are_ports:  # Only the container itself sends to its virtual addresses.
-        chains += ("arriving", "prerouting", -300, set_zone), ("arrived", "prerouting", -150, sent)
+        chains.append(("arriving", "prerouting", -300, set_zone))
+        chains.append(("arrived", "prerouting", -150, to_judge))
     for chain, hook_name, priority, rule in chains:
         yield f"add chain {table} {chain} {{ {hook('filter', hook_name, priority)} }}"
         yield f"flush chain {table} {chain}"
@@ -227,8 +232,9 @@ def _served_set_lines(
 
     It is not flushed: if a remaining backend were missing for a moment, its flows would move.
     """
-    for verb, pairs in (("add", added), ("delete", removed)):
-        yield from element_lines(verb, f"{flows_table(family)} served", sorted(pairs))
+    served_set = f"{flows_table(family)} served"
+    yield from element_lines("add", served_set, sorted(added))
+    yield from element_lines("delete", served_set, sorted(removed))
 
 
 def _judge_chain_lines(frontend: str, family: Family) -> list[str]:
@@ -270,10 +276,10 @@ async def move_idle_flows(
 ) -> None:
     """Move UDP flows that were idle since these backends left into `zone`.  Raises OSError."""
     for backend in backends:
-        unmoved = ("--reply-src", backend, "--mark", f"0/{LED_ON & ~FROM_OUTSIDE:#x}")
-        await _move_flows(
-            kernel, await _list_flows(kernel, family_of(backend), unmoved, pid), zone, pid
-        )
+        # Select the flows to this backend that the rules have not marked as moved.
+        filters = ("--reply-src", backend, "--mark", f"0/{LED_ON & ~FROM_OUTSIDE:#x}")
+        idle_flows = await _list_flows(kernel, family_of(backend), filters, pid)
+        await _move_flows(kernel, idle_flows, zone, pid)
 
 
 async def move_remapped(
@@ -316,8 +322,8 @@ async def _move_batch(kernel: Kernel, flows: Sequence[re.Match[str]], zone: int,
         # One of the flows has just sent a datagram, which moved it.
         half = len(flows) // 2
         if half:
-            for batch in (flows[:half], flows[half:]):
-                await _move_batch(kernel, batch, zone, pid)
+            await _move_batch(kernel, flows[:half], zone, pid)
+            await _move_batch(kernel, flows[half:], zone, pid)
 
 
 def into_zone(sockets: Sequence[re.Match[str]], zone: int) -> str:
@@ -331,17 +337,19 @@ def into_zone(sockets: Sequence[re.Match[str]], zone: int) -> str:
     keys = [" . ".join(flow[field] for field in fields) for flow in sockets]
     # nft refuses a second value for a key, so the old element is deleted first.  It is added before
     # that, because deleting would fail if it had expired.
-    zoned = [(key, flow[_ZONE]) for key, flow in zip(keys, sockets, strict=True) if flow[_ZONE]]
+    old_elements = [
+        (key, flow[_ZONE]) for key, flow in zip(keys, sockets, strict=True) if flow[_ZONE]
+    ]
     # Most sockets send once, so their elements expire sooner than `_ZONE_TIMEOUT`.
-    new = [
-        f"{key} timeout {int(flow[_REMAINING_S]) + _MARGIN_S}s : {zone}"
+    new_elements = [
+        f"{key} timeout {int(flow[_REMAINING_S]) + _ZONE_MARGIN_S}s : {zone}"
         for key, flow in zip(keys, sockets, strict=True)
     ]
     zones = f"{flows_table(family)} zones"
     lines = (
-        *element_lines("add", zones, (f"{key} : {old}" for key, old in zoned)),
-        *element_lines("delete", zones, (key for key, _ in zoned)),
-        *element_lines("add", zones, new),
+        *element_lines("add", zones, (f"{key} : {old_zone}" for key, old_zone in old_elements)),
+        *element_lines("delete", zones, (key for key, _ in old_elements)),
+        *element_lines("add", zones, new_elements),
     )
     return "".join(f"{line}\n" for line in lines)
 

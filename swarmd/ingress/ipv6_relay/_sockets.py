@@ -37,10 +37,8 @@ class Sockets(NamedTuple):
 def bind_sockets() -> Sockets:
     """Listen at the relay's port.  Raises OSError."""
     with ExitStack() as on_error:
-        streams, datagrams = (
-            on_error.enter_context(socket.socket(socket.AF_INET6, kind))
-            for kind in (socket.SOCK_STREAM, socket.SOCK_DGRAM)
-        )
+        streams = on_error.enter_context(socket.socket(socket.AF_INET6, socket.SOCK_STREAM))
+        datagrams = on_error.enter_context(socket.socket(socket.AF_INET6, socket.SOCK_DGRAM))
         streams.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         datagrams.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_RECVPKTINFO, 1)
         # Replies are sent from addresses that no interface has.
@@ -78,7 +76,10 @@ def accept_command(control: socket.socket) -> Iterator[tuple[bytes, socket.socke
 
 
 def send_sockets(sockets: Sockets, control: socket.socket, caller: socket.socket) -> None:
-    """Send the sockets to a caller, after closing the control socket so that it can bind that."""
+    """Send the sockets to a caller.
+
+    The control socket is closed first, because the caller will bind its own under the same name.
+    """
     control.close()
     with suppress(OSError):  # the caller has died, and the next one binds the port
         socket.send_fds(caller, [HAND_OVER], [sock.fileno() for sock in sockets])

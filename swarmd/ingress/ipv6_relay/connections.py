@@ -41,7 +41,7 @@ class Streams:
         self._group = group
         self._loop = asyncio.get_running_loop()
         self._sides: set[_Side] = set()
-        self._connecting = 0
+        self._connecting_count = 0
         #: how many clients have connected so far
         self.accepted = 0
         listening.setblocking(False)
@@ -50,7 +50,7 @@ class Streams:
     @property
     def are_there(self) -> bool:
         """Whether a client is connected."""
-        return bool(self._sides or self._connecting)
+        return bool(self._sides or self._connecting_count)
 
     def stop(self) -> None:
         """Stop accepting clients; open connections go on."""
@@ -73,7 +73,7 @@ class Streams:
                 self._loop.call_later(_ACCEPT_RETRY_DELAY_S, self._resume_accepting)
                 return
             self.accepted += 1
-            self._connecting += 1
+            self._connecting_count += 1
             self._group.create_task(self._relay_client(client))
 
     async def _relay_client(self, client: socket.socket) -> None:
@@ -91,7 +91,7 @@ class Streams:
             await self._loop.connect_accepted_socket(lambda: upstream, server)
             await self._loop.connect_accepted_socket(lambda: downstream, client)
         finally:
-            self._connecting -= 1
+            self._connecting_count -= 1
 
     async def _connect_upstream(self, client: socket.socket) -> socket.socket:
         """Connect over IPv4 to the published port that the client addressed.  Raises OSError."""
@@ -100,7 +100,8 @@ class Streams:
             for sock in (client, server):
                 sock.setblocking(False)
                 _enable_keepalive(sock)
-            address = RELAY_ENTRY, relayed_port(client.getsockname()[0])
+            relay_address, *_ = client.getsockname()
+            address = (RELAY_ENTRY, relayed_port(relay_address))
             # `sock_connect` of uvloop would resolve the address in a thread.
             if server.connect_ex(address) == errno.EINPROGRESS:
                 is_done = asyncio.Event()
@@ -261,7 +262,8 @@ class Datagrams:
                 return
             for level, kind, pktinfo in ancillary:
                 if (level, kind) == (socket.IPPROTO_IPV6, socket.IPV6_PKTINFO):
-                    self._forward_request(_Client(source, _PKTINFO.unpack(pktinfo)[0]), data)
+                    local_address, _interface = _PKTINFO.unpack(pktinfo)
+                    self._forward_request(_Client(source, local_address), data)
 
     def _forward_request(self, client: _Client, data: bytes) -> None:
         """Send a client's datagram upstream, opening a session if it has none."""

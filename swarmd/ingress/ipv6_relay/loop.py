@@ -33,7 +33,7 @@ class RelayLoop:
         self._reservations = Reservations(kernel, is_ipv6=True)
         self._bell = Bell()
         #: the newest published ports, and those of them that other programs use on IPv4
-        self._wanted: tuple[Published, Taken] | None = None
+        self._wanted_state: tuple[Published, Taken] | None = None
         self._is_full_check_due = True
         #: whether this swarmd has started a relay, which then has the same version
         self._has_started = False
@@ -52,14 +52,17 @@ class RelayLoop:
             f"{self._problem}"
         )
         ports = (*self._reservations.warnings, *self._reservations.shortage_warnings)
-        return (*([problem] if self._problem else []), *ports)
+        return (problem, *ports) if self._problem else ports
 
     def follow(self, ports: Published, taken: Taken, *, is_look: bool) -> None:
         """Set the state that the mesh has just written for IPv4; `is_look` requests a full check."""
-        before = self._wanted
-        self._wanted = (ports, taken)
-        is_same = before and _relay_inputs(*before) == _relay_inputs(ports, taken)
-        if is_same and not is_look and not (self._problem or self._reservations.lacks_ports):
+        old_state = self._wanted_state
+        self._wanted_state = (ports, taken)
+        is_unchanged = old_state is not None and _relay_inputs(*old_state) == _relay_inputs(
+            ports, taken
+        )
+        needs_retry = bool(self._problem) or self._reservations.lacks_ports
+        if is_unchanged and not is_look and not needs_retry:
             return
         self._is_full_check_due = self._is_full_check_due or is_look
         self._bell.ring()
@@ -73,8 +76,8 @@ class RelayLoop:
         try:
             while True:
                 await self._bell.wait()
-                if self._wanted is not None:
-                    await self._reconcile(*self._wanted)
+                if self._wanted_state is not None:
+                    await self._reconcile(*self._wanted_state)
         finally:
             self._reservations.release()
 
@@ -168,7 +171,8 @@ class RelayLoop:
 async def start_relay(kernel: Kernel, *, is_stopping: bool = False) -> None:
     """Start a relay, which takes the sockets from whoever has them.  Raises OSError."""
     description = "Published ports of the swarm for IPv6 clients"
-    settings = ("Restart=on-failure", *(() if is_stopping else STOPS_LAST))
+    stop_order = () if is_stopping else STOPS_LAST
+    settings = ("Restart=on-failure", *stop_order)
     await start_apart(
         kernel, "relay", description=description, settings=settings, name="ipv6-relay"
     )

@@ -47,27 +47,29 @@ def start() -> None:
 async def _serve(sockets: Sockets, control: socket.socket) -> None:
     """Relay clients until told to end or to hand over, and then until the last one is gone."""
     loop = asyncio.get_running_loop()
-    is_over = False
+    # After a command to end or to hand over, the relay only waits for its last client to leave.
+    is_draining = False
     idle_at = loop.time() + _FIRST_CLIENT_TIMEOUT_S
-    accepted = 0
+    last_accepted_count = 0
     async with asyncio.TaskGroup() as group:
         streams = Streams(sockets.streams, group)
         datagrams = Datagrams(sockets.datagrams)
 
         def note_clients() -> None:
-            nonlocal idle_at, accepted
-            if streams.accepted != accepted or streams.are_there or datagrams.are_there:
+            """Postpone becoming idle if a client is connected, or came since the last call."""
+            nonlocal idle_at, last_accepted_count
+            if streams.accepted != last_accepted_count or streams.are_there or datagrams.are_there:
                 idle_at = loop.time() + _NEXT_CLIENT_TIMEOUT_S
-                accepted = streams.accepted
+                last_accepted_count = streams.accepted
 
         def handle_command() -> None:
-            nonlocal is_over
+            nonlocal is_draining
             note_clients()
             with _sockets.accept_command(control) as (command, caller):
                 is_busy = command == _sockets.HAND_OVER_IF_IDLE and loop.time() < idle_at
                 if not command or is_busy:
                     return
-                is_over = True
+                is_draining = True
                 if command != _sockets.END:
                     loop.remove_reader(control)
                     _sockets.send_sockets(sockets, control, caller)
@@ -75,7 +77,7 @@ async def _serve(sockets: Sockets, control: socket.socket) -> None:
                     datagrams.stop()
 
         loop.add_reader(control, handle_command)
-        while not is_over or streams.are_there or datagrams.are_there:
+        while not is_draining or streams.are_there or datagrams.are_there:
             was_replaced = control.fileno() < 0
             await asyncio.sleep(_SWEEP_INTERVAL_S)
             note_clients()

@@ -28,14 +28,17 @@ class OnDemandRelay:
 
     def __init__(self, kernel: Kernel) -> None:
         self._kernel = kernel
+        #: the relay's sockets and the control socket, while the daemon holds them
         self._held: tuple[_sockets.Sockets, socket.socket] | None = None
         self._client_arrived = Bell()
+        #: whether the last attempt to start the relay failed
         self._has_failed = False
 
     async def listen(self) -> None:
         """Bind and hold the relay's sockets; see `IdleRelay.listen`."""
         if self._has_failed:
-            # Clients must not wait for a relay that cannot start, and the caller reports why.
+            # Do not bind the sockets, because clients would wait there for a relay that may never
+            # start.  Start it now instead; if that fails again, the caller reports the error.
             await start_relay(self._kernel)
             self._has_failed = False
         elif self._held is None:
@@ -44,8 +47,8 @@ class OnDemandRelay:
     async def take_over(self) -> None:
         """Take the sockets from a relay that is idle; see `IdleRelay.take_over`."""
         if self._held is None:
-            ask = partial(_sockets.send_command, _sockets.HAND_OVER_IF_IDLE)
-            if sockets := await run_in_new_thread("relay", ask):
+            request_sockets = partial(_sockets.send_command, _sockets.HAND_OVER_IF_IDLE)
+            if sockets := await run_in_new_thread("relay", request_sockets):
                 self._hold(sockets)
 
     @asynccontextmanager
@@ -53,10 +56,10 @@ class OnDemandRelay:
         """Start the relay whenever a client arrives, and also when the daemon stops."""
         try:
             async with asyncio.TaskGroup() as group:
-                waiting = group.create_task(self._start_for_clients())
+                starter_task = group.create_task(self._start_for_clients())
                 yield
                 await self._hand_over()
-                waiting.cancel()
+                starter_task.cancel()
         finally:
             self._close()
 

@@ -1,7 +1,7 @@
 """Published ports over IPv6: `table ip6 swarmd` and the ip6tables rules.
 
 Clients are redirected to this node's relay (`main`).  A port that has no backends, or that another
-program uses, is left to the host, as in `rules`.
+program uses, is left to the host, as with IPv4 (`ingress.rules`).
 """
 
 from collections.abc import Collection, Iterable, Iterator
@@ -47,14 +47,14 @@ class RelayRules:
 
     def of(self, ports: Published, taken: Taken) -> Table:
         """Return the wanted table; empty if no port is published."""
-        old, new = ports.changes(self._ports, taken, self._taken)
+        old_ways, new_ways = ports.changes(self._ports, taken, self._taken)
         self._ports = ports
         self._taken = taken
         self._elements = {
-            protocol: known.edited(
-                _relay_map_elements(old, protocol), _relay_map_elements(new, protocol)
+            protocol: old_elements.edited(
+                _relay_map_elements(old_ways, protocol), _relay_map_elements(new_ways, protocol)
             )
-            for protocol, known in self._elements.items()
+            for protocol, old_elements in self._elements.items()
         }
         if not ports.ways:
             return NO_TABLE
@@ -70,8 +70,8 @@ class RelayRules:
         statements += _limited_port_statements(ports, taken)
         entry = entry_chains(statements, "ip6 daddr ::1", taken.inside)
         # Only redirected traffic may reach the relay.
-        outside = f'iifname != "lo" ip6 daddr {RELAY_NET} drop'
-        guard = Chain("guard_relay", (outside,), hook("filter", "prerouting", -300))
+        drop_direct_access = f'iifname != "lo" ip6 daddr {RELAY_NET} drop'
+        guard = Chain("guard_relay", (drop_direct_access,), hook("filter", "prerouting", -300))
         return NO_TABLE.having([guard, *unserved(ports.refused, IPV6), *maps, *entry])
 
 
@@ -85,11 +85,9 @@ def _limited_port_statements(ports: Published, taken: Taken) -> Iterator[str]:
     """Yield a statement for each served port that is limited to some IPv6 addresses."""
     for (protocol, number), addresses in sorted(ports.addresses.items()):
         is_served = ports.is_served[protocol, number] and (protocol, number) not in taken.everywhere
-        if (
-            is_served
-            and protocol in _RELAYED_PROTOCOLS
-            and (ipv6 := of_family(addresses, is_ipv6=True))
-        ):
+        if not is_served or protocol not in _RELAYED_PROTOCOLS:
+            continue
+        if ipv6 := of_family(addresses, is_ipv6=True):
             match = f"{protocol} dport {number} ip6 daddr {{ {', '.join(ipv6)} }}"
             yield f"{match} dnat to [{relay_address(number)}]:{RELAY_PORT}"
 

@@ -4,8 +4,8 @@ Every running container must have the table that follows from the newest data pl
 networks.  Only additional backends may be written late.  The removal of a backend is written at
 once, and `VipLoop.settled` reports when no container sends new connections to it any more.
 
-shared_rules  the rules for a set of networks (pure)
-rules         a container's tables: those rules, and its own (pure)
+shared_rules  the VIP rules that all containers in the same networks share (pure)
+rules         builds a container's tables from the shared rules and its own (pure)
 installed     the tables that a container has, and the work that a change needs (pure)
 loop          reconciles the containers' tables
 stale_flows   deletes UDP flows that began before a virtual address, or outlast its backends

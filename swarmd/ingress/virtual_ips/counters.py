@@ -40,14 +40,14 @@ def counting_sent(counts: Collection[Count]) -> list[Part]:
 def counting_received(plane: DataPlane, task: LocalTask) -> list[Part]:
     """Return the chain and counter for what a task receives through published ports and routes."""
     ingress = plane.ingress
-    own = ipv4(task.addresses.get(ingress.id, ())) if ingress else []
-    if not own:
+    ingress_addresses = ipv4(task.addresses.get(ingress.id, ())) if ingress else []
+    if not ingress_addresses:
         return []
     if not any(service.wakes for service in plane.services if service.id == task.service_id):
         return []
     # A connection may have been redirected to the main address.
     destination = "ct original ip daddr" if task.main_address else "ip daddr"
-    match = f'iifname != "lo" {destination} {own[0]} ct direction original'
+    match = f'iifname != "lo" {destination} {ingress_addresses[0]} ct direction original'
     counts = [(match, PACKETS_PREFIX + task.service_id)]
     return _counter_parts("count_received", hook("filter", "input", 1), counts)
 
@@ -67,7 +67,7 @@ class ContainerCounts:
         self._kernel = kernel
         self._clock = clock
         self._pids = pids
-        self._last: Mapping[int, Mapping[str, int]] = {}
+        self._last_readings: Mapping[int, Mapping[str, int]] = {}
         self._totals: collections.Counter[str] = collections.Counter()
         self._fresh_until: Seconds = float("-inf")
 
@@ -101,9 +101,10 @@ class ContainerCounts:
         for pid, counters in readings.items():
             for name, count in counters.items():
                 # The first reading adds nothing: after a restart of swarmd it may cover days.
-                before = self._last.get(pid, {}).get(name, count)
-                added[name] += count - before if count >= before else count
+                last_count = self._last_readings.get(pid, {}).get(name, count)
+                was_reset = count < last_count
+                added[name] += count if was_reset else count - last_count
         self._totals = collections.Counter(
             {name: self._totals[name] + delta for name, delta in added.items()}
         )
-        self._last = readings
+        self._last_readings = readings

@@ -20,14 +20,17 @@ class Written(msgspec.Struct, frozen=True):
     is_stale: bool = False
 
     def leading(self, before: "Written | None", family: Family) -> str:
-        """Return the nft lines that update the table of `ingress.udp_flows` from `before`."""
+        """Return the nft lines that update the rules for moving UDP flows (`ingress.udp_flows`).
+
+        `before` is what the container has now.
+        """
         ways = self.table.families[family].ways
         if not (self.zone and ways):
             return ""
-        known = before.table.families.get(family) if before and before.zone else None
-        if known is None or not known.ways:
+        old_table = before.table.families.get(family) if before and before.zone else None
+        if old_table is None or not old_table.ways:
             return leading_rules(None, ways, self.zone, family, are_ports=False)
-        return moved_rules(known.ways, ways, self.zone, family, are_ports=False)
+        return moved_rules(old_table.ways, ways, self.zone, family, are_ports=False)
 
     def is_where(self, other: "Written") -> bool:
         """Return whether both describe the same network namespace."""
@@ -49,20 +52,20 @@ class Written(msgspec.Struct, frozen=True):
 
         Returns None if rules other than the shared ones must change too.
         """
-        if self.is_stale or self.zone or self.table.is_led or not self.is_where(wanted):
-            return None
+        if self.is_stale or not self.is_where(wanted):
+            return None  # the kernel's rules are unknown
+        if self.zone or self.table.is_led:
+            return None  # it has rules that move UDP flows or redirect DNS queries
         old = self.table
         new = wanted.table
-        old_ipv6 = old.ipv6
-        new_ipv6 = new.ipv6
-        if old.own is not new.own or (old_ipv6 and old_ipv6.own) is not (new_ipv6 and new_ipv6.own):
+        # Unchanged rules are reused, so it is enough to compare identities.
+        if old.own is not new.own:
             return None
-        return (
-            id(old.shared),
-            id(new.shared),
-            id(old_ipv6 and old_ipv6.shared),
-            id(new_ipv6 and new_ipv6.shared),
-        )
+        if old.ipv6 is None and new.ipv6 is None:
+            return id(old.shared), id(new.shared)
+        if old.ipv6 is None or new.ipv6 is None or old.ipv6.own is not new.ipv6.own:
+            return None
+        return id(old.shared), id(new.shared), id(old.ipv6.shared), id(new.ipv6.shared)
 
     def shared_change(self, wanted: "Written") -> str:
         """Return the transaction for the rules that other containers have too."""

@@ -51,8 +51,11 @@ class IPv6Nat:
         """Ask the kernel, without changing its rules.  Returns whether `problem` changed."""
         try:
             reason = await self._probe_error(IPV6)
+            is_unchanged = bool(reason) == bool(self.problem)
+            if is_unchanged:
+                return False
             # If the probe fails for IPv4 too, the cause is not a lack of IPv6 NAT.
-            if bool(reason) == bool(self.problem) or (reason and await self._probe_error(IPV4)):
+            if reason and await self._probe_error(IPV4):
                 return False
         except TimeoutError:
             return False

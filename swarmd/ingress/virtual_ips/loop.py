@@ -49,7 +49,7 @@ log = logging.getLogger(__name__)
 
 #: Retry delay after a failed write; a container that was ending is gone by then.
 AGAIN_S = 1.0
-#: Longest pause after a round.
+#: After a round, the loop rests as long as the round took, but at most this.
 REST_S = 0.25
 #: Interval of checks for changes by other programs; longer if they are slow.
 PERIOD_S = 5.0
@@ -137,11 +137,9 @@ class VipLoop:
         async with asyncio.TaskGroup() as group:
             for task_id, task in self._tasks.items():
                 written = self._written.get(task_id)
-                if (
-                    written is not None
-                    and written.zone
-                    and not task.addresses.keys().isdisjoint(networks)
-                ):
+                if written is None or not written.zone:
+                    continue  # the container has no rules that move UDP flows
+                if any(network_id in task.addresses for network_id in networks):
                     group.create_task(self._move_idle_flows(task_id, written, backends))
 
     async def _move_idle_flows(
@@ -174,8 +172,8 @@ class VipLoop:
         while True:
             await self._bell.wait(pause_s)
             if self._plane is not None:
-                began = loop.time()
-                is_complete = await self._reconcile(self._plane, began)
+                began_at = loop.time()
+                is_complete = await self._reconcile(self._plane, began_at)
                 if is_complete:
                     problem = self._ipv6_nat.problem
                 else:
@@ -184,14 +182,16 @@ class VipLoop:
                 if loop.time() >= self._check_at:
                     await self._repair_tables()
                     now = loop.time()
-                    self._check_at = now + self._pace.pause_after(now - began)
+                    self._check_at = now + self._pace.pause_after(now - began_at)
                 pause_s = self._pause_s(loop.time()) if is_complete else AGAIN_S
-                await asyncio.sleep(min(loop.time() - began, REST_S))
+                await asyncio.sleep(min(loop.time() - began_at, REST_S))
 
     def _pause_s(self, now: Seconds) -> Seconds:
         """Return the time until the next check or deferred write."""
-        due_at = self._check_at if self._deferred_until is None else self._deferred_until
-        return max(0.0, min(due_at, self._check_at) - now)
+        due_at = self._check_at
+        if self._deferred_until is not None:
+            due_at = min(due_at, self._deferred_until)
+        return max(0.0, due_at - now)
 
     async def _repair_tables(self) -> None:
         """Rewrite the tables in namespaces where another program has changed rules."""
@@ -210,10 +210,10 @@ class VipLoop:
             list_tables = partial(
                 listed_tables, self._kernel, families, pid=pid, with_flows=bool(written.zone)
             )
-            before = await list_tables()
+            listing_before = await list_tables()
             if not await self._write(task_id, written):
                 self._bell.ring()
-            elif before != await list_tables():
+            elif listing_before != await list_tables():
                 container = written.container_id[:12]
                 description = f"the virtual addresses in container {container}"
                 self._repairs.repaired([description], asyncio.get_running_loop().time())
@@ -253,11 +253,14 @@ class VipLoop:
         if writes:
             self._tables_written.notify()
         results = [result for write in writes for result in write.result()]
-        has_ipv6 = (wanted.table.ipv6 for batch in due for wanted in batch.values())
-        if False not in results:  # None stands for a container that is gone, which is no failure.
+        has_failed = False in results  # None stands for a container that is gone: no failure.
+        if not has_failed:
             self._settled.end(generation)
-        elif any(has_ipv6) and await self._ipv6_nat.check():
-            self._bell.ring()
+        else:
+            # The cause may be a kernel without IPv6 NAT.  If so, retry at once without IPv6.
+            has_ipv6 = any(wanted.table.ipv6 for batch in due for wanted in batch.values())
+            if has_ipv6 and await self._ipv6_nat.check():
+                self._bell.ring()
         return all(results)
 
     async def clear(self, containers: Sequence[LocalTask]) -> None:
@@ -278,8 +281,10 @@ class VipLoop:
         for task in self._tasks.values():
             before = self._written.get(task.task_id)
             wanted = self._wanted_state(task, rules.of(task), before)
-            kind = before and before.kind_of_change(wanted)
-            batches.setdefault(kind or task.task_id, {})[task.task_id] = wanted
+            change_key = before.kind_of_change(wanted) if before else None
+            # A container whose change no other one shares gets a batch of its own.
+            batch_key = change_key or task.task_id
+            batches.setdefault(batch_key, {})[task.task_id] = wanted
         urgent: list[_Batch] = []
         deferrable: list[_Batch] = []
         for batch in batches.values():
@@ -314,28 +319,34 @@ class VipLoop:
         """Write these containers' tables, together if possible; return results as `_write` does."""
         first_task_id, wanted = next(iter(batch.items()))
         before = {task_id: self._written[task_id] for task_id in batch if task_id in self._written}
-        known = before.get(first_task_id)
-        is_stranding = bool(known and not wanted.zone and wanted.strands_flows_of(known))
+        # All containers of a batch have the same change, so the first one stands for them all.
+        old_state = before.get(first_task_id)
+        # Whether UDP flows may be left with a wrong backend, and no rules exist yet to move them.
+        may_strand_flows = False
+        shared_text = ""
+        if old_state is not None:
+            may_strand_flows = not wanted.zone and wanted.strands_flows_of(old_state)
+            if old_state.kind_of_change(wanted) is not None:
+                shared_text = old_state.shared_change(wanted)
+        # This has an entry for each pid whose shared write succeeded.
         counters: Mapping[int, Mapping[str, int]] = {}
-        if known and known.kind_of_change(wanted) and (text := known.shared_change(wanted)):
-            counters = await self._write_shared(batch, text, TABLE if is_stranding else "")
-        remaining = [
-            (task_id, state) for task_id, state in batch.items() if state.pid not in counters
-        ]
+        if shared_text:
+            counter_table = TABLE if may_strand_flows else ""
+            counters = await self._write_shared(batch, shared_text, counter_table)
         async with asyncio.TaskGroup() as group:
-            writes = {
+            single_writes = {
                 task_id: group.create_task(self._write(task_id, state))
-                for task_id, state in remaining
+                for task_id, state in batch.items()
+                if state.pid not in counters
             }
-        results = {
-            task_id: writes[task_id].result() if task_id in writes else True for task_id in batch
-        }
-        stranded = {
-            task_id: before[task_id]
-            for task_id, is_done in results.items()
-            if is_done and is_stranding
-        }
-        return [*results.values(), *await self._add_flow_tables(stranded, counters)]
+        results: dict[TaskID, bool | None] = dict.fromkeys(batch, True)
+        for task_id, write in single_writes.items():
+            results[task_id] = write.result()
+        stranded: _Batch = {}
+        if may_strand_flows:
+            stranded = {task_id: before[task_id] for task_id, is_done in results.items() if is_done}
+        flow_table_results = await self._add_flow_tables(stranded, counters)
+        return [*results.values(), *flow_table_results]
 
     async def _write_shared(
         self, batch: _Batch, text: str, table: str
@@ -368,22 +379,23 @@ class VipLoop:
         A UDP flow is stranded if its backend or port has changed.  The counters are read after the
         change, so a flow that they miss has a current backend.
         """
-        changed = {
+        without_zone = {
             task_id: self._written[task_id] for task_id in before if not self._written[task_id].zone
         }
-        if pids := [written.pid for written in changed.values() if written.pid not in counters]:
+        if unread_pids := [
+            written.pid for written in without_zone.values() if written.pid not in counters
+        ]:
             try:
-                counters = {**counters, **await self._kernel.container_counters(TABLE, pids)}
+                counters = {**counters, **await self._kernel.container_counters(TABLE, unread_pids)}
             except OSError as error:
                 log.warning("could not read the containers' counters", extra={"reason": str(error)})
-                counters = {**counters, **{pid: {} for pid in pids}}
-        return [
-            await self._write(
-                task_id, msgspec.structs.replace(written, zone=self._zone), before[task_id]
-            )
-            for task_id, written in changed.items()
-            if written.pid in counters and _may_have_sent_udp(counters[written.pid])
-        ]
+                counters = {**counters, **{pid: {} for pid in unread_pids}}
+        results = []
+        for task_id, written in without_zone.items():
+            if written.pid in counters and _may_have_sent_udp(counters[written.pid]):
+                with_zone = msgspec.structs.replace(written, zone=self._zone)
+                results.append(await self._write(task_id, with_zone, before[task_id]))
+        return results
 
     async def _write(
         self, task_id: TaskID, wanted: Written, flows_from: Written | None = None
@@ -418,13 +430,13 @@ class VipLoop:
         self, task_id: TaskID, current: Written, before: Written | None
     ) -> None:
         """Move the container's UDP flows whose target port has changed; log a failure."""
-        known = before.table.families if before else {}
+        old_tables = before.table.families if before else {}
         try:
             for family, table in current.table.families.items():
-                old = known[family].port_map if family in known else {}
-                if current.zone and table.ways and old != table.port_map:
+                old_port_map = old_tables[family].port_map if family in old_tables else {}
+                if current.zone and table.ways and old_port_map != table.port_map:
                     await move_remapped(
-                        self._kernel, old, table.port_map, current.zone, pid=current.pid
+                        self._kernel, old_port_map, table.port_map, current.zone, pid=current.pid
                     )
         except OSError as error:
             log.warning(
@@ -434,28 +446,32 @@ class VipLoop:
 
     async def _transact(self, wanted: Written, before: Written | None) -> Written:
         """Write the tables and return their state, with a zone added if a repair needed one."""
-        known = before if before and before.is_where(wanted) else None
-        written = [table.rules for table in known.table.families.values()] if known else []
-        writer = TableWriter(self._kernel, pid=wanted.pid, written=written)
-        if known and known.is_stale:
+        old_state = before if before and before.is_where(wanted) else None
+        old_tables = (
+            [table.rules for table in old_state.table.families.values()] if old_state else []
+        )
+        writer = TableWriter(self._kernel, pid=wanted.pid, written=old_tables)
+        if old_state and old_state.is_stale:
             writer.forget()
         tables = wanted.table.families
-        removed = _removal_lines(IPV6) if known and known.table.ipv6 and IPV6 not in tables else ""
+        had_ipv6 = old_state is not None and old_state.table.ipv6 is not None
+        ipv6_removal = _removal_lines(IPV6) if had_ipv6 and IPV6 not in tables else ""
 
         async def repair_flows() -> str:
+            """Return the complete rules for UDP flows, for a kernel whose state is unknown."""
             nonlocal wanted
             if not wanted.zone and await self._may_have_flows(wanted):
                 wanted = msgspec.structs.replace(wanted, zone=self._zone)
-            text = removed or await self._leftover_removal(wanted)
+            text = ipv6_removal or await self._leftover_removal(wanted)
             for family, table in tables.items():
                 if wanted.zone and table.ways:
                     listed = await listed_backends(self._kernel, family, pid=wanted.pid)
                     text += leading_rules(listed, table.ways, wanted.zone, family, are_ports=False)
             return text
 
-        flows = "".join(wanted.leading(known, family) for family in tables)
+        flow_rules = "".join(wanted.leading(old_state, family) for family in tables)
         await writer.write(
-            [table.rules for table in tables.values()], removed + flows, repair_flows
+            [table.rules for table in tables.values()], ipv6_removal + flow_rules, repair_flows
         )
         return wanted
 

@@ -31,7 +31,7 @@ from swarmd.ingress.virtual_ips.shared_rules import (
     no_table,
 )
 from swarmd.lib.layered import Members
-from swarmd.linux.firewall.ruleset import Chain, Set, Table, hook
+from swarmd.linux.firewall.ruleset import Chain, Part, Set, Table, hook
 from swarmd.model.ids import NetworkID, ServiceID, TaskID
 from swarmd.model.network import with_ipv6
 from swarmd.model.networking.dataplane import DataPlane, LocalTask
@@ -49,8 +49,8 @@ _COMPARED_BYTES = 16
 _MAX_NAMES = 1000
 #: Older kernels refuse the whole table if a comparison starts beyond a header's byte 255.
 _MAX_NAME_BYTES = 238
-#: `ct` keeps connection tracking on while no service has a backend; without it the kernel skips NAT.
-#: For IPv4, the engine's own rules do that.
+#: The match on `ct` keeps connection tracking on while no service has a backend; without tracking,
+#: the kernel skips NAT.  IPv4 needs no such match, because the engine's own rules keep tracking on.
 _TO_VIPS6 = "ct state new ip6 daddr vmap @vips"
 
 
@@ -106,6 +106,8 @@ class ContainerTable(msgspec.Struct, frozen=True):
         return before.port_map == self.port_map and not has_lost(before.ways, self.ways)
 
 
+#: The first value of `ContainerRules.proxies`.  The *proxies* are the nodes, whose HAProxy may
+#: reach a task's routed ports.
 _NO_PROXIES: tuple[DataPlane, Members[str]] = DataPlane(), Members()
 
 
@@ -141,8 +143,11 @@ class ContainerRules:
 
     def __init__(self, plane: DataPlane, before: "ContainerRules | None" = None) -> None:
         self.plane = plane
+        #: the VIPs of each network, as far as they were needed for this plane
         self.vips: dict[tuple[NetworkID, Family], Vips] = {}
+        #: the shared rules of each set of networks that a container is in
         self.sharing: dict[tuple[frozenset[NetworkID], Family], Sharing] = {}
+        #: each task's own rules, which are not about VIPs
         self.own: dict[TaskID, _TaskRules] = {}
         self._earlier_vips = before.vips if before else {}
         self._earlier_sharing = before.sharing if before else {}
@@ -154,50 +159,61 @@ class ContainerRules:
 
     def of(self, task: LocalTask) -> ContainerTable:
         """Return the wanted table of this task's container."""
-        own = self.own[task.task_id] = self._task_rules(task)
+        task_rules = self._task_rules(task)
+        self.own[task.task_id] = task_rules
         ipv6 = None
-        if dual_stack := self._dual_stack.intersection(task.addresses):
-            shared = self._shared_by(dual_stack, IPV6)
-            ipv6 = ContainerTable(shared, own.ipv6) if shared.vips or own.is_guarded else None
+        if dual_stack_networks := self._dual_stack.intersection(task.addresses):
+            shared = self._shared_by(dual_stack_networks, IPV6)
+            ipv6 = (
+                ContainerTable(shared, task_rules.ipv6)
+                if shared.vips or task_rules.is_guarded
+                else None
+            )
         return ContainerTable(
             self._shared_by(frozenset(task.addresses), IPV4),
-            own.ipv4,
+            task_rules.ipv4,
             is_led=bool(task.resolver),
             ipv6=ipv6,
-            is_dual_stack=bool(dual_stack),
+            is_dual_stack=bool(dual_stack_networks),
         )
 
     def _task_rules(self, task: LocalTask) -> _TaskRules:
         """Return a task's own rules, reusing the earlier object if they have not changed."""
-        known = self._earlier_own.get(task.task_id)
-        diff = self._diff
-        # The rules of a container with `resolver` have the names of backends.
-        is_stale = diff is None or task.service_id in diff.republished or task.resolver
-        if diff and task.main_address and task.service_id in diff.services:
-            is_stale = True  # it may have become a backend
-        if known and known.is_confined != self.plane.is_confined(task.task_id):
-            is_stale = True  # an older leader did not report confinement
-        has_other_nodes = (
-            known and known.proxies is not None and known.proxies != self._proxy_addresses()
-        )
-        if known and known.task == task and not (is_stale or has_other_nodes):
-            return known
+        old_rules = self._earlier_own.get(task.task_id)
+        if old_rules is not None and self._are_still_valid(old_rules, task):
+            return old_rules
         proxies = self._proxy_addresses() if _routed_ports(self.plane, task) else None
-        rebuilt = _build_task_rules(self.plane, task, proxies)
-        return known if known and known == rebuilt else rebuilt
+        new_rules = _build_task_rules(self.plane, task, proxies)
+        if old_rules is not None and old_rules == new_rules:
+            return old_rules
+        return new_rules
+
+    def _are_still_valid(self, old_rules: _TaskRules, task: LocalTask) -> bool:
+        """Return whether nothing has changed that a task's own rules were built from."""
+        if old_rules.proxies is not None and old_rules.proxies != self._proxy_addresses():
+            return False  # the nodes have changed
+        diff = self._diff
+        if diff is None or old_rules.task != task or task.service_id in diff.republished:
+            return False
+        if task.resolver:
+            return False  # its rules contain the names of all backends, which change often
+        if task.main_address and task.service_id in diff.services:
+            return False  # it may have become a backend
+        # This changes if the earlier plane came from an older leader, which reports no confinement.
+        return old_rules.is_confined == self.plane.is_confined(task.task_id)
 
     def _proxy_addresses(self) -> Members[str]:
         """Return the nodes' addresses in the ingress network, updated once per plane."""
-        before, known = self.proxies
-        if before is not self.plane:
-            planes = narrowed(before, self.plane)
-            known = (
-                known.edited((), _node_addresses(planes[1]))
-                if planes
-                else Members(_node_addresses(self.plane))
-            )
-            self.proxies = self.plane, known
-        return known
+        old_plane, addresses = self.proxies
+        if old_plane is self.plane:
+            return addresses
+        if (planes := narrowed(old_plane, self.plane)) is not None:
+            _, changed_part = planes
+            addresses = addresses.edited((), _node_addresses(changed_part))
+        else:
+            addresses = Members(_node_addresses(self.plane))
+        self.proxies = (self.plane, addresses)
+        return addresses
 
     def _shared_by(self, network_ids: frozenset[NetworkID], family: Family) -> Shared:
         """Return the cached VIP rules for containers in exactly these networks."""
@@ -208,18 +224,19 @@ class ContainerRules:
                 network_id: self._vips_in(network_id, family).values
                 for network_id in sorted(network_ids)
             }
-            sharing = self.sharing[key] = earlier.following(networks, family)
+            sharing = earlier.following(networks, family)
+            self.sharing[key] = sharing
         return sharing.shared
 
     def _vips_in(self, network_id: NetworkID, family: Family) -> Vips:
         """Return the cached VIPs of one network, updated from the earlier plane's."""
         key = network_id, family
         if key not in self.vips:
-            known = self._earlier_vips.get(key)
-            if known and self._diff and network_id not in self._diff.networks:
-                self.vips[key] = msgspec.structs.replace(known, plane=self.plane)
+            old_vips = self._earlier_vips.get(key)
+            if old_vips and self._diff and network_id not in self._diff.networks:
+                self.vips[key] = msgspec.structs.replace(old_vips, plane=self.plane)
             else:
-                self.vips[key] = following(known or NO_VIPS, self.plane, network_id, family)
+                self.vips[key] = following(old_vips or NO_VIPS, self.plane, network_id, family)
         return self.vips[key]
 
 
@@ -227,35 +244,39 @@ def _diff_planes(old: DataPlane, new: DataPlane) -> _PlaneDiff | None:
     """Return how the services of two planes differ; None if their networks differ too."""
     if not has_same_networks(old, new):
         return None
-    removed, added = (plane.services for plane in changed_services(old, new))
-    before, now = (
-        {(service.id, service.ports, service.routed_ports, service.wakes) for service in services}
-        for services in (removed, added)
-    )
-    networks = {part.network_id for service in (*removed, *added) for part in service.networks}
+    old_changed, new_changed = changed_services(old, new)
+    services = (*old_changed.services, *new_changed.services)
+    differing_ports = _port_settings(old_changed) ^ _port_settings(new_changed)
     return _PlaneDiff(
-        networks,
-        {service_id for service_id, *_ in before ^ now},
-        {service_id for service_id, *_ in before | now},
+        networks={part.network_id for service in services for part in service.networks},
+        republished={service_id for service_id, _ in differing_ports},
+        services={service.id for service in services},
     )
+
+
+def _port_settings(plane: DataPlane) -> set[tuple[ServiceID, object]]:
+    """Return each service's id, with the settings that its tasks' own rules depend on."""
+    return {
+        (service.id, (service.ports, service.routed_ports, service.wakes))
+        for service in plane.services
+    }
 
 
 def _build_task_rules(
     plane: DataPlane, task: LocalTask, proxies: Members[str] | None
 ) -> _TaskRules:
-    ipv4 = (
-        *_ingress_guard(plane, task, IPV4),
-        *([] if proxies is None else [Set("proxies", "type ipv4_addr", proxies)]),
-        *_outbound_chains(plane, task),
-        *counting_received(plane, task),
-    )
-    guard = tuple(_ingress_guard(plane, task, IPV6))
-    ipv6 = (*guard, _output_nat_chain(_udp_counter_rule(IPV6), _TO_VIPS6))
+    ipv4_parts: list[Part] = list(_ingress_guard(plane, task, IPV4))
+    if proxies is not None:
+        ipv4_parts.append(Set("proxies", "type ipv4_addr", proxies))
+    ipv4_parts += _outbound_chains(plane, task)
+    ipv4_parts += counting_received(plane, task)
+    ipv6_guard = tuple(_ingress_guard(plane, task, IPV6))
+    ipv6_parts = (*ipv6_guard, _output_nat_chain(_udp_counter_rule(IPV6), _TO_VIPS6))
     return _TaskRules(
         task=task,
-        ipv4=no_table(IPV4).having(ipv4),
-        ipv6=no_table(IPV6).having(ipv6),
-        is_guarded=bool(guard),
+        ipv4=no_table(IPV4).having(ipv4_parts),
+        ipv6=no_table(IPV6).having(ipv6_parts),
+        is_guarded=bool(ipv6_guard),
         proxies=proxies,
         is_confined=plane.is_confined(task.task_id),
     )
@@ -272,9 +293,8 @@ def _node_addresses(plane: DataPlane) -> Iterable[str]:
 
     Their endpoints come before the tasks'.
     """
-    nodes = takewhile(
-        lambda endpoint: not endpoint.task_id, plane.ingress.endpoints if plane.ingress else ()
-    )
+    endpoints = plane.ingress.endpoints if plane.ingress else ()
+    nodes = takewhile(lambda endpoint: not endpoint.task_id, endpoints)
     return IPV4.among(address for node in nodes for address in node.addresses)
 
 
@@ -286,36 +306,46 @@ def _ingress_guard(plane: DataPlane, task: LocalTask, family: Family) -> Iterato
     ingress = plane.ingress
     if ingress is None:
         return
-    own = family.among(with_ipv6(task.addresses.get(ingress.id, ()), ingress.subnets, ()))
-    if not own:
+    ingress_addresses = family.among(
+        with_ipv6(task.addresses.get(ingress.id, ()), ingress.subnets, ())
+    )
+    if not ingress_addresses:
         return
-    ports = [
+    open_ports = [
         f"{port.protocol} . {port.target_port}"
         for service in plane.services
         if service.id == task.service_id
         for port in service.ports
     ]
     # The engine forwards host-mode ports to the network of the default route, which may be this one.
-    ports += [f"{protocol} . {number}" for protocol, number in task.host_ports]
-    moved = _find_moved_ports(plane, task) if family is IPV4 else {}
-    ports += [f"{protocol} . {number}" for (protocol, _), number in moved.items()]
-    to_us = f'{family.keyword} daddr {{ {", ".join(own)} }} ct state new iifname != "lo"'
-    yield Set("published", "type inet_proto . inet_service", frozenset(ports))
+    open_ports += [f"{protocol} . {number}" for protocol, number in task.host_ports]
+    moved_ports = _find_moved_ports(plane, task) if family is IPV4 else {}
+    open_ports += [f"{protocol} . {number}" for (protocol, _), number in moved_ports.items()]
+    to_us = (
+        f'{family.keyword} daddr {{ {", ".join(ingress_addresses)} }} ct state new iifname != "lo"'
+    )
+    yield Set("published", "type inet_proto . inet_service", frozenset(open_ports))
     allowed = [f"{to_us} meta l4proto . th dport @published"]
     if family is IPV4 and (routed := _routed_ports(plane, task)):
         allowed += (f"{to_us} ip saddr @proxies tcp dport {port}" for port in routed)
     rules = (f"{match} accept" for match in allowed)
     yield Chain("guard_ingress", (*rules, f"{to_us} drop"), hook("filter", "input", 0))
     if plane.is_confined(task.task_id):
-        yield build_container_chain(plane, own[0], family)
-    if moved:
-        hosts = {"tcp": task.main_address}  # for the same reason as in `to_main_address` below
-        translations = tuple(
-            f"{to_us} {protocol} dport {new} dnat to {hosts.get(protocol) or own[0]}:{old}"
-            for (protocol, new), old in moved.items()
-        )
-        yield Chain("to_own_port", translations, hook("nat", "prerouting", -120))
-    if family is IPV4 and task.main_address and task.main_address not in own:
+        yield build_container_chain(plane, ingress_addresses[0], family)
+    if moved_ports:
+        translations = []
+        for (protocol, new_port), listening_port in moved_ports.items():
+            # Only TCP goes to the main address, for the reason given at `to_main_address` below.
+            address = (
+                task.main_address
+                if protocol == "tcp" and task.main_address
+                else ingress_addresses[0]
+            )
+            translations.append(
+                f"{to_us} {protocol} dport {new_port} dnat to {address}:{listening_port}"
+            )
+        yield Chain("to_own_port", tuple(translations), hook("nat", "prerouting", -120))
+    if family is IPV4 and task.main_address and task.main_address not in ingress_addresses:
         # Redirect TCP to the main address, for a server that listens only on its host name.
         # Redirected connections pass the guard.  UDP is not redirected, because a socket on all
         # addresses would answer from the wrong one.
@@ -328,18 +358,20 @@ def _find_moved_ports(plane: DataPlane, task: LocalTask) -> dict[tuple[str, int]
 
     The result maps (protocol, new target port) to the port on which the task still listens.
     """
-    own = {(port.protocol, port.published_port): port.target_port for port in task.mesh_ports}
+    listening_ports = {
+        (port.protocol, port.published_port): port.target_port for port in task.mesh_ports
+    }
     in_use = {
         *((port.protocol, port.target_port) for port in task.mesh_ports),
         *(("tcp", port) for port in task.routed_ports),
         *task.host_ports,
     }
     return {
-        (port.protocol, port.target_port): own[port.protocol, port.published_port]
+        (port.protocol, port.target_port): listening_ports[port.protocol, port.published_port]
         for service in plane.services
         if service.id == task.service_id
         for port in service.ports
-        if (port.protocol, port.published_port) in own
+        if (port.protocol, port.published_port) in listening_ports
         and (port.protocol, port.target_port) not in in_use
     }
 
@@ -349,8 +381,11 @@ def _self_vip_rules(plane: DataPlane, task: LocalTask) -> Iterator[str]:
 
     Its health check may use the service's name.
     """
-    services = plane.services if task.main_address else ()
-    parts = next((service.networks for service in services if service.id == task.service_id), ())
+    if not task.main_address:
+        return
+    parts = next(
+        (service.networks for service in plane.services if service.id == task.service_id), ()
+    )
     for part in parts:
         if all(backend.task_id != task.task_id for backend in part.backends):
             for vip in part.virtual_ips:
@@ -367,8 +402,9 @@ def _output_nat_chain(*rules: str) -> Chain:
 def _forward_rules(task: LocalTask) -> Iterator[str]:
     """Yield the rules that forward each vacated address to its successor, which may be a VIP.
 
-    The key for the map of VIPs is computed with XOR, because newer kernels refuse to rewrite a
-    packet in a user namespace.
+    If the successor is a VIP, the packet must jump to that VIP's chain.  Rewriting its destination
+    before the lookup is not possible, because newer kernels refuse that in a user namespace.  So
+    the rule computes the lookup key instead: `old XOR (old XOR new)` is `new`.
     """
     for old, new in task.forwards:
         difference = IPv4Address(int(IPv4Address(old)) ^ int(IPv4Address(new)))

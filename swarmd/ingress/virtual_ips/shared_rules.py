@@ -19,6 +19,7 @@ from swarmd.model.ids import NetworkID
 from swarmd.model.networking.dataplane import DataPlane, ServiceNetwork
 from swarmd.model.networking.dataplane_diff import Derived
 
+#: What a VIP's rules are built from: its service in that network, and the traffic to count.
 _Source = tuple[ServiceNetwork, tuple[Count, ...]]
 
 
@@ -44,8 +45,11 @@ class Shared(msgspec.Struct, frozen=True):
     #: VIP → the addresses of its backends, if it has any
     ways: Reachability = {}
     port_map: PortMap = {}
+    #: all VIPs, with or without backends
     vips: Members[str] = Members()
+    #: the elements of the map that sends each VIP to its chain
     jumps: Members[str] = Members()
+    #: the traffic to count for autoscaled services
     counts: Members[Count] = Members()
 
     def changed(self, gone: Mapping[str, Way], come: Mapping[str, Way], family: Family) -> "Shared":
@@ -53,17 +57,18 @@ class Shared(msgspec.Struct, frozen=True):
         vips = self.vips.edited(gone, come)
         jumps = self.jumps.edited(_verdict_elements(gone), _verdict_elements(come))
         counts = self.counts.edited(_all_counts(gone), _all_counts(come))
-        old = list(_all_parts(gone))
-        new = list(_all_parts(come))
+        removed_parts = list(_all_parts(gone))
+        added_parts = list(_all_parts(come))
         # Older kernels cannot match on the keys of a map, so they are in a set too.
         kind = f"type {family.name}_addr"
-        new += Set("vips", f"{kind} : verdict", jumps), Set("virtual", kind, vips)
+        added_parts.append(Set("vips", f"{kind} : verdict", jumps))
+        added_parts.append(Set("virtual", kind, vips))
         if counts is not self.counts:
-            old += counting_sent(self.counts)
-            new += counting_sent(counts)
+            removed_parts += counting_sent(self.counts)
+            added_parts += counting_sent(counts)
         served = {vip: way.targets.addresses for vip, way in come.items() if way.targets.addresses}
         return Shared(
-            self.rules.having(new, instead_of=old),
+            self.rules.having(added_parts, instead_of=removed_parts),
             edited(self.ways, gone, served),
             edited(self.port_map, _merged_port_map(gone), _merged_port_map(come)),
             vips,
@@ -108,7 +113,9 @@ def no_sharing(family: Family) -> Sharing:
     marked = f"meta mark {REFUSED:#x}"
     refusals = f"{marked} meta l4proto tcp reject with tcp reset", f"{marked} reject"
     parts = Counter(UDP_COUNTER), Chain("refuse", refusals, hook("filter", "output", 0))
-    return Sharing(Shared(no_table(family).having(parts)).changed({}, {}, family))
+    shared = Shared(no_table(family).having(parts))
+    # A change without VIPs adds the empty map and set that the containers' rules refer to.
+    return Sharing(shared.changed({}, {}, family))
 
 
 def _vip_sources(
@@ -130,7 +137,8 @@ def _build_way(vip: str, source: _Source, before: Way | None) -> Way:
     """Build a VIP's chain.  Without backends it refuses, or drops if the service can wake."""
     part, counts = source
     name = _chain_name(vip)
-    targets = (before.targets if before else NO_TARGETS).following(part.backends, family_of(vip))
+    old_targets = before.targets if before else NO_TARGETS
+    targets = old_targets.following(part.backends, family_of(vip))
     if targets.addresses:
         chain = to_addresses(
             name, targets.addresses, part.port_map, targets.slots, targets.canaries

@@ -34,20 +34,20 @@ class StaleVipFlows:
 
     def note(self, task_ids: Iterable[TaskID], before: Written | None, now: Written) -> None:
         """Schedule a check of these containers, if the change from `before` to `now` needs one."""
-        old = before.table.families if before and before.is_where(now) else {}
-        lost: set[str] = set()
-        is_due = bool(before and before.is_stale)
+        old_tables = before.table.families if before and before.is_where(now) else {}
+        lost_vips: set[str] = set()
+        needs_check = bool(before and before.is_stale)
         for family, table in now.table.families.items():
-            if (known := old.get(family)) is None:
-                is_due = is_due or bool(table.shared.vips)
-            elif known.shared.vips != table.shared.vips:
-                is_due = True
-                lost.update(known.shared.vips - table.shared.vips)
+            if (old_table := old_tables.get(family)) is None:
+                needs_check = needs_check or bool(table.shared.vips)
+            elif old_table.shared.vips != table.shared.vips:
+                needs_check = True
+                lost_vips.update(old_table.shared.vips - table.shared.vips)
             else:
-                is_due = is_due or not has_same_goals(known.ways, table.ways)
-        if is_due:
+                needs_check = needs_check or not has_same_goals(old_table.ways, table.ways)
+        if needs_check:
             for task_id in task_ids:
-                self._due.setdefault(task_id, set()).update(lost)
+                self._due.setdefault(task_id, set()).update(lost_vips)
             self._bell.ring()
 
     async def run(self) -> None:
@@ -57,15 +57,15 @@ class StaleVipFlows:
             due = self._due
             self._due = {}
             await asyncio.sleep(DELAY_S)
-            for task_id, lost in due.items():
+            for task_id, lost_vips in due.items():
                 if written := self._find_written(task_id):
-                    await self._delete(task_id, written, lost)
+                    await self._delete(task_id, written, lost_vips)
 
-    async def _delete(self, task_id: TaskID, written: Written, lost: Collection[str]) -> None:
+    async def _delete(self, task_id: TaskID, written: Written, lost_vips: Collection[str]) -> None:
         try:
             for family, table in written.table.families.items():
                 await self._kernel.forget_udp_flows(
-                    partial(_is_stale, table, lost), is_ipv6=family is IPV6, pid=written.pid
+                    partial(_is_stale, table, lost_vips), is_ipv6=family is IPV6, pid=written.pid
                 )
         except ProcessLookupError:
             return  # The container has ended.
@@ -74,6 +74,8 @@ class StaleVipFlows:
             log.warning("could not delete a container's stale UDP flows", extra=extra)
 
 
-def _is_stale(table: ContainerTable, lost: Collection[str], flow: UdpFlow) -> bool:
-    is_virtual = flow.address in table.shared.vips or flow.address in lost
-    return is_virtual and not (flow.backend and flow.address in table.ways)
+def _is_stale(table: ContainerTable, lost_vips: Collection[str], flow: UdpFlow) -> bool:
+    """Return whether a flow to a present or former VIP is untranslated, or has no backend left."""
+    is_virtual = flow.address in table.shared.vips or flow.address in lost_vips
+    is_served = bool(flow.backend) and flow.address in table.ways
+    return is_virtual and not is_served
