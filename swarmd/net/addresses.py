@@ -21,10 +21,11 @@ def split_address(address: Address) -> tuple[str, int]:
 def ip_in(address: str) -> str:
     """Return the IP address in a peer's "host:port", or "" if it is invalid or has an IPv6 zone."""
     try:
-        host = str(ipaddress.ip_address(split_address(Address(address))[0]))
+        host, _port = split_address(Address(address))
+        ip = str(ipaddress.ip_address(host))
     except (InvalidArgumentError, ValueError):
         return ""
-    return "" if "%" in host else host
+    return "" if "%" in ip else ip
 
 
 def join_address(host: str, port: int) -> Address:
@@ -36,4 +37,5 @@ def printable_url(url: str) -> str:
     """Return the URL without its user name and password."""
     scheme, separator, rest = url.partition("://")
     authority, slash, path = rest.partition("/")
-    return f"{scheme}{separator}{authority.rpartition('@')[2]}{slash}{path}"
+    _credentials, _, host_and_port = authority.rpartition("@")
+    return f"{scheme}{separator}{host_and_port}{slash}{path}"

@@ -44,7 +44,7 @@ class RpcConnection:
         #: The unread items of each open stream, by the call's id.
         self._streams: dict[int, _Stream] = {}
         #: Why the connection has ended, or None while it is open.
-        self._ended: str | None = None
+        self._end_reason: str | None = None
         self._reader: asyncio.Task[None] | None = None
         self._is_retired = False
 
@@ -56,7 +56,7 @@ class RpcConnection:
     @property
     def is_open(self) -> bool:
         """Whether calls can still be made.  Once the connection has ended, a new one is needed."""
-        return self._ended is None
+        return self._end_reason is None
 
     async def __aenter__(self) -> Self:
         self._reader = asyncio.get_running_loop().create_task(self.run())
@@ -139,13 +139,14 @@ class RpcConnection:
         """
         self._check_open()
         call = self._calls.begin(method, payload, is_stream=True)
-        stream = self._streams[call.id] = _Stream()
-        reading = Reading(call.id)
+        stream = _Stream()
+        self._streams[call.id] = stream
+        flow_control = Reading(call.id)
         self._connection.send(encode(call))
         try:
             while isinstance(item := await stream.next(), bytes):
                 yield item
-                if (credit := reading.taken(len(item))) is not None:
+                if (credit := flow_control.taken(len(item))) is not None:
                     self._connection.send(encode(credit))
         finally:
             del self._streams[call.id]
@@ -159,8 +160,8 @@ class RpcConnection:
                 raise _make_no_answer_error(method, reason, is_write=False)
 
     def _check_open(self) -> None:
-        if self._ended is not None:
-            raise UnavailableError(self._ended)
+        if self._end_reason is not None:
+            raise UnavailableError(self._end_reason)
 
     def _deliver(self, answer: Answer) -> None:
         waiter = self._waiting.get(answer.id)
@@ -183,15 +184,15 @@ class RpcConnection:
 
     def _forget(self, call_id: int) -> None:
         cancel = self._calls.cancel(call_id)
-        if cancel is not None and self._ended is None:
+        if cancel is not None and self._end_reason is None:
             self._connection.send(encode(cancel))
         if self._is_retired:
             self.retire()
 
     def _end(self, reason: str) -> None:
-        if self._ended is not None:
+        if self._end_reason is not None:
             return
-        self._ended = reason
+        self._end_reason = reason
         for waiter in self._waiting.values():
             if not waiter.done():
                 waiter.set_result(reason)
@@ -205,7 +206,7 @@ class _Stream:
     def __init__(self) -> None:
         self._items: deque[bytes] = deque()
         #: How the stream ended: normally, with the handler's error, or with a local reason.
-        self._ended: End | Error | str | None = None
+        self._end_reason: End | Error | str | None = None
         self._changed = asyncio.Event()
 
     def add(self, item: bytes) -> None:
@@ -213,20 +214,20 @@ class _Stream:
         self._changed.set()
 
     def end(self, how: End | Error | str) -> None:
-        if self._ended is None:
-            self._ended = how
+        if self._end_reason is None:
+            self._end_reason = how
             self._changed.set()
 
     async def next(self) -> bytes | End | Error | str:
         """Wait for the next item, and return it or how the stream ended."""
         while not self._items:
-            if self._ended is not None:
-                return self._ended
+            if self._end_reason is not None:
+                return self._end_reason
             self._changed.clear()
             await self._changed.wait()
         return self._items.popleft()
 
 
 def _make_no_answer_error(method: str, reason: str, *, is_write: bool) -> UnavailableError:
-    kind = OutcomeUnknownError if is_write else UnavailableError
-    return kind(f"no answer to {method}: {reason}")
+    error_class = OutcomeUnknownError if is_write else UnavailableError
+    return error_class(f"no answer to {method}: {reason}")

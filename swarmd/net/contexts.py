@@ -19,7 +19,8 @@ _NS_PER_S = 1_000_000_000
 _NO_CHECK_TIME = ssl.VerifyFlags(0x200000)
 
 
-# A certificate is renewed rarely, and an agent storm must not parse the same key 10,000 times.
+# This is cached, so that thousands of agents that connect at once do not each cost a parse of the
+# same key.
 @functools.lru_cache(maxsize=16)
 def server_context(credentials: Credentials) -> ssl.SSLContext:
     """Return a context that accepts clients with a trusted certificate, or with none.
@@ -67,6 +68,7 @@ def api_context(default: Credentials, named: Mapping[str, Credentials]) -> ssl.S
     """
 
     def make_context(credentials: Credentials) -> ssl.SSLContext:
+        # Bypass the cache, because this context is modified.
         context = server_context.__wrapped__(credentials)
         context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
         context.minimum_version = ssl.TLSVersion.TLSv1_2  # docker-py 5 speaks nothing newer
@@ -74,11 +76,11 @@ def api_context(default: Credentials, named: Mapping[str, Credentials]) -> ssl.S
         return context
 
     context = make_context(default)
-    others = {name: make_context(item) for name, item in named.items()}
+    named_contexts = {name: make_context(item) for name, item in named.items()}
 
     def choose(connection: ssl.SSLObject | ssl.SSLSocket, name: str | None, _: object) -> None:
-        if name in others:
-            connection.context = others[name]
+        if name in named_contexts:
+            connection.context = named_contexts[name]
 
     context.sni_callback = choose
     return context
@@ -89,9 +91,8 @@ def peer_of(connection: ssl.SSLObject | None, host: str) -> Peer:
     certificate = connection.getpeercert() if connection is not None else None
     if not certificate:
         return Peer(host=host)
-    # Typeshed knows the values as a union of everything that any field may be.
-    parts = chain.from_iterable(_parts(certificate["subject"]))  # A part may have several names.
-    subject = {str(name): str(value) for name, value in parts}
+    attributes = chain.from_iterable(_as_name_sets(certificate["subject"]))
+    subject = {str(name): str(value) for name, value in attributes}
     return Peer(
         node_id=subject.get("commonName", ""),
         role=_ROLES.get(subject.get("organizationalUnitName", ""), ""),
@@ -104,7 +105,10 @@ def peer_of(connection: ssl.SSLObject | None, host: str) -> Peer:
 
 
 def _read_since(certificate: Mapping[str, object]) -> Timestamp:
-    """Return the start time that an external CA's certificate has among its names, or 0."""
+    """Return the start time that is encoded in one of the certificate's DNS names, or 0.
+
+    An external CA sets the validity dates itself, so `ca.cfssl` passes the start time as a name.
+    """
     names = certificate.get("subjectAltName") or ()
     assert isinstance(names, tuple)
     texts = [str(name).removeprefix(SINCE) for _, name in names if str(name).startswith(SINCE)]
@@ -115,7 +119,8 @@ def _parse_time(text: object) -> Timestamp:
     return int(ssl.cert_time_to_seconds(str(text))) * _NS_PER_S
 
 
-def _parts(names: object) -> tuple[tuple[tuple[str, str], ...], ...]:
+def _as_name_sets(names: object) -> tuple[tuple[tuple[str, str], ...], ...]:
+    """Narrow the type of a subject: a tuple of RDNs, each a tuple of (attribute, value) pairs."""
     assert isinstance(names, tuple)
     return names
 

@@ -73,7 +73,7 @@ def _read_number(url: str, answer: _Answer) -> float:
             advice = "several series: use sum()" if result else "no data: add `or vector(0)`"
             raise UnavailableError(f"the query to Prometheus at {url} returned {advice}")
         result = result[0]["value"]
-    value = float(result[1])
+    value = float(result[1])  # A sample is [timestamp, value].
     if not math.isfinite(value):
         raise UnavailableError(
             f"the query to Prometheus at {url} returned {value}: look for a division by zero"

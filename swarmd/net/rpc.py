@@ -9,9 +9,9 @@ A stream is paced by credit.  The answering end sends items while it has credit,
 grants more for the items that its reader has taken.  A slow reader therefore buffers at most
 STREAM_WINDOW_BYTES and one more item, and delays no other call.
 
-A call ends with exactly one of Reply, Error and End.  A message for an unknown id, as of a
-cancelled call, is dropped.  An error travels as the name of its class in `errors`, its message and
-its attributes, and is raised as that class at the caller.
+A call ends with exactly one of Reply, Error and End.  A message with an unknown id, such as that of
+a cancelled call, is dropped.  An error travels as the name of its class in `errors`, its message
+and its attributes, and is raised as that class at the caller.
 """
 
 from collections.abc import Mapping
@@ -32,8 +32,9 @@ STREAM_WINDOW_BYTES = 1024 * 1024
 MAX_PAYLOAD_BYTES = MAX_FRAME_BYTES - 1024
 #: The limit on an error's text, which may repeat the caller's input.
 MAX_ERROR_CHARS = 4096
-#: The detail that holds an error's advice as JSON.  Older nodes skip it for its underscore.
-_ADVICE_PART = "_advice"
+#: The detail that holds an error's advice as JSON.  Older nodes skip it, because its name begins
+#: with an underscore.
+_ADVICE_DETAIL = "_advice"
 
 
 class Call(msgspec.Struct, frozen=True, array_like=True, tag=1):
@@ -149,17 +150,21 @@ def error_of(call_id: int, error: SwarmError) -> Error:
 
     A package's own class is sent as its nearest shared base class.
     """
-    code = next(kind.__name__ for kind in type(error).__mro__ if kind.__name__ in _CLASSES)
-    parts = {
+    class_name = next(
+        error_class.__name__
+        for error_class in type(error).__mro__
+        if error_class.__name__ in _CLASSES
+    )
+    details = {
         name: value[:MAX_ERROR_CHARS] if isinstance(value, str) else value
         for name, value in vars(error).items()
         if isinstance(value, str | int) and not name.startswith("_")
     }
-    parts["code"] = error.code.value
+    details["code"] = error.code.value
     advice = error.advice
     if advice.steps and len(str(advice)) <= MAX_ERROR_CHARS:
-        parts[_ADVICE_PART] = msgspec.json.encode(encode_advice(advice)).decode()
-    return Error(id=call_id, code=code, message=str(error)[:MAX_ERROR_CHARS], details=parts)
+        details[_ADVICE_DETAIL] = msgspec.json.encode(encode_advice(advice)).decode()
+    return Error(id=call_id, code=class_name, message=str(error)[:MAX_ERROR_CHARS], details=details)
 
 
 def raised_by(error: Error, *, is_from_manager: bool = False) -> SwarmError:
@@ -168,25 +173,25 @@ def raised_by(error: Error, *, is_from_manager: bool = False) -> SwarmError:
     Only a manager's advice is kept as steps, because users take those for commands that are safe to
     paste.
     """
-    kind = _CLASSES.get(error.code, SwarmError)
-    parts = dict(error.details)
-    code = resolve_code(parts.pop("code", ""), error.message[:MAX_ERROR_CHARS])
+    error_class = _CLASSES.get(error.code, SwarmError)
+    details = dict(error.details)
+    code = resolve_code(details.pop("code", ""), error.message[:MAX_ERROR_CHARS])
     # Bypass the class's `__init__`, whose parameters may differ in the sender's version.
-    raised = kind.__new__(kind, error.message)
-    if kind is not SwarmError:
-        vars(raised).update(
-            {name: value for name, value in parts.items() if name and name[0] != "_"}
+    exception = error_class.__new__(error_class, error.message)
+    if error_class is not SwarmError:
+        vars(exception).update(
+            {name: value for name, value in details.items() if name and name[0] != "_"}
         )
-    if code and code is not kind.code:
-        raised.code = code
-    if is_from_manager and (advice := _read_advice(parts.get(_ADVICE_PART))):
-        raised.with_advice(advice)
-    return raised
+    if code and code is not error_class.code:
+        exception.code = code
+    if is_from_manager and (advice := _read_advice(details.get(_ADVICE_DETAIL))):
+        exception.with_advice(advice)
+    return exception
 
 
-def _read_advice(part: str | int | None) -> Advice | None:
+def _read_advice(detail: str | int | None) -> Advice | None:
     try:
-        return decode_advice(msgspec.json.decode(part)) if isinstance(part, str) else None
+        return decode_advice(msgspec.json.decode(detail)) if isinstance(detail, str) else None
     except UNREADABLE:
         return None  # The error's message has the steps too.
 
@@ -209,7 +214,10 @@ class Calls:
 
     def cancel(self, call_id: int) -> Cancel | None:
         """Forget a call, and return the Cancel to send, or None if the call has already ended."""
-        return None if self._open.pop(call_id, None) is None else Cancel(id=call_id)
+        if call_id not in self._open:
+            return None
+        del self._open[call_id]
+        return Cancel(id=call_id)
 
     def answered(self, answer: Answer) -> bool:
         """Whether `answer` belongs to an open call, which it ends unless it is an item.

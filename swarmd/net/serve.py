@@ -152,7 +152,8 @@ class _Server:
             if call.is_stream:
                 await self._answer_stream(call, result)
                 return End(id=call.id)
-            return Reply(id=call.id, payload=check_payload(await _await_reply(call.method, result)))
+            payload = await _await_reply(call.method, result)
+            return Reply(id=call.id, payload=check_payload(payload))
         except SwarmError as error:
             return error_of(call.id, error)
         except ConnectionError:
@@ -182,7 +183,8 @@ class _Server:
             if isinstance(items, Coroutine):
                 items.close()
             raise InvalidArgumentError(f"{call.method} answers once, not with a stream")
-        pacer = self._pacers[call.id] = _Pacer()
+        pacer = _Pacer()
+        self._pacers[call.id] = pacer
         try:
             async with aclosing(items):
                 async for item in items:

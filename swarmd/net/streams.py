@@ -107,8 +107,8 @@ class TLSNetwork:
         except OSError as error:
             # A refusal proves that the host is up, so it keeps its type for liveness checks.
             is_refused = isinstance(error, ConnectionRefusedError)
-            kind = ConnectionRefusedError if is_refused else ConnectionAbortedError
-            raise kind(f"cannot connect to {address}: {_describe_error(error)}") from error
+            error_class = ConnectionRefusedError if is_refused else ConnectionAbortedError
+            raise error_class(f"cannot connect to {address}: {_describe_error(error)}") from error
         finally:
             if connection is None:
                 connected.cancel()
@@ -140,7 +140,8 @@ class TLSNetwork:
 
     def is_own(self, host: str) -> bool:
         """See `Network.is_own`."""
-        # Binding would be no test: with `ip_nonlocal_bind`, as for keepalived, any address binds.
+        # Trying to bind the address would prove nothing.  With `ip_nonlocal_bind`, which is often
+        # set for keepalived, any address can be bound.
         address = ip_address(host.partition("%")[0])
         return address.is_loopback or address in own_addresses()
 
@@ -204,9 +205,11 @@ class StreamListener:
 
     def new_protocol(self) -> asyncio.Protocol:
         """Return the protocol for a new connection, with the current credentials."""
-        return _IncomingProtocol(server_context(self._credentials()), self._greet, self._begin)
+        return _IncomingProtocol(
+            server_context(self._credentials()), self._on_connected, self._on_handshake_done
+        )
 
-    def _greet(self, entry: QuotaEntry, host: str) -> None:
+    def _on_connected(self, entry: QuotaEntry, host: str) -> None:
         self._admit(entry, self._handshakes, host)
 
     def _admit(self, entry: QuotaEntry, quota: Quota, who: str) -> bool:
@@ -218,10 +221,14 @@ class StreamListener:
             )
         return entry.take(quota, who)
 
-    def _begin(self, connection: "StreamConnection", entry: QuotaEntry) -> None:
+    def _on_handshake_done(self, connection: "StreamConnection", entry: QuotaEntry) -> None:
+        """Count the connection against its peer's quota, and serve it if there is room."""
         peer = connection.peer
-        quota, who = (self._nodes, peer.node_id) if peer.node_id else (self._strangers, peer.host)
-        if not self._admit(entry, quota, who):
+        if peer.node_id:
+            is_admitted = self._admit(entry, self._nodes, peer.node_id)
+        else:
+            is_admitted = self._admit(entry, self._strangers, peer.host)
+        if not is_admitted:
             connection.close()
             return
         task = asyncio.get_running_loop().create_task(self._serve(connection))
@@ -246,26 +253,30 @@ class _IncomingProtocol(TLSProtocol):
     def __init__(
         self,
         context: ssl.SSLContext,
-        greet: Callable[[QuotaEntry, str], None],
-        begin: Callable[["StreamConnection", QuotaEntry], None],
+        on_connected: Callable[[QuotaEntry, str], None],
+        on_handshake_done: Callable[["StreamConnection", QuotaEntry], None],
     ) -> None:
         super().__init__(
             context,
-            lambda: StreamConnection(lambda connection: begin(connection, self._quota_entry)),
+            lambda: StreamConnection(
+                lambda connection: on_handshake_done(connection, self._quota_entry)
+            ),
             server_side=True,
         )
-        self._greet = greet
+        self._on_connected = on_connected
         self._quota_entry = QuotaEntry(self._evict)
 
     def _evict(self) -> None:
-        self._failed = lambda _: None  # A flood must not fill the log.
+        self._failed = lambda _: (
+            None
+        )  # Do not log the failed handshake: a flood would fill the log.
         self.abort()
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Begin the handshake.  If there are too many, an older one is ended."""
-        # There is no peer name if the peer has already gone.
-        host = str((transport.get_extra_info("peername") or ("",))[0])
-        self._greet(self._quota_entry, host)
+        peer_name = transport.get_extra_info("peername")  # None if the peer has already gone
+        host = str(peer_name[0]) if peer_name else ""
+        self._on_connected(self._quota_entry, host)
         super().connection_made(transport)
 
     def connection_lost(self, exc: Exception | None) -> None:

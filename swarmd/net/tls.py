@@ -99,7 +99,8 @@ class TLSProtocol(asyncio.Protocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Notify the application, or call `failed` if the handshake was not finished."""
-        self._is_lost = self._is_ending = True
+        self._is_lost = True
+        self._is_ending = True
         if self._timer is not None:
             self._timer.cancel()
         reason = self._reason or exc
@@ -146,14 +147,17 @@ class TLSProtocol(asyncio.Protocol):
         # Shutting down makes OpenSSL look for the peer's close_notify, and any other data that it
         # finds is a fatal error.  So the received data is read first, even if the application has
         # paused.
-        unread = self._is_pumping or self._has_unread
-        if not self._has_shut_down and (self._is_closing or not unread):
+        is_still_reading = self._is_pumping or self._has_unread
+        if is_still_reading and not self._is_closing:
+            return  # `_pump` calls this again.
+        if not self._has_shut_down:
             self._has_shut_down = True
             self._shut_down()
 
     def close(self) -> None:
         """End both sides once what is queued was read, or after SHUTDOWN_TIMEOUT_S."""
-        self._is_closing = self._is_ending = True
+        self._is_closing = True
+        self._is_ending = True
         if not self._is_pumping:
             self.write_eof()
             self._close_raw()
@@ -179,7 +183,7 @@ class TLSProtocol(asyncio.Protocol):
         """Whether reading is not paused and the peer may still send."""
         return self._is_reading and not self._has_peer_ended
 
-    # The following methods move data between the two.
+    # The following methods move data between the raw transport and the application.
 
     def _read_backlog(self) -> None:
         """Decrypt the buffered bytes first, or the socket's FIN would overtake their close_notify."""
@@ -206,6 +210,7 @@ class TLSProtocol(asyncio.Protocol):
             self.write_eof()
 
     def _shake_hands(self) -> bool:
+        """Advance the handshake.  If that completes it, start the application and return True."""
         try:
             self.tls.do_handshake()
         except ssl.SSLWantReadError:
@@ -269,7 +274,9 @@ class TLSProtocol(asyncio.Protocol):
             self._reason = ConnectionAbortedError(self._describe_error(error))
             self._reason.__cause__ = error.with_traceback(None)
         self._flush()
-        self._is_ending = self._is_closing = self._has_shut_down = True
+        self._is_ending = True
+        self._is_closing = True
+        self._has_shut_down = True
 
     def _describe_error(self, error: ssl.SSLError) -> str:
         reason = (error.reason or str(error)).lower().replace("_", " ")
