@@ -7,7 +7,7 @@ certificates expire (`former`), and `authorize` checks every call against these 
 
     tokens      join tokens: a fingerprint of the root and a secret (pure)
     locks       the unlock key: its format, and when it changes (pure)
-    issue       from a join or renewal to the facts of a certificate, or a refusal (pure)
+    issue       decides what a joining or renewing node's certificate says, or refuses (pure)
     rotate      the steps of a root rotation (pure)
     authorize   which roles may call which methods (pure)
     former      removed and demoted nodes whose certificates are still valid (pure)

@@ -33,8 +33,9 @@ def server_certificate(
 ) -> tuple[str, str]:
     """Return (certificate, key) for these names and addresses.  `root` is such a pair too."""
     key = ec.generate_private_key(ec.SECP256R1())
-    issuer = x509.load_pem_x509_certificate(root[0].encode())
-    issuer_key = serialization.load_pem_private_key(root[1].encode(), None)
+    root_certificate, root_key = root
+    issuer = x509.load_pem_x509_certificate(root_certificate.encode())
+    issuer_key = serialization.load_pem_private_key(root_key.encode(), None)
     assert isinstance(issuer_key, ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey)
     builder = _new_builder(SERVER_NAME, key, ExtendedKeyUsageOID.SERVER_AUTH, now, SERVER_LIFE)
     alternatives = [_alternative_name(name) for name in dict.fromkeys((SERVER_NAME, *names))]
@@ -59,10 +60,10 @@ def client_digest(text: str) -> str:
     """Return the SHA-256 of a client's certificate.  Raises BadRequestError."""
     try:
         (certificate,) = x509.load_pem_x509_certificates(text.encode())
-        is_alone = certificate.public_bytes(_PEM).decode().split() == text.split()
+        is_only_a_certificate = certificate.public_bytes(_PEM).decode().split() == text.split()
     except MALFORMED:
-        is_alone = False
-    if not is_alone or len(text) > _MAX_CLIENT_CHARS:
+        is_only_a_certificate = False
+    if not is_only_a_certificate or len(text) > _MAX_CLIENT_CHARS:
         raise BadRequestError("Certificate must be one certificate as PEM, without its key")
     return certificate.fingerprint(SHA256()).hex()
 
@@ -72,25 +73,24 @@ def own_certificate(data: bytes, what: str) -> tuple[str, str]:
     try:
         chain = x509.load_pem_x509_certificates(data)
         key = serialization.load_pem_private_key(data, None)
-        is_pair = chain[0].public_key() == key.public_key()
+        does_key_match = chain[0].public_key() == key.public_key()
     except (*MALFORMED, TypeError):
-        is_pair = False
-    if not is_pair:
+        does_key_match = False
+    if not does_key_match:
         raise InvalidArgumentError(
             f"{what} must hold the server's certificate, then its chain and its unencrypted key, "
             "as PEM: cat fullchain.pem privkey.pem"
         )
-    return "".join(certificate.public_bytes(_PEM).decode() for certificate in chain), _key_to_pem(
-        key
-    )
+    chain_pem = "".join(certificate.public_bytes(_PEM).decode() for certificate in chain)
+    return chain_pem, _key_to_pem(key)
 
 
 def _new_builder(
     name: str,
     key: ec.EllipticCurvePrivateKey,
-    use: ObjectIdentifier,
+    usage: ObjectIdentifier,
     now: datetime,
-    life: timedelta,
+    lifetime: timedelta,
 ) -> x509.CertificateBuilder:
     return (
         x509.CertificateBuilder()
@@ -98,9 +98,9 @@ def _new_builder(
         .public_key(key.public_key())
         .serial_number(x509.random_serial_number())
         .not_valid_before(now - _BACK_DATE)
-        .not_valid_after(now + life)
+        .not_valid_after(now + lifetime)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
-        .add_extension(x509.ExtendedKeyUsage([use]), critical=False)
+        .add_extension(x509.ExtendedKeyUsage([usage]), critical=False)
     )
 
 

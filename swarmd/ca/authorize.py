@@ -3,7 +3,8 @@
 A server accepts connections with and without a certificate, so every call is authorised.  A method
 without a rule is refused.  TLS has verified the certificate against the root.  This module checks
 it against the cluster's id (clusters may share a root), the clock, removed and demoted nodes, and
-the node's record.  The caller checks its server too, or a worker could pose as a manager.
+the node's record.  A caller also checks the server that it calls, because otherwise a worker could
+pose as a manager.
 
 A lagging manager may not know yet that a node was admitted or promoted.  So a record overrules only
 certificates that are older than it.
@@ -90,12 +91,13 @@ def access_policy(
     rules: Mapping[str, Access], cluster: Cluster, told: tuple[Demoted, ...] = ()
 ) -> AccessPolicy:
     """Build the policy from the cluster's record and the leader's possibly newer demotions."""
+    readmits_until = cluster.restored_at + READMITTED_WITHIN if cluster.begun_at else 0
     return AccessPolicy(
         rules=rules,
         cluster_id=cluster.id,
         removed=frozenset(str(entry.node_id) for entry in cluster.removed),
         demoted=cluster.demoted + told,
-        readmits_until=cluster.begun_at and cluster.restored_at + READMITTED_WITHIN,
+        readmits_until=readmits_until,
     )
 
 
@@ -161,11 +163,12 @@ def has_ended(
     A peer that may still renew its expired certificate stays connected.  A certificate from the
     same root but not for this cluster is always refused.
     """
-    return (
-        peer.node_id in policy.removed
-        or (peer.node_id != "" and peer.cluster_id != policy.cluster_id)
-        or (_is_expired(peer, now) and not _is_readmitted(policy, now, standing))
-    )
+    if peer.node_id in policy.removed:
+        return True
+    has_certificate = peer.node_id != ""
+    if has_certificate and peer.cluster_id != policy.cluster_id:
+        return True
+    return _is_expired(peer, now) and not _is_readmitted(policy, now, standing)
 
 
 def _is_readmitted(policy: AccessPolicy, now: Timestamp, standing: Standing | None) -> bool:
@@ -177,6 +180,7 @@ def _is_expired(peer: Peer, now: Timestamp) -> bool:
 
 
 def _is_newer_than_record(peer: Peer, standing: Standing) -> bool:
+    """Whether the certificate is so new that our copy of the records may not reflect it yet."""
     return issued_at(peer) + WRITTEN_WITHIN > standing.as_of
 
 
@@ -188,6 +192,7 @@ def _check_member(
     *,
     may_be_expired: bool = False,
 ) -> None:
+    """Raise NotPermittedError unless the peer is a present member of this swarm."""
     if not peer.node_id:
         raise NotPermittedError(f"{peer.host} shows no certificate: join the swarm first")
     if peer.cluster_id != policy.cluster_id:

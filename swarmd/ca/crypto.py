@@ -80,11 +80,11 @@ class X509Crypto:
         _requested_key(request)
         parsed = x509.load_pem_x509_csr(request.encode())
         try:
-            has_more = len(parsed.subject) > 0 or len(parsed.attributes) > 0
+            has_more_than_key = len(parsed.subject) > 0 or len(parsed.attributes) > 0
         except MALFORMED:  # these are parsed only now
-            has_more = True
+            has_more_than_key = True
         # If the text has several requests, another parser might read a different one.
-        if has_more or parsed.public_bytes(Encoding.PEM).decode() != request:
+        if has_more_than_key or parsed.public_bytes(Encoding.PEM).decode() != request:
             raise InvalidArgumentError("the certificate request holds more than a key")
 
     def issue(self, request: str, root: tuple[str, str], facts: CertificateFacts) -> str:
@@ -94,8 +94,9 @@ class X509Crypto:
         InvalidArgumentError if the CSR does not verify or has no P-256 key.
         """
         public_key = _requested_key(request)
-        issuer = x509.load_pem_x509_certificate(root[0].encode())
-        issuer_key = _private_key(root[1])
+        root_certificate, root_key = root
+        issuer = x509.load_pem_x509_certificate(root_certificate.encode())
+        issuer_key = _private_key(root_key)
         identifier = _key_identifier(issuer)
         certificate = (
             x509.CertificateBuilder()
@@ -141,15 +142,18 @@ class X509Crypto:
 
     def root_request(self, root: tuple[str, str]) -> str:
         """Implement `Crypto.root_request`."""
-        subject = x509.load_pem_x509_certificate(root[0].encode()).subject
-        built = x509.CertificateSigningRequestBuilder().subject_name(subject)
-        return built.sign(_private_key(root[1]), SHA256()).public_bytes(Encoding.PEM).decode()
+        root_certificate, root_key = root
+        subject = x509.load_pem_x509_certificate(root_certificate.encode()).subject
+        builder = x509.CertificateSigningRequestBuilder().subject_name(subject)
+        request = builder.sign(_private_key(root_key), SHA256())
+        return request.public_bytes(Encoding.PEM).decode()
 
     def cross_sign(self, certificate: str, root: tuple[str, str], now: Timestamp) -> str:
         """Implement `Crypto.cross_sign` with an intermediate that expires with the root."""
         subject = x509.load_pem_x509_certificate(certificate.encode())
-        issuer = x509.load_pem_x509_certificate(root[0].encode())
-        key = _private_key(root[1])
+        root_certificate, root_key = root
+        issuer = x509.load_pem_x509_certificate(root_certificate.encode())
+        key = _private_key(root_key)
         return _pem(
             x509.CertificateBuilder()
             .subject_name(subject.subject)
@@ -167,14 +171,16 @@ class X509Crypto:
 
     def can_sign_as(self, certificate: str, root: str) -> bool:
         """Implement `Crypto.can_sign_as`."""
-        own, other = (x509.load_pem_x509_certificate(pem.encode()) for pem in (certificate, root))
+        candidate = x509.load_pem_x509_certificate(certificate.encode())
+        parsed_root = x509.load_pem_x509_certificate(root.encode())
         # OpenSSL finds an issuer by its key identifier, if it has one.
-        identifier = own_root.extension(own, x509.SubjectKeyIdentifier)
-        return (
-            _is_ca(own)
-            and (own.subject, _public_der(own)) == (other.subject, _public_der(other))
-            and identifier in (None, _key_identifier(other))
-        )
+        identifier = own_root.extension(candidate, x509.SubjectKeyIdentifier)
+        if not _is_ca(candidate):
+            return False
+        name_and_key = (candidate.subject, _public_der(candidate))
+        if name_and_key != (parsed_root.subject, _public_der(parsed_root)):
+            return False
+        return identifier in (None, _key_identifier(parsed_root))
 
     def profile_problem(self, certificate: str, *, is_ca: bool) -> str:
         """Implement `Crypto.profile_problem`."""
@@ -315,8 +321,8 @@ def _name(fields: dict[ObjectIdentifier, str]) -> x509.Name:
 
 
 def _field(name: x509.Name, oid: ObjectIdentifier) -> str:
-    found = name.get_attributes_for_oid(oid)
-    return str(found[0].value) if found else ""
+    attributes = name.get_attributes_for_oid(oid)
+    return str(attributes[0].value) if attributes else ""
 
 
 def _alternative_names(facts: CertificateFacts) -> x509.SubjectAlternativeName:

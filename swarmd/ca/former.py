@@ -33,19 +33,22 @@ def last_end(node: Node, now: Timestamp) -> Timestamp:
 
 def with_removed(cluster: Cluster, node: Node, now: Timestamp) -> Cluster:
     """Return the cluster's record with the node listed as removed."""
-    kept = _prune(cluster.removed, now)
-    new = Removed(node_id=node.id, until=last_end(node, now))
-    return msgspec.structs.replace(cluster, removed=(*kept, new))
+    old_entries = _prune(cluster.removed, now)
+    new_entry = Removed(node_id=node.id, until=last_end(node, now))
+    return msgspec.structs.replace(cluster, removed=(*old_entries, new_entry))
 
 
 def with_demoted(cluster: Cluster, node: Node, now: Timestamp) -> Cluster:
     """Return the cluster's record with the node listed as demoted."""
-    kept = _prune([entry for entry in cluster.demoted if entry.node_id != node.id], now)
-    new = Demoted(node_id=node.id, at=to_logical_time(cluster, now), until=last_end(node, now))
-    return msgspec.structs.replace(cluster, demoted=(*kept, new))
+    old_entries = _prune([entry for entry in cluster.demoted if entry.node_id != node.id], now)
+    new_entry = Demoted(
+        node_id=node.id, at=to_logical_time(cluster, now), until=last_end(node, now)
+    )
+    return msgspec.structs.replace(cluster, demoted=(*old_entries, new_entry))
 
 
 def _prune(entries: Sequence[_Entry], now: Timestamp) -> list[_Entry]:
+    """Drop the entries that have expired, except for the newest `_ALWAYS_KEPT`."""
     first_kept = len(entries) - _ALWAYS_KEPT
     return [
         entry for index, entry in enumerate(entries) if index >= first_kept or entry.until > now

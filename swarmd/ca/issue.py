@@ -49,7 +49,11 @@ def _refuse_token() -> SwarmError:
 
 
 def make_invitation(cluster: Cluster, node_id: NodeID) -> str:
-    """Return the join token by which a host becomes this node of an arriving Docker swarm."""
+    """Return an invitation: a join token by which a host becomes exactly this node.
+
+    Invitations are used while the cluster is *arriving*: a take-over has founded it, and is still
+    adding the objects of a Docker swarm.
+    """
     key = cluster.join_secrets.manager.encode()
     digest = hmac.digest(key, f"invitation {node_id}".encode(), "sha256")
     return join_token(cluster.root_certificate, new_secret(digest[:SECRET_BYTES]))
@@ -76,7 +80,8 @@ def use_invitation(cluster: Cluster, node_id: NodeID, request: str) -> Cluster:
     Raises InvalidArgumentError if another request has used it, or if the arrival has ended.
     """
     digest = hashlib.sha256(request.encode()).hexdigest()
-    if not cluster.is_arriving or cluster.used_invitations.get(node_id, digest) != digest:
+    is_used_by_another = cluster.used_invitations.get(node_id, digest) != digest
+    if not cluster.is_arriving or is_used_by_another:
         raise _refuse_token()
     return replace(cluster, used_invitations={**cluster.used_invitations, node_id: digest})
 
@@ -98,11 +103,12 @@ def facts_of_node(
     that was set forward, so the expiry counts from the later of `now` and `wall`.
     """
     now = to_logical_time(cluster, now)
+    lifetime = max(cluster.spec.ca_config.node_cert_expiry, SHORTEST_LIFE)
     return CertificateFacts(
         node_id=node_id,
         organizational_unit=_UNITS[role],
         cluster_id=cluster.id,
         serial="",
         not_before=now - BACK_DATE,
-        not_after=max(now, wall) + max(cluster.spec.ca_config.node_cert_expiry, SHORTEST_LIFE),
+        not_after=max(now, wall) + lifetime,
     )

@@ -20,7 +20,9 @@ def next_lock(lock: Lock, *, is_wanted: bool, is_rotated: bool, new_key: bytes) 
 
     If nothing changes, the result is `lock` itself.
     """
-    if is_wanted == bool(lock.key) and not (is_wanted and is_rotated):
+    is_switched = is_wanted != bool(lock.key)
+    gets_new_key = is_wanted and is_rotated
+    if not is_switched and not gets_new_key:
         return lock
     return Lock(key=new_key if is_wanted else b"", number=lock.number + 1)
 

@@ -70,22 +70,23 @@ def checked(certificate: str, key: str, now: datetime) -> tuple[str, str]:
     _check_use(root)
     _check_limits(root)
     pem = root.public_bytes(Encoding.PEM).decode()
-    return pem, _normalize_key(root, key) if key else ""
+    key_pem = _normalize_key(root, key) if key else ""
+    return pem, key_pem
 
 
 def _parse_root(text: str) -> x509.Certificate:
     try:
-        found = x509.load_pem_x509_certificates(text.encode())
-        for certificate in found:
+        certificates = x509.load_pem_x509_certificates(text.encode())
+        for certificate in certificates:
             # Reading these parses them, which raises if they are malformed.
             _ = certificate.public_key(), certificate.subject, certificate.extensions
     except MALFORMED as error:
         raise InvalidArgumentError(_NO_CERTIFICATE) from error
-    if len(found) != 1:
+    if len(certificates) != 1:
         raise InvalidArgumentError(
             "the desired CA certificate cannot contain multiple certificates"
         )
-    return found[0]
+    return certificates[0]
 
 
 def _check_key(root: x509.Certificate) -> None:
@@ -158,9 +159,9 @@ def _forbids_nodes(names: x509.NameConstraints) -> bool:
     kinds = (x509.DNSName, x509.DirectoryName)
     permitted = [name for name in names.permitted_subtrees or () if isinstance(name, kinds)]
     everything = x509.DNSName("")
-    return everything in (names.excluded_subtrees or ()) or any(
-        name != everything for name in permitted
-    )
+    excludes_everything = everything in (names.excluded_subtrees or ())
+    permits_only_some = any(name != everything for name in permitted)
+    return excludes_everything or permits_only_some
 
 
 def extension(certificate: x509.Certificate, kind: type[E]) -> E | None:

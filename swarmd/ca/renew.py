@@ -22,8 +22,9 @@ def renew_at(facts: CertificateFacts, uniform: Callable[[float, float], float]) 
     daemon that is restarted often still renews in time.  Call this once for a certificate, and keep
     the result.  `uniform` is `Random.uniform`.
     """
-    life = min(facts.not_after - facts.not_before, _MAX_AGE / LATEST)
-    return facts.not_before + int(life * uniform(EARLIEST, LATEST))
+    # A longer life is capped, so that even the latest renewal comes by `_MAX_AGE`.
+    lifetime = min(facts.not_after - facts.not_before, _MAX_AGE / LATEST)
+    return facts.not_before + int(lifetime * uniform(EARLIEST, LATEST))
 
 
 def has_expired(facts: CertificateFacts, now: Timestamp) -> bool:

@@ -1,9 +1,9 @@
 """The steps of rotating the root certificate of a running swarm.
 
-During a rotation the next root signs, and both roots are trusted.  A node's certificate includes
-the next root's, cross-signed by the current root, so nodes that do not know the next root accept
-it.  Each node renews its certificate when it learns of the rotation.  When all have, only the next
-root is trusted.
+During a rotation the next root signs, and both roots are trusted.  A node's new certificate comes
+with the next root's certificate, cross-signed by the current root.  So nodes that do not know the
+next root yet accept it too.  Each node renews its certificate when it learns of the rotation.  Once
+all nodes have renewed, only the next root is trusted.
 
 Source: swarmkit manager/controlapi/ca_rotation.go, ca/reconciler.go.
 """
@@ -91,8 +91,8 @@ def finished(cluster: Cluster, secrets: JoinSecrets) -> Cluster:
 
 def laggards(nodes: Iterable[Node], issuer: CertificateFacts) -> list[Node]:
     """Return the nodes that a rotation waits for, which report no certificate from `issuer`."""
-    wanted = TLSInfo.of("", issuer)
-    return [node for node in nodes if not _is_issued_by(node, wanted)]
+    expected_issuer = TLSInfo.of("", issuer)
+    return [node for node in nodes if not _is_issued_by(node, expected_issuer)]
 
 
 def _is_issued_by(node: Node, issuer: TLSInfo) -> bool:
@@ -103,7 +103,7 @@ def _is_issued_by(node: Node, issuer: TLSInfo) -> bool:
 def external_urls(cluster: Cluster, root: str) -> list[str]:
     """Return the URLs of the external CAs for `root`.
 
-    A CA that names no root has the current one.
+    An external CA whose settings name no root certificate signs with the current root.
     """
     return [
         external.url

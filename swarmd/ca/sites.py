@@ -56,9 +56,10 @@ def issue(host: str, root: tuple[str, str], not_before: datetime, not_after: dat
 
 @functools.lru_cache(maxsize=1)
 def _load_root(root: tuple[str, str]) -> tuple[x509.Certificate, ec.EllipticCurvePrivateKey]:
-    key = load_pem_private_key(root[1].encode(), None)
+    root_certificate, root_key = root
+    key = load_pem_private_key(root_key.encode(), None)
     assert isinstance(key, ec.EllipticCurvePrivateKey)
-    return x509.load_pem_x509_certificate(root[0].encode()), key
+    return x509.load_pem_x509_certificate(root_certificate.encode()), key
 
 
 def facts(text: str) -> SiteFacts:
@@ -83,7 +84,8 @@ def _read_facts_or_error(text: str) -> SiteFacts | str:
 
 
 def _read_facts(text: str) -> SiteFacts:
-    blocks = [(found[1], found[0].encode()) for found in _BLOCK.finditer(text)]
+    # Each block is its kind, such as "CERTIFICATE", and its whole PEM text.
+    blocks = [(match[1], match[0].encode()) for match in _BLOCK.finditer(text)]
     keys = [block for kind, block in blocks if kind.endswith("PRIVATE KEY")]
     if len(keys) != 1 or not any(kind == "CERTIFICATE" for kind, _ in blocks):
         raise InvalidArgumentError("put a certificate and one private key into the secret, as PEM")
@@ -97,9 +99,10 @@ def _read_facts(text: str) -> SiteFacts:
         raise InvalidArgumentError(
             "the certificate or its key is damaged, or the key has a password: replace them"
         ) from None
+    host_names = names.get_values_for_type(x509.DNSName) if names else []
     return SiteFacts(
         pem=_bundle(chain, key),
-        names=tuple(map(str.lower, names.get_values_for_type(x509.DNSName) if names else ())),
+        names=tuple(name.lower() for name in host_names),
         not_after=int(chain[0].not_valid_after_utc.timestamp()) * 10**9,
     )
 
@@ -128,7 +131,7 @@ def _load_key(
 def _is_consistent(key: rsa.RSAPrivateNumbers) -> bool:
     """Validate a key as OpenSSL does, but without testing its primes, which takes up to seconds.
 
-    A new leader reads all keys at once.  A key with a false prime only makes its own host's
+    A new leader reads all keys at once.  A key whose factor is not prime only makes its own host's
     handshakes fail.
     """
     p = key.p
@@ -149,7 +152,7 @@ def _is_consistent(key: rsa.RSAPrivateNumbers) -> bool:
 def _bundle(
     chain: list[x509.Certificate], key: ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey
 ) -> str:
-    private = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
-    return b"".join(
-        [*(certificate.public_bytes(Encoding.PEM) for certificate in chain), private]
-    ).decode()
+    """Return the chain and then the key as one PEM text."""
+    blocks = [certificate.public_bytes(Encoding.PEM) for certificate in chain]
+    blocks.append(key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()))
+    return b"".join(blocks).decode()

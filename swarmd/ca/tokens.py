@@ -51,10 +51,13 @@ def join_token(root_certificate: str, secret: str) -> str:
 def parse_token(text: str) -> JoinToken:
     """Parse a join token.  Raises BadRequestError."""
     match = _FORM.fullmatch(text.strip())
-    number = int(match[1], 36) if match else 1 << 256
-    if match is None or number >= 1 << 256:
-        raise BadRequestError("invalid join token").with_code(ErrorCode.INVALID_JOIN_TOKEN)
-    return JoinToken(fingerprint=f"{number:064x}", secret=match[2])
+    if match is not None:
+        root_digits, secret = match.groups()
+        digest = int(root_digits, 36)
+        # 50 digits of base 36 can hold more than the 256 bits of a SHA-256.
+        if digest.bit_length() <= 256:
+            return JoinToken(fingerprint=f"{digest:064x}", secret=secret)
+    raise BadRequestError("invalid join token").with_code(ErrorCode.INVALID_JOIN_TOKEN)
 
 
 def check_root(token: JoinToken, root_certificate: str) -> None:
