@@ -14,10 +14,10 @@ from swarmd.ports.vrrp import VrrpConfig
 
 def find_program() -> str:
     """Return the path of keepalived.  Raises ProgramError if it is not installed."""
-    found = shutil.which("keepalived") or shutil.which("keepalived", path="/usr/sbin")
-    if found is None:
+    path = shutil.which("keepalived") or shutil.which("keepalived", path="/usr/sbin")
+    if path is None:
         raise ProgramError("keepalived is not installed: install the package keepalived")
-    return found
+    return path
 
 
 async def run_config_test(kernel: Kernel, command: Sequence[str], folder: str) -> None:
@@ -26,7 +26,8 @@ async def run_config_test(kernel: Kernel, command: Sequence[str], folder: str) -
     try:
         await kernel.output(*argv)
     except OSError as error:
-        # The folder differs on each node, and equal refusals are shown together.
+        # Remove the folder's name, which differs on each node.  Nodes with the same error then
+        # have the same text, and are shown together.
         reason = str(error).removeprefix(f"{' '.join(argv)}: ").replace(f"{folder}/", "")
         raise ProgramError(
             "keepalived refuses the configuration: install version 2.2 or later, or set the "

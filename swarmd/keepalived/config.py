@@ -1,11 +1,14 @@
-"""keepalived's configuration.
+"""Builds keepalived's configuration, and the scripts that it runs.
 
-A router with a higher priority takes the address.  The priority has three terms, each of which outweighs
-the next: the node's fitness, whether it is the holder, and its rank.  Ranks keep two routers from taking
-over at the same moment.  No term disqualifies a node, so the last one keeps the address in any state.
+The router with the highest priority takes the address.  The priority is the sum of three terms, and
+each term outweighs the next: the node's fitness, whether it is the holder already, and its rank.
+The rank differs on each node, so that two routers do not take over at the same moment.  A low
+priority never disqualifies a node, so the last remaining node keeps the address however unfit it
+is.
 
-Without swarmd, a router may keep the address, but not take it.  Its peers may have dropped it from
-their lists, and it would mistake their silence for their death.
+While swarmd is not running, a router may keep the address, but may not take it.  The other routers
+may have dropped it from their lists of peers meanwhile.  It would then hear nothing from them, and
+wrongly conclude that they are dead.
 """
 
 import os.path
@@ -92,8 +95,13 @@ def build_config(config: VrrpConfig, folder: str) -> str:
     address = IPv4Address(config.address)
     source = IPv4Address(config.source)
     peers = [IPv4Address(peer) for peer in config.peers]
-    # A container's packets leave with its host's address, but have passed a router by then.
-    hops = "" if config.is_routed else " min_ttl 255"
+    # A container's packets leave with its host's address, so it could pose as a peer.  But the host
+    # has routed them, which lowers their TTL below 255.
+    ttl_option = "" if config.is_routed else " min_ttl 255"
+    # The lower a node's address, the higher its rank.  Ranks are spread evenly up to the holder's
+    # weight.
+    higher_peer_count = sum(peer > source for peer in peers)
+    rank_step = _HOLDER_WEIGHT // (len(peers) + 1)
     return _TEMPLATE.format(
         shell=_SHELL,
         folder=folder,
@@ -103,11 +111,11 @@ def build_config(config: VrrpConfig, folder: str) -> str:
         expiry_weight=_FITNESS_WEIGHT * Fitness.READY,
         interface=config.interface,
         router_id=int(address) % 255 + 1,
-        rank=1 + sum(peer > source for peer in peers) * (_HOLDER_WEIGHT // (len(peers) + 1)),
+        rank=1 + higher_peer_count * rank_step,
         interval_s=ADVERT_INTERVAL_S,
         source=source,
-        # Without a peer it would use multicast, and disturb other routers.
-        peers="\n        ".join(f"{peer}{hops}" for peer in peers) or "127.0.0.1",
+        # Without any peer, keepalived would use multicast, and disturb other routers.
+        peers="\n        ".join(f"{peer}{ttl_option}" for peer in peers) or "127.0.0.1",
         address=address,
     )
 

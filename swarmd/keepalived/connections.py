@@ -13,10 +13,17 @@ from swarmd.ports import Kernel
 from swarmd.ports.vrrp import RELAY_LIFETIME_S, VrrpConfig
 
 _DELETE_TABLE = "add table netdev swarmd_handover\ndelete table netdev swarmd_handover\n"
-#: Conntrack cannot replace `own`: it may remember an earlier connection with the same ports.
-#: A SYN that does not fit into that set ends the relay, which would break its connection.
-#: The family `netdev` sends past the host's firewall, which may deny outgoing traffic.
-#: `fwd` lowers the TTL, but older kernels never check it, and two hosts may relay to each other.
+#: The new holder's table.  The set `own` has the connections that began at this host, and the
+#: packets of all others go to the old holder for as long as the address is in the set `moving`.
+#:
+#: - Conntrack cannot replace `own`, because it may remember an earlier connection with the same
+#:   ports.
+#: - If `own` is full, a SYN ends the relay.  Otherwise that connection's further packets would go
+#:   to the old holder, which does not know it.
+#: - The table is of the family `netdev`, to bypass the host's firewall, which may deny outgoing
+#:   traffic.
+#: - The TTL is checked here, because two hosts may relay to each other in a loop.  `fwd` lowers the
+#:   TTL, but older kernels never check it.
 _RELAY_TABLE = """\
 table netdev swarmd_handover {{
     set moving {{
@@ -38,7 +45,8 @@ table netdev swarmd_handover {{
     }}
 }}
 """
-#: The metric keeps it apart from the route that comes and goes with the address.
+#: The local route that retains the address.  Its metric distinguishes it from the kernel's own
+#: local route, which is deleted together with the address.
 _ROUTE = "local {}/32 dev lo table local metric 112"
 #: For each setting: the values with which ARP would reveal a local route, and the one to use instead.
 _ARP_SETTINGS = {"arp_ignore": ((0,), 3), "arp_announce": ((0, 1), 2)}
@@ -66,11 +74,13 @@ def read_arp_settings(interface: str) -> dict[str, int]:
     def read(scope: str, name: str) -> int:
         return int(Path("/proc/sys", _locate_setting(scope, name)).read_bytes())
 
-    return {
-        name: read(interface, name)
-        for name, (revealing, _) in _ARP_SETTINGS.items()
-        if max(read("all", name), read(interface, name)) in revealing
-    }
+    settings = {}
+    for name, (revealing_values, _) in _ARP_SETTINGS.items():
+        # The kernel uses the greater of the interface's value and the one for all interfaces.
+        effective_value = max(read("all", name), read(interface, name))
+        if effective_value in revealing_values:
+            settings[name] = read(interface, name)
+    return settings
 
 
 async def retain(kernel: Kernel, config: VrrpConfig, saved: Mapping[str, int]) -> None:
@@ -84,6 +94,7 @@ async def retain(kernel: Kernel, config: VrrpConfig, saved: Mapping[str, int]) -
 async def release(kernel: Kernel, config: VrrpConfig, saved: Mapping[str, int]) -> None:
     """Undo `retain`, even if it was interrupted."""
     route = _ROUTE.format(config.address)
+    # Add the route first, because deleting a missing one would fail.
     await kernel.ip([f"route replace {route}", f"route del {route}"])
     for name, value in saved.items():
         await kernel.sysctl(_locate_setting(config.interface, name), str(value))

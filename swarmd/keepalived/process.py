@@ -102,8 +102,10 @@ class Keepalived:
         # Test the configuration first, because keepalived would skip the lines that it does not
         # understand.
         await run_config_test(self._kernel, command, self._folder)
-        unit = await apart(self._kernel, "Floating address of the swarm", STOPS_LAST, "keepalived")
-        await self._kernel.launch(*unit, *command, timeout_s=_START_TIMEOUT_S)
+        unit_prefix = await apart(
+            self._kernel, "Floating address of the swarm", STOPS_LAST, "keepalived"
+        )
+        await self._kernel.launch(*unit_prefix, *command, timeout_s=_START_TIMEOUT_S)
         for _ in range(round(_START_TIMEOUT_S / _POLL_INTERVAL_S)):
             if await self.is_running():
                 return
@@ -131,13 +133,16 @@ class Keepalived:
         await self._files.clear()
 
     async def _end_processes(self) -> None:
-        send = partial(self._signal, (_PARENT_PID, _CHILD_PID))
-        await self._files.run(partial(send, signal.SIGTERM))
+        """Terminate keepalived's processes, and kill them if they do not exit in time."""
+        signal_both = partial(self._signal, (_PARENT_PID, _CHILD_PID))
+        await self._files.run(partial(signal_both, signal.SIGTERM))
         for _ in range(round(_STOP_TIMEOUT_S / _POLL_INTERVAL_S)):
-            if not await self._files.run(partial(send, signal.SIGCONT)):
+            # SIGCONT lets a stopped process handle the SIGTERM, and does nothing to a running one.
+            is_any_left = await self._files.run(partial(signal_both, signal.SIGCONT))
+            if not is_any_left:
                 return
             await asyncio.sleep(_POLL_INTERVAL_S)
-        await self._files.run(partial(send, signal.SIGKILL))
+        await self._files.run(partial(signal_both, signal.SIGKILL))
 
     async def probe(self, interface: str, addresses: Collection[str]) -> Mapping[str, set[str]]:
         """See `Vrrp`."""
@@ -169,11 +174,11 @@ class Keepalived:
         """See `Vrrp`."""
         try:
             async with asyncio.timeout(_PROGRAM_TIMEOUT_S):
-                ended = await programs.run([path, address])
+                result = await programs.run([path, address])
         except TimeoutError:
             raise ProgramError(f"{path} took over {_PROGRAM_TIMEOUT_S:g} seconds") from None
-        if ended.status:  # its output may hold the provider's credentials
-            raise ProgramError(f"{path} {ended.how}: run it with the address there to see why")
+        if result.status:  # its output may hold the provider's credentials
+            raise ProgramError(f"{path} {result.how}: run it with the address there to see why")
 
     # ---- blocking calls, which run in the thread of `_files`
 
@@ -186,6 +191,7 @@ class Keepalived:
         return None
 
     def _is_running(self) -> bool:
+        """Return whether both processes exist, and neither is stopped by a signal (state T)."""
         with contextlib.suppress(FileNotFoundError, ProcessLookupError):
             return all(
                 pid and b"State:\tT" not in Path(f"/proc/{pid}/status").read_bytes()
@@ -200,7 +206,7 @@ class Keepalived:
 
     def _signal(self, pid_files: Collection[str], number: signal.Signals) -> bool:
         """Send a signal to the processes, and return whether any of them exists."""
-        pids = list(filter(None, map(self._find_pid, pid_files)))
+        pids = [pid for pid_file in pid_files if (pid := self._find_pid(pid_file))]
         for pid in pids:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, number)
@@ -222,10 +228,12 @@ class Keepalived:
         return settings
 
     def _replace(self, name: str, text: str) -> None:
+        """Replace a file atomically, because keepalived may read it at any moment."""
         draft = Path(self._folder, f".{name}")
         draft.write_text(text, encoding="utf-8")
         draft.replace(draft.with_name(name))
 
 
 def _read_uptime_s() -> int:
-    return int(Path("/proc/uptime").read_bytes().partition(b".")[0])
+    whole_seconds, _, _ = Path("/proc/uptime").read_bytes().partition(b".")
+    return int(whole_seconds)
