@@ -21,12 +21,12 @@ from swarmd.routes.loop import ProxyLoop
 log = logging.getLogger(__name__)
 
 #: A load balancer gets this long to notice that the health path fails.
-_NOTICE_S = 10.0
+_BALANCER_NOTICE_S = 10.0
 #: Its connections then get this long to end.
-_CLOSE_S = 2.0
-#: The same as the agent's wait for its tasks, which runs at the same time.
+_CONNECTIONS_CLOSE_S = 2.0
+#: The longest wait for clients to leave.  The agent waits as long for its tasks, at the same time.
 _VACATE_TIMEOUT_S: Seconds = 15.0
-#: If the host has not stopped after this long, it was a false alarm.
+#: If the host has not stopped after this long, it was a false alarm, and clients may come back.
 _MAX_VACANCY_S: Seconds = 60.0
 
 
@@ -62,20 +62,21 @@ class Entrance:
             proxy.holds_address = lambda: floating.gets_clients
             proxy.may_hand_over = lambda: floating.may_hand_over
         #: the arguments of `start`, until the loop runs
-        self._pending: tuple[asyncio.TaskGroup, Callable[[], bool]] | None = None
+        self._pending_start: tuple[asyncio.TaskGroup, Callable[[], bool]] | None = None
         self._is_drained = False
-        self._vacancy: asyncio.TimerHandle | None = None
+        #: runs while the host is expected to stop, and ends the draining if it does not
+        self._vacancy_timer: asyncio.TimerHandle | None = None
         self._draining_since: Seconds = 0.0
 
     def start(self, group: asyncio.TaskGroup, is_removed: Callable[[], bool]) -> None:
         """Run the loop of the floating address in this group, as soon as the loop is needed."""
-        self._pending = group, is_removed
+        self._pending_start = group, is_removed
         self._start_if_needed()
 
     def _start_if_needed(self) -> None:
-        if self._pending and self._floating and self._floating.is_needed:
-            group, is_removed = self._pending
-            self._pending = None
+        if self._pending_start and self._floating and self._floating.is_needed:
+            group, is_removed = self._pending_start
+            self._pending_start = None
             run = partial(self._floating.run, is_removed)
             group.create_task(self._ports.supervise("floating address", run))
 
@@ -99,9 +100,9 @@ class Entrance:
             return
         loop = asyncio.get_running_loop()
         deadline = loop.time() + _VACATE_TIMEOUT_S
-        if self._vacancy:
-            self._vacancy.cancel()
-        self._vacancy = loop.call_later(_MAX_VACANCY_S, self._end_vacancy)
+        if self._vacancy_timer:
+            self._vacancy_timer.cancel()
+        self._vacancy_timer = loop.call_later(_MAX_VACANCY_S, self._end_vacancy)
         self._update_draining()
         yield
         with contextlib.suppress(TimeoutError):
@@ -109,9 +110,9 @@ class Entrance:
                 if self._floating:
                     await self._floating.settle()
                 if self._ports.proxy.has_health_checks():
-                    await asyncio.sleep(self._draining_since + _NOTICE_S - loop.time())
+                    await asyncio.sleep(self._draining_since + _BALANCER_NOTICE_S - loop.time())
                     self._proxy.close_kept_connections()
-                    await asyncio.sleep(_CLOSE_S)
+                    await asyncio.sleep(_CONNECTIONS_CLOSE_S)
 
     async def remove(self) -> None:
         """Release the floating address, because the node has left."""
@@ -122,10 +123,10 @@ class Entrance:
             log.warning("could not release the floating address", extra={"reason": error})
 
     def _end_vacancy(self) -> None:
-        self._vacancy = None
+        self._vacancy_timer = None
         self._update_draining()
 
     def _update_draining(self) -> None:
         if not self._proxy.is_draining:
             self._draining_since = asyncio.get_running_loop().time()
-        self._proxy.set_draining(is_draining=self._is_drained or self._vacancy is not None)
+        self._proxy.set_draining(is_draining=self._is_drained or self._vacancy_timer is not None)

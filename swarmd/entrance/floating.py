@@ -32,8 +32,9 @@ log = logging.getLogger(__name__)
 _CHECK_INTERVAL_S: Seconds = 1.0
 #: How often a holder with a program asks the others, and how long it waits for their answers.  So
 #: it notices a death within twice this time.
-_ASK_INTERVAL_S: Seconds = 2.0
-#: A router that hears nobody has taken the address within this time from its start.
+_STANDING_INTERVAL_S: Seconds = 2.0
+#: A router that hears no other router takes the address within this time from its start.  If the
+#: address arrives later, it therefore came from another holder.
 _LISTENING_S: Seconds = 10.0
 #: The time-outs of the three steps of a hand-over.  Together they must be less than
 #: `RELAY_LIFETIME_S`.
@@ -51,7 +52,7 @@ _FORMER_PEER_S: Seconds = 2 * FITNESS_LIFETIME_S
 
 #: Calls a method of another node without a payload, and returns the answer.  Raises SwarmError or OSError.
 CallNode = Callable[[NodeID, str], Awaitable[bytes]]
-#: The same for the node at an IP address, which needs no word from a leader.
+#: Like `CallNode`, but finds the node by its IP address, so it works before any leader was heard.
 CallHost = Callable[[str, str], Awaitable[bytes]]
 
 
@@ -81,20 +82,22 @@ class FloatingLoop:
         self._claim_bell = Bell()
         self._settled = Settled()
         self._plan: FloatingPlan | None = None
+        #: False until a leader was heard; until then, a `_plan` of None means "unknown"
         self._knows_plan = False
         #: The router's config while this node is the holder.
-        self._held: VrrpConfig | None = None
+        self._held_config: VrrpConfig | None = None
         #: The fitness that the router was last told.  It becomes `DRAINING` only when the hand-over
         #: has ended.
         self._fitness: Fitness | None = None
         #: whether that fitness takes a drain into account
         self._has_drained = False
+        #: whether a hand-over is running, during which this host still serves its open connections
         self._is_retaining = False
         #: when this swarmd began to supervise the present router
         self._supervised_since: Seconds = 0.0
         #: True if the address has just come from a holder that the router heard, which proves that
         #: VRRP passes.
-        self._is_elected = False
+        self._has_just_won_election = False
         self._claim = Claim(0.0)
         #: when each peer that the plan no longer has is dropped
         self._former_peers: dict[str, Seconds] = {}
@@ -120,16 +123,16 @@ class FloatingLoop:
     @property
     def is_holder(self) -> bool:
         """Whether the host had the address at the last check."""
-        return self._held is not None
+        return self._held_config is not None
 
     @property
     def gets_clients(self) -> bool:
-        """Whether this node is a holder, and has not left the program to another."""
+        """Whether this node holds the address, and no other holder claims it instead."""
         return self.is_holder and not self._claim.has_yielded
 
     @property
     def may_hand_over(self) -> bool:
-        """Whether a drain has yet to take full effect here."""
+        """Whether this node is a working candidate whose router was not yet told of a drain."""
         is_candidate = self._plan is not None and not self._router_problem
         return is_candidate and self._fitness is not Fitness.FAILING and not self._has_drained
 
@@ -150,8 +153,8 @@ class FloatingLoop:
         """Yield the faults of the floating address, for the leader."""
         if self._router_problem:
             yield Fault(kind=FaultKind.FLOATING_ROUTER, detail=self._router_problem)
-        if self._held:
-            yield Fault(kind=FaultKind.FLOATING_HOLDER, subject=self._held.address)
+        if self._held_config:
+            yield Fault(kind=FaultKind.FLOATING_HOLDER, subject=self._held_config.address)
             if self._claim_problem:
                 yield Fault(kind=FaultKind.FLOATING_CLAIM, detail=self._claim_problem)
 
@@ -172,15 +175,18 @@ class FloatingLoop:
 
     async def answer_relay(self, peer: Peer | None, _payload: bytes) -> bytes:
         """Prepare to take the address from the caller.  Raises SwarmError."""
-        source = self._plan.candidates.get(NodeID(peer.node_id)) if self._plan and peer else None
-        if source is None:
+        old_holder = None
+        if self._plan and peer:
+            old_holder = self._plan.candidates.get(NodeID(peer.node_id))
+        if old_holder is None:
             raise PreconditionError("only candidates hand the floating address to each other")
         try:
             config = await self._vrrp.read_config()
             links = await self._kernel.list_links()
-            # A host that answers for the address would give away its own connections.
+            # Do not relay if this host has or retains the address itself.  The packets of its own
+            # open connections would be sent to the caller too.
             if config and not (self._is_retaining or _has_address(links, config)):
-                await self._vrrp.relay_connections(config, source)
+                await self._vrrp.relay_connections(config, old_holder)
         except OSError as error:
             raise ProgramError(str(error)) from error
         return b""
@@ -194,8 +200,9 @@ class FloatingLoop:
     def _is_candidate(self, peer: Peer) -> bool:
         if self._plan:
             return peer.node_id in self._plan.candidates
-        # The router has outlived the last swarmd, and knows the addresses of its plan.
-        return self._held is not None and peer.host in self._held.peers
+        # No plan is known, as after a restart of swarmd.  The router that kept running still has
+        # the candidates' addresses in its configuration.
+        return self._held_config is not None and peer.host in self._held_config.peers
 
     async def run(self, is_removed: Callable[[], bool]) -> None:
         """Supervise the router until cancelled.  The router keeps running afterwards."""
@@ -208,7 +215,7 @@ class FloatingLoop:
                 if is_removed():
                     self._plan = None
                     self._knows_plan = True
-                number = self._settled.begin()
+                generation = self._settled.begin()
                 try:
                     await self._reconcile()
                     self._router_problem = ""
@@ -216,38 +223,41 @@ class FloatingLoop:
                     if str(error) != self._router_problem:
                         log.warning("cannot hold the floating address", extra={"reason": error})
                     self._router_problem = str(error)
-                    self._set_held(None)
-                self._settled.end(number)
+                    self._set_held_config(None)
+                self._settled.end(generation)
                 await self._bell.wait(_CHECK_INTERVAL_S if self.is_needed else None)
 
     async def _reconcile(self) -> None:
+        """Make the router follow the plan, restart it after an update, and set its fitness."""
         links = await self._kernel.list_links()
-        current = await self._vrrp.read_config()
+        running_config = await self._vrrp.read_config()
         try:
             planned = configure(self._plan, self._node_id, links) if self._plan else None
         except PreconditionError:
             await self._vrrp.stop()  # it may have an address that the swarm has given up
             raise
-        wanted = planned if self._knows_plan else current
-        if not (wanted and current and await self._can_reload(current, wanted)):
-            await self._replace_router(wanted)
+        config = planned if self._knows_plan else running_config
+        if not (config and running_config and await self._can_reload(running_config, config)):
+            await self._replace_router(config)
             return
-        wanted = self._keep_former_peers(current, wanted)
-        if wanted != current:
-            await self._vrrp.reload(wanted)
+        config = self._keep_former_peers(running_config, config)
+        if config != running_config:
+            await self._vrrp.reload(config)
         was_holder = self.is_holder
-        self._set_held(wanted if _has_address(links, wanted) else None)
-        await self._vrrp.end_retention(wanted)  # swarmd may have been killed in a hand-over
-        if await self._is_restart_due(wanted):
-            await self._restart_router(wanted)
+        self._set_held_config(config if _has_address(links, config) else None)
+        await self._vrrp.end_retention(config)  # swarmd may have been killed in a hand-over
+        if await self._is_restart_due(config):
+            await self._restart_router(config)
         fitness = self._judge_fitness()
         is_draining = self._proxy.is_draining
-        # The address may arrive just after the drain has begun.
+        # A hand-over is due when a holder begins to drain, and also when the address arrives just
+        # after the drain has begun.
         has_changed = fitness != self._fitness or not was_holder
-        if fitness is Fitness.DRAINING and has_changed and self._held and wanted.peers:
+        is_draining_holder = fitness is Fitness.DRAINING and self.is_holder
+        if is_draining_holder and has_changed and config.peers:
             try:
-                await self._request_relays(wanted)
-                await self._hand_over(wanted, partial(self._vrrp.set_fitness, Fitness.DRAINING))
+                await self._request_relays(config)
+                await self._hand_over(config, partial(self._vrrp.set_fitness, Fitness.DRAINING))
             except OSError as error:  # the address must move all the same
                 log.warning("could not keep the open connections", extra={"reason": error})
         self._fitness = fitness
@@ -255,13 +265,15 @@ class FloatingLoop:
         await self._vrrp.set_fitness(fitness)
 
     async def _can_reload(self, current: VrrpConfig, wanted: VrrpConfig) -> bool:
-        return wanted == replace(current, peers=wanted.peers) and await self._vrrp.is_running()
+        """Return whether the router runs, and at most its peers have to change."""
+        differs_only_in_peers = wanted == replace(current, peers=wanted.peers)
+        return differs_only_in_peers and await self._vrrp.is_running()
 
     def _keep_former_peers(self, current: VrrpConfig, wanted: VrrpConfig) -> VrrpConfig:
         """Return `wanted`, with the peers that were removed only recently.
 
-        A holder without swarmd does not learn of its removal, and gives up the address only to a
-        peer.
+        A holder whose swarmd is down does not learn that it was removed.  It gives up the address
+        only if it hears a better router, so we must keep sending to it for a while.
         """
         now = asyncio.get_running_loop().time()
         self._former_peers = {
@@ -269,11 +281,11 @@ class FloatingLoop:
             for peer in current.peers
             if peer not in wanted.peers
         }
-        kept = (peer for peer, until in self._former_peers.items() if now < until)
-        return replace(wanted, peers=tuple(sorted((*wanted.peers, *kept))))
+        recent_peers = (peer for peer, until in self._former_peers.items() if now < until)
+        return replace(wanted, peers=tuple(sorted((*wanted.peers, *recent_peers))))
 
     async def _replace_router(self, config: VrrpConfig | None) -> None:
-        self._set_held(None)
+        self._set_held_config(None)
         await self._vrrp.stop()
         if config:
             await check_start(self._vrrp, config, await self._kernel.list_links())
@@ -282,6 +294,7 @@ class FloatingLoop:
             await self._vrrp.set_fitness(self._judge_fitness())
 
     async def _is_restart_due(self, config: VrrpConfig) -> bool:
+        """Return whether keepalived was updated and can be restarted now; if so, prepare for it."""
         if not await self._vrrp.is_outdated():
             self._outdated_since = None
             self._restart_problem = ""
@@ -390,16 +403,18 @@ class FloatingLoop:
         while self.is_holder == was_holder and loop.time() < deadline:
             await asyncio.sleep(_POLL_INTERVAL_S)
             links = await self._kernel.list_links()
-            self._set_held(config if _has_address(links, config) else None)
+            self._set_held_config(config if _has_address(links, config) else None)
         return self.is_holder != was_holder
 
-    def _set_held(self, config: VrrpConfig | None) -> None:
+    def _set_held_config(self, config: VrrpConfig | None) -> None:
         was_holder = self.is_holder
-        self._held = config
+        self._held_config = config
         if self.is_holder != was_holder:
             log.info("the floating address has moved", extra={"is_here": self.is_holder})
             now = asyncio.get_running_loop().time()
-            self._is_elected = self.is_holder and now - self._supervised_since > _LISTENING_S
+            self._has_just_won_election = (
+                self.is_holder and now - self._supervised_since > _LISTENING_S
+            )
             self._claim = Claim(now)
             self._claim_bell.ring()
 
@@ -411,7 +426,7 @@ class FloatingLoop:
         loop = asyncio.get_running_loop()
         while True:
             began_at = loop.time()
-            config = self._held
+            config = self._held_config
             try:
                 if config and self._program:
                     await self._run_program_if_due(config)
@@ -424,18 +439,19 @@ class FloatingLoop:
                     log.warning("the floating address may not lead here", extra={"reason": error})
                 self._claim_problem = str(error)
             if config and self._program:
-                pause_s = max(0.0, began_at + _ASK_INTERVAL_S - loop.time())
+                pause_s = max(0.0, began_at + _STANDING_INTERVAL_S - loop.time())
             else:
                 pause_s = RETRY_INTERVAL_S if self._claim_problem else CLAIM_INTERVAL_S
             await self._claim_bell.wait(pause_s)
 
     async def _run_program_if_due(self, config: VrrpConfig) -> None:
-        """Compare this node with the other holders, and run the program if that falls to it."""
+        """Compare this node with the other holders, and run the program if it is the claimant."""
         loop = asyncio.get_running_loop()
         claim = self._claim
-        # Just after an election, a question would only wait for the dead holder.
-        is_alone = self._is_elected
-        self._is_elected = False
+        # Winning an election proves that VRRP works, so there is no rival.  Asking would only
+        # delay the program until the call to the dead former holder times out.
+        is_alone = self._has_just_won_election
+        self._has_just_won_election = False
         rivals = {} if is_alone else await self._find_rivals(config)
         if claim is not self._claim:  # the address has left meanwhile
             return
@@ -457,14 +473,18 @@ class FloatingLoop:
         if fitness is Fitness.DRAINING and not self._knows_plan:
             # The host is about to stop, and must not outrank a rival that does not know its fitness.
             fitness = Fitness.FAILING
-        return self._claim.describe(self._held.address if self._held else "", fitness)
+        return self._claim.describe(self._held_config.address if self._held_config else "", fitness)
 
     async def _find_rivals(self, config: VrrpConfig) -> dict[str, Standing]:
         """Return the router's peers that answer and also hold the address."""
         async with asyncio.TaskGroup() as group:
-            asked = {host: group.create_task(self._ask_standing(host)) for host in config.peers}
-        standings = {host: task.result() for host, task in asked.items()}
-        return {host: found for host, found in standings.items() if found.address == config.address}
+            requests = {host: group.create_task(self._ask_standing(host)) for host in config.peers}
+        standings = {host: task.result() for host, task in requests.items()}
+        return {
+            host: standing
+            for host, standing in standings.items()
+            if standing.address == config.address
+        }
 
     async def _ask_standing(self, host: str) -> Standing:
         """Ask a peer for its standing.
@@ -473,17 +493,21 @@ class FloatingLoop:
         than none.
         """
         try:
-            async with asyncio.timeout(_ASK_INTERVAL_S):
+            async with asyncio.timeout(_STANDING_INTERVAL_S):
                 return unpack(await self._call_peer(host, methods.FLOATING_STANDING), Standing)
         except (OSError, SwarmError):
             return Standing()
 
     async def _call_peer(self, host: str, method: str) -> bytes:
-        """Call a peer of the router, by its id if possible, because only that tells its port."""
+        """Call a peer of the router.
+
+        It is called by its node id if possible, because its address does not tell its port.
+        """
         candidates = self._plan.candidates if self._plan else {}
         for node_id, source in candidates.items():
             if source == host:
-                with contextlib.suppress(ConnectionError):  # the data plane follows the plan
+                # This fails if the data plane, which arrives after the plan, lacks the node so far.
+                with contextlib.suppress(ConnectionError):
                     return await self._call_node(node_id, method)
         if self.call_host is None:
             raise ConnectionError(f"the node at {host} is not known yet")

@@ -10,7 +10,7 @@ from swarmd.ports.vrrp import Vrrp, VrrpConfig
 
 _EXEMPT = "or set the node label swarmd.proxy=no"
 #: A provider's manual usually has its floating address written into each host's configuration.
-_UNCONFIGURE = (
+_UNCONFIGURE_ADVICE = (
     "if it is your provider's floating address, remove it from the host's network configuration, "
     "since swarmd adds it itself"
 )
@@ -40,7 +40,7 @@ async def check_start(vrrp: Vrrp, config: VrrpConfig, links: Sequence[Link]) -> 
     vrrp.check_installed()
     for link in links:
         if config.address in link.addresses:
-            remedy = _UNCONFIGURE if config.is_routed else "choose a free address"
+            remedy = _UNCONFIGURE_ADVICE if config.is_routed else "choose a free address"
             raise PreconditionError(f"{config.address} is in use on {link.name}: {remedy}")
     await check_unused(vrrp, config, links)
 
@@ -52,9 +52,11 @@ async def check_unused(vrrp: Vrrp, config: VrrpConfig, links: Sequence[Link]) ->
     """
     if config.is_routed:  # a provider's router may answer for any address
         return
-    owners = await vrrp.probe(config.interface, (config.address, *config.peers))
-    known = {link.mac for link in links}.union(*(owners[peer] for peer in config.peers))
-    if strangers := owners[config.address] - known:
+    macs_by_address = await vrrp.probe(config.interface, (config.address, *config.peers))
+    candidate_macs = {link.mac for link in links}
+    for peer in config.peers:
+        candidate_macs |= macs_by_address[peer]
+    if strangers := macs_by_address[config.address] - candidate_macs:
         raise PreconditionError(
             f"{config.address} is in use by the machine with the MAC address {min(strangers)}: "
             "choose a free address outside the range of DHCP"
