@@ -121,7 +121,7 @@ def _healthcheck(service: model.Service, at: Place) -> Json:
     if check is None:
         return None
     if check.get("disable"):
-        if check.get("test"):
+        if check.get("test") and not at.is_compose:
             raise at.refusal("test and disable can't be set at the same time")
         return {"Test": ["NONE"]}
     return given(
@@ -210,6 +210,8 @@ def _check_mount(mount: model.Mount, kind: str, at: Place) -> None:
         raise at.refusal(f"invalid {kind} source, source cannot be empty")
     if wants_source is False and has_source:
         raise at.refusal(f"invalid {kind} source, source must be empty")
+    if at.is_compose:
+        return  # Compose ignores the options of other types
     for group in _OPTION_GROUPS:
         if group in mount and group not in groups:
             raise at.refusal(f"{group} options are incompatible with type {kind}")

@@ -46,6 +46,8 @@ class TmpfsOptions(TypedDict, total=False):
     mode: int
     #: The only option is `exec`, which comes from the service's key `tmpfs`.
     options: list[str]
+    #: In Compose's dialect, whether that key gives a `uid` or `gid` other than root's.
+    has_owner: bool
 
 
 class ImageOptions(TypedDict, total=False):
@@ -59,7 +61,7 @@ DERIVED_MOUNT_KEYS = ("is_relative", "from_home", "is_on_node")
 
 
 class Mount(TypedDict, total=False):
-    """A mount; an option group of another type than `type` is refused by `specs`."""
+    """A mount; in a stack, `specs` refuses an option group of another type than `type`."""
 
     type: str
     source: str

@@ -155,6 +155,8 @@ def _tmpfs(translation: Translation, value: Json, at: Place) -> str:
                 found["mode"] = shapes.parsed(lambda digits: int(digits, 8), text, at)
             elif option == "exec" and at.is_compose:
                 found["options"] = [option]
+            elif name in ("uid", "gid") and at.is_compose:
+                found["has_owner"] = found.get("has_owner", False) or text != "0"
             elif option not in ("rw", "noexec", "nosuid", "nodev"):  # the engine's defaults
                 at.note(Severity.UNSUPPORTED, f"{target} is mounted without the option {option}")
         _mount_tmpfs(translation, target, found)

@@ -13,6 +13,7 @@ from typing import Any, cast
 from swarmd.compose import model
 from swarmd.compose.dialects.relations import Services, network_owner
 from swarmd.compose.dialects.translation import Translation
+from swarmd.compose.notes import Severity
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.containers.container_options import IPC, PID, POST_START, PRE_STOP, RUNTIME
 
@@ -26,6 +27,7 @@ def translate(one: Translation, services: Services) -> None:
     """Give the service's own keys Compose's meaning.  Raises ComposeError."""
     service = one.service
     _name_services(one, services)
+    _resolve_contradictions(one)
     if one.written("network_mode") in ("host", "none") and service.get("networks"):
         raise one.at("network_mode").refusal("it excludes `networks`: remove one of the two")
     if service.get("entrypoint") == []:
@@ -52,6 +54,17 @@ def translate(one: Translation, services: Services) -> None:
                 one.set_options(
                     key, {label: json.dumps(list(map(_convert_hook, hooks)), ensure_ascii=False)}
                 )
+
+
+def _resolve_contradictions(one: Translation) -> None:
+    """Drop the keys that others override.  Compose accepts them, and Docker's stacks do not."""
+    deploy = one.service.get("deploy", {})
+    if deploy.get("mode", "").startswith("global") and deploy.get("replicas"):
+        del deploy["replicas"]  # a zero is refused later, since Compose would start nothing
+        why = "a global service runs once on each node: remove this key, or `mode`"
+        one.at("deploy.replicas").note(Severity.IGNORED, why)
+    for uses in (one.service.get("secrets", []), one.service.get("configs", [])):
+        uses[:] = {use.get("target") or use.get("source"): use for use in uses}.values()
 
 
 def _convert_hook(written: dict[str, Any]) -> dict[str, Any]:

@@ -17,7 +17,7 @@ Modules:
     versions  the next version of such a folder's files
     data     which services stay with which data, and what the leader says of their node
     tasks    the replicas, node and labels of services
-    hosts    warns of services that use their host, but may run on any node
+    hosts    warns of services that use their host, but whose node the swarm chooses
     rollout  the labels that make updates safe
     backups  which services a scheduled backup stops
     protection  keeps what `swarmd protect` has set, and extends it to new data
@@ -37,6 +37,8 @@ Modules:
     inheritance    what services keep of Compose's containers after a take-over
     private_files  makes secrets of the configs that have a commit's given variables
     payload_modes  warns of a secret or config that does not keep its file's mode
+    addresses      refuses fixed addresses, and finds the keys that still rely on one
+    tmpfs          keeps a tmpfs writable for the owner that it cannot have
     _old_managers  chooses the node for data if the leader is too old to do so
     finder_files   keeps a `.DS_Store` that an earlier version has uploaded
 """

@@ -177,15 +177,20 @@ class _Carrier:
     def _describe_upload(self, path: str, files: Sequence[LocalFile], uses: Sequence[Use]) -> None:
         shown = show_path(self._loaded, path)
         if not files:
-            self._lines.append(f"{shown} {EMPTY_MOUNT}")
+            brief = "without files, and mounted as an empty directory"
+            self._lines.append(Remark(f"{shown} {EMPTY_MOUNT}", brief, shown))
             return
         is_open = is_within(path, self._folder) and not self._is_private(path)
         is_open = is_open and not any(use.mount.get("read_only") is False for use in uses)
         is_written = not all(use.mount.get("read_only") for use in uses)
-        advice = f". {_FOR_WRITES if is_open else FOR_DATA}; if not, add :ro" if is_written else ""
         size = size_text(sum(len(file.data) for file in files))
-        line = f"{shown} is uploaded ({size}), and is read-only{advice}"
-        self._lines.append(line if advice else Remark(line, "uploaded, and read-only", shown))
+        line = f"{shown} is uploaded ({size}), and is read-only"
+        brief = "uploaded, and read-only"
+        if is_written:
+            advice = f"{_FOR_WRITES if is_open else FOR_DATA}; if not, add :ro"
+            line += f". {advice}"
+            brief += f" ({advice[0].lower()}{advice[1:]})"
+        self._lines.append(Remark(line, brief, shown))
         self._lines += [Remark(f"  {shown}/{file.name}") for file in files if file.name]
 
     def _upload(self, path: str, files: Sequence[LocalFile], use: Use, targets: set[str]) -> None:

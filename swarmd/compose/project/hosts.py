@@ -10,6 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from swarmd.compose import api
 from swarmd.compose.data_notes import pins
 from swarmd.compose.project.data import Group, Swarm, find_connected, has_replicas, list_partners
+from swarmd.model.containers.container_options import DEVICES, IPC, PID
 from swarmd.model.containers.task_api import is_engine_socket
 from swarmd.model.settings import is_sticky
 from swarmd.model.storage.writers import is_within
@@ -21,6 +22,10 @@ _WATCHED_PATHS = ("/", "/dev", "/run", "/var/run")
 #: A container mounts this to run its own systemd or Docker.
 _CGROUPS = "/sys/fs/cgroup"
 _HOST_GATEWAY = "host-gateway"
+_HOST_NETWORK = "network_mode: host"
+_HOST_PID = "pid: host"
+#: Every host has these devices, and they lead to no hardware.
+_VIRTUAL_DEVICES = ("/dev/net/tun", "/dev/fuse", "/dev/null", "/dev/random", "/dev/urandom")
 
 
 def warn_of_host_use(
@@ -44,13 +49,13 @@ def warn_of_host_use(
     named = ", ".join(f"{name} ({use})" for name, use in uses.items())
     constrained = sorted({member for name in uses for member in partners.get(name, [name])})
     text = (
-        f"These services use their host, but may run on any node: {named}. To choose the host, add "
-        f"`node.hostname==NODE` to deploy.placement.constraints of {', '.join(constrained)}"
+        f"These services use their host, but the swarm picks their node: {named}. To choose the "
+        f"host, add `node.hostname==NODE` to deploy.placement.constraints of {', '.join(constrained)}"
     )
     watchers = [
         name
         for name, use in uses.items()
-        if use != _HOST_GATEWAY and name not in partners and _can_be_global(services[name], swarm)
+        if _may_watch(use) and name not in partners and _can_be_global(services[name], swarm)
     ]
     if watchers:
         text += f". To watch every host instead, give {', '.join(watchers)} `deploy.mode: global`"
@@ -62,7 +67,7 @@ def _is_placed(spec: api.ServiceSpec) -> bool:
 
 
 def _find_host_use(spec: api.ServiceSpec) -> str:
-    """Return the first path or address by which a service uses its host, or "" if there is none."""
+    """Return the first path, address or key by which a service uses its host, or "" if there is none."""
     container = spec["TaskTemplate"]["ContainerSpec"]
     binds = (mount for mount in container.get("Mounts", ()) if mount["Type"] == "bind")
     paths = [posixpath.normpath(mount["Source"]) for mount in binds]
@@ -70,8 +75,22 @@ def _find_host_use(spec: api.ServiceSpec) -> str:
         return ""  # `warn_of_sockets` asks for a node already
     if watched := next(filter(_shows_host, paths), ""):
         return watched
+    if any(network.get("Target") == "host" for network in spec["TaskTemplate"].get("Networks", ())):
+        return _HOST_NETWORK
+    labels = container.get("Labels", {})
+    for label, use in ((PID, _HOST_PID), (IPC, "ipc: host")):
+        if labels.get(label) == "host":
+            return use
+    devices = (entry.partition(":")[0].strip() for entry in labels.get(DEVICES, "").split(","))
+    if device := next((path for path in devices if path not in _VIRTUAL_DEVICES), ""):
+        return f"device {device}"
     addresses = (entry.partition(" ")[0] for entry in container.get("Hosts", ()))
     return _HOST_GATEWAY if _HOST_GATEWAY in addresses else ""
+
+
+def _may_watch(use: str) -> bool:
+    """Return whether monitors use their host in this way."""
+    return use.startswith("/") or use in (_HOST_NETWORK, _HOST_PID)
 
 
 def _shows_host(path: str) -> bool:

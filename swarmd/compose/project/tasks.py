@@ -2,9 +2,8 @@
 
 import copy
 import re
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
-from typing import Final
 
 from swarmd.compose import api, model
 from swarmd.compose.containers import volume_name
@@ -30,7 +29,6 @@ from swarmd.model.storage.operation import INCOMING_INFIX, KEPT_SUFFIX
 _NODE_LABEL = "io.swarmd.project.node"
 _DEFAULT_START_DEADLINE = "10m"
 _DEFAULT_HEALTH_WAIT = "1m"
-_ADDRESS_KEYS: Final = ("ipv4_address", "ipv6_address")
 _DISCOVERY_LABEL = re.compile(r"traefik\.|caddy(_\d+)?(\.|$)")
 _UPGRADE = "upgrade swarmd on all managers, then run `swarmd up` again"
 _SCALE = re.compile(r"(.+)=([0-9]{1,9})")
@@ -221,40 +219,17 @@ def check_data_nodes(
                 )
 
 
-def check_fixed_addresses(loaded: Loaded, names: Collection[str]) -> None:
-    """Raise one ComposeError for all fixed addresses of these services, which nobody could reach."""
-    found = [
-        (loaded.place("services", name, "networks", network, key), address)
-        for name in sorted(names)
-        for network, options in (loaded.model["services"][name].get("networks") or {}).items()
-        for key in _ADDRESS_KEYS
-        if (address := (options or {}).get(key))
-    ]
-    if not found:
-        return
-    (first, address), *others = found
-    text = (
-        "a task cannot have a fixed address: remove this key, and use the name "
-        f"{first.service} or a published port wherever {address} is used"
-    )
-    if others:
-        listed = ", ".join(
-            f"{other} of {at.service} ({at.document.name}:{at.document.line(at.path)})"
-            for at, other in others
-        )
-        text += f". Do the same for {listed}"
-    raise first.refusal(text)
-
-
 def warn_of_sockets(services: Mapping[str, api.ServiceSpec], swarm: Swarm) -> Iterator[str]:
-    """Yield a warning for each service that may watch another engine than the project's."""
-    if len(swarm.nodes) <= 1:
-        return
+    """Yield one warning for the services that may watch another engine than the project's."""
+    names = []
     for name, spec in services.items():
         mounts = spec["TaskTemplate"]["ContainerSpec"].get("Mounts", ())
         has_socket = any(is_engine_socket(mount.get("Source", "")) for mount in mounts)
         if has_socket and "Replicated" in spec["Mode"] and not pins(spec):
-            yield (
-                f"{name} mounts the engine's socket, which shows only the containers of its node: "
-                "add --node NAME to keep the whole project on one"
-            )
+            names.append(name)
+    if names and len(swarm.nodes) > 1:
+        verb = "mount" if names[1:] else "mounts"
+        yield (
+            f"{', '.join(names)} {verb} the engine's socket, which shows only the containers of its "
+            "node: add --node NAME to keep the whole project on one"
+        )

@@ -32,6 +32,7 @@ from swarmd.compose.project.path_facts import Disk
 from swarmd.compose.project.payload_modes import note_lost_modes
 from swarmd.compose.project.private_files import convert_private_configs
 from swarmd.compose.project.protection import keep_protection
+from swarmd.compose.project.tmpfs import open_owned_tmpfs
 from swarmd.compose.project.trees import get_bound_device, mount_devices
 from swarmd.compose.selection import only
 from swarmd.compose.unstartable import check_startable
@@ -214,6 +215,7 @@ def plan_data(
         files = carry_paths(source, project.name, layout, project.is_private, choose_mode)
         kept = keep_finder_files(files.loaded, project.name, swarm.services)
         kept = note_lost_modes(kept, deployed, project.stat_file)
+        kept = open_owned_tmpfs(kept, deployed)
         kept = convert_private_configs(kept, project.is_private)
         return DataPlan(
             project.name, swarm, replace(files, loaded=kept), root=project.root, project=project

@@ -2,10 +2,12 @@
 
 import re
 import shlex
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 
+from swarmd.compose import api
 from swarmd.compose.notes import Remark
+from swarmd.compose.project.data import Group
 from swarmd.compose.project.mounts import BIND_KEY, Folder, Part, has_extension
 from swarmd.compose.project.versions import Scan, Update, select_within
 from swarmd.errors import PreconditionError
@@ -114,8 +116,8 @@ def describe_lacking(item: FolderPlan, parts: Collection[str]) -> str:
     )
 
 
-def describe_volume(item: FolderPlan) -> str:
-    """Return the plan's line on the folder."""
+def describe_volume(item: FolderPlan, *, is_uncopied: bool) -> str:
+    """Return the plan's line on the folder.  `is_uncopied` says that its mounts have NoCopy."""
     folder = item.folder
     has_changes = any(describe_changes(item))
     if not folder.is_written:
@@ -129,18 +131,33 @@ def describe_volume(item: FolderPlan) -> str:
         more = ", and starts as a copy"
     elif item.scan.has_files:
         more = ""
-    else:
+    elif is_uncopied or item.scan.entries.keys() - {ROOT}:
         more = ", and is new and empty"
+    else:
+        more = ", and starts with the image's files, if any"  # the engine fills an empty volume
     return Remark(line + more, f"{folder.shown} {label}{more}")
 
 
-def advise_read_only(items: Sequence[FolderPlan], uploadable: Collection[str]) -> Iterator[str]:
-    """Yield one line on all new volumes that `:ro` would turn into uploads."""
-    if shown := [
-        item.folder.shown
+def advise_read_only(
+    items: Sequence[FolderPlan],
+    uploadable: Collection[str],
+    specs: Iterable[api.ServiceSpec],
+    groups: Sequence[Group],
+) -> Iterator[str]:
+    """Yield one line on the new volumes that `:ro` would turn into uploads, if that frees a service."""
+    candidates = {
+        item.folder.volume: item.folder.shown
         for item in items
         if item.is_new and item.folder.volume in uploadable and not item.scan.databases
-    ]:
+    }
+    other_data = {name for group in groups for name in group.data} - candidates.keys()
+    freeing: set[str] = set()
+    for spec in specs:
+        mounts = spec["TaskTemplate"]["ContainerSpec"].get("Mounts", ())
+        sources = {mount.get("Source", "") for mount in mounts}
+        if sources.isdisjoint(other_data):
+            freeing |= sources
+    if shown := [path for volume, path in candidates.items() if volume in freeing]:
         yield f"if a path is only read, add :ro, and it ties no service to a node: {', '.join(shown)}"
 
 
@@ -191,15 +208,24 @@ def describe_absent_parts(item: FolderPlan) -> Iterator[str]:
         )
 
 
-def describe_exchange(folders: Collection[Folder]) -> Iterator[str]:
-    """Yield warnings for those of these new volumes that may be meant as folders of the host."""
-    shown = [folder.shown for folder in folders if not folder.file_name]
-    if names := ", ".join(
-        name for name in shown if name[:2] == "./" and _FOR_EXCHANGE.search(name)
-    ):
+def describe_exchange(folders: Collection[Folder], adopted: Collection[str]) -> Iterator[str]:
+    """Yield warnings for those of these new volumes that may be meant as folders of the host.
+
+    Only for the `adopted` volumes does a container of Compose tell where a relative path is.
+    """
+    volumes = {folder.shown: folder.volume for folder in folders if not folder.file_name}
+    shown = list(volumes)
+    if exchanged := [name for name in shown if name[:2] == "./" and _FOR_EXCHANGE.search(name)]:
+        names = ", ".join(exchanged)
+        if all(volumes[name] in adopted for name in exchanged):
+            remedy = f"add `{BIND_KEY}: [{names}]` at the top of the Compose file"
+        else:
+            remedy = (
+                "write a folder's absolute path on the node, in the mount and in "
+                f"`{BIND_KEY}: [PATH]` at the top of the Compose file, and add --node NAME"
+            )
         yield one_line(
-            f"The host will not share its files in {names} with the tasks. If it must, add "
-            f"`{BIND_KEY}: [{names}]` at the top of the Compose file"
+            f"The host will not share its files in {names} with the tasks. If it must, {remedy}"
         )
     if names := ", ".join(name for name in shown if name.startswith(("~", "../"))):
         yield one_line(

@@ -9,7 +9,7 @@ from pathlib import Path
 import msgspec
 
 from swarmd import compose
-from swarmd.compose import api
+from swarmd.compose import api, model
 from swarmd.compose.dialects.relations import name_in
 from swarmd.compose.project.data import Group
 from swarmd.compose.project.folders import find_owner, mount_versions
@@ -27,7 +27,6 @@ from swarmd.deploy.planner.data import DataPlan
 from swarmd.deploy.planner.facts import Facts
 from swarmd.deploy.planner.folder_plans import (
     FolderPlan,
-    advise_read_only,
     check_complete,
     check_not_stale,
     describe_absent_parts,
@@ -249,11 +248,15 @@ class FolderPlanner:
 
     def describe(self) -> Iterator[str]:
         """Yield the plan as lines for the user."""
+        mounted: dict[str, list[model.Mount]] = {}
+        for use in list_uses(self.plan.files.loaded):
+            mounted.setdefault(f"{self.plan.stack}_{use.mount.get('source')}", []).append(use.mount)
         for item in self.items:
-            yield describe_volume(item)
+            mounts = mounted.get(item.folder.volume, ())
+            is_uncopied = all(mount.get("volume", {}).get("nocopy") for mount in mounts)
+            yield describe_volume(item, is_uncopied=is_uncopied)
             yield from describe_parts(item)
             yield from (f"  {line}" for line in describe_changes(item))
-        yield from advise_read_only(self.items, self.plan.files.uploadable)
 
     def list_warnings(self) -> Iterator[str]:
         """Yield a warning for the project's files that are not sent."""
@@ -265,7 +268,8 @@ class FolderPlanner:
                 item.folder
                 for item in self.items
                 if item.is_new or item.folder.volume in self._adopted
-            ]
+            ],
+            self._adopted,
         )
 
     def list_changed(self) -> list[str]:

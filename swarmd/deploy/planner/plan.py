@@ -32,6 +32,7 @@ from swarmd.compose.project.shared_networks import SharedNetworks, plan_shared_n
 from swarmd.compose.project.tasks import check_data_nodes, choose_proxy_node
 from swarmd.compose.project.trees import find_roots
 from swarmd.compose.project.versions import name_checkout
+from swarmd.compose.reading.interpolate import UNSET_NOTE
 from swarmd.compose.selection import chosen, only
 from swarmd.deploy.messages import SILENT, Messages, record_warnings
 from swarmd.deploy.planner._binds import plan_binds
@@ -40,6 +41,7 @@ from swarmd.deploy.planner._installations import check_installations, find_origi
 from swarmd.deploy.planner._writers import check_writers
 from swarmd.deploy.planner.data import DataPlan, plan_data, unbuilt
 from swarmd.deploy.planner.facts import Facts
+from swarmd.deploy.planner.folder_plans import advise_read_only
 from swarmd.deploy.planner.folders import FolderPlanner
 from swarmd.deploy.planner.generated import check_generated
 from swarmd.deploy.planner.image_volumes import VolumePlanner, look_up_volumes
@@ -139,7 +141,7 @@ class Plan:
         if self.request.is_one_off:
             return
         yield from self.list_risks()
-        yield from (note.describe() for note in self._list_notes() if note.has_remedy)
+        yield from _describe_notes([note for note in self._list_notes() if note.has_remedy])
         is_followed = self.request.source is Source.BRANCH
         for line in self.data.files.lines:
             if is_followed and line.endswith(EMPTY_MOUNT):
@@ -218,6 +220,12 @@ class Plan:
         if self.shared:
             yield from self.shared.describe()
         yield from self.folders.describe()
+        yield from advise_read_only(
+            self.folders.items,
+            self.data.files.uploadable,
+            self.specs.services.values(),
+            self.data.groups,
+        )
         yield from self.binds.describe()
         yield from self.data.lines()
         if self.volumes:
@@ -265,6 +273,19 @@ class Plan:
     def _list_images(self) -> list[str]:
         specs = self.specs.services.values()
         return [spec["TaskTemplate"]["ContainerSpec"]["Image"] for spec in specs]
+
+
+def _describe_notes(notes: Sequence[compose.Note]) -> Iterator[str]:
+    """Yield a warning for each note.  Several unset variables share one."""
+    unset = [note for note in notes if note.text.endswith(UNSET_NOTE)]
+    if len(unset) > 1:
+        names = ", ".join(sorted(note.text.removesuffix(UNSET_NOTE).split()[-1] for note in unset))
+        yield (
+            f"{len(unset)} variables are not set, and are empty strings. Set them in .env, or give "
+            f"them defaults with :- (`swarmd config` shows their lines): {names}"
+        )
+        notes = [note for note in notes if not note.text.endswith(UNSET_NOTE)]
+    yield from (note.describe() for note in notes)
 
 
 def plan_project(

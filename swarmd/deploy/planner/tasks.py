@@ -8,6 +8,7 @@ from swarmd.compose import api
 from swarmd.compose.dialects.relations import name_in
 from swarmd.compose.notes import Remark
 from swarmd.compose.project import tasks as project_tasks
+from swarmd.compose.project.addresses import check_fixed_addresses, note_dead_addresses
 from swarmd.compose.project.data import Swarm
 from swarmd.deploy import answers
 from swarmd.deploy.planner.facts import Facts
@@ -86,6 +87,17 @@ class TaskPlan:
                 f"completed, and run again only if changed: {self._format_names(completed)}. "
                 "Give a server `restart: unless-stopped`"
             )
+        if len(self.swarm.nodes) > 1 and (
+            meshed := [
+                name
+                for name, spec in services.items()
+                if name not in self.swarm.services and _is_global_behind_mesh(spec)
+            ]
+        ):
+            yield (
+                f"a port of {self._format_names(meshed)} leads to the task of any node: to reach "
+                "each node's own, write the port in the long form, with `mode: host`"
+            )
         # An earlier version may have deployed the same files, and an upgrade restarts nothing.
         if names := [name for name, had in self._compare_domains(specs).items() if not had]:
             yield (
@@ -134,6 +146,11 @@ class TaskPlan:
         return ", ".join(sorted(name.removeprefix(f"{self.stack}_") for name in names))
 
 
+def _is_global_behind_mesh(spec: api.ServiceSpec) -> bool:
+    ports = spec.get("EndpointSpec", {}).get("Ports", ())
+    return "Global" in spec["Mode"] and any(port.get("PublishMode") != "host" for port in ports)
+
+
 def _is_too_old(versions: api.Versions) -> bool:
     return versions.get("FeatureLevel", 0) < COMPOSE_LEVEL
 
@@ -151,7 +168,8 @@ def plan_tasks(  # noqa: PLR0913 - all that the outcome depends on
     """Plan the tasks of the services `names`.  Raises InvalidArgumentError."""
     # A deployed service has done without its address, and must stay open to updates.
     new = [name for name in names if name_in(stack, name) not in swarm.services]
-    project_tasks.check_fixed_addresses(loaded, new)
+    check_fixed_addresses(loaded, new)
+    loaded = note_dead_addresses(loaded)
     hostnames = project_tasks.choose_nodes(loaded, stack, swarm, node)
     loaded = project_tasks.scale_services(loaded, stack, scales)
     loaded = project_tasks.pin_services(loaded, swarm, hostnames)

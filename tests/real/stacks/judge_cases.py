@@ -266,6 +266,14 @@ CASES = {
         {"up": False, "write": True},
         difference=Difference("editor", {"write": False}),
     ),
+    "an empty or missing folder": Case(
+        """
+        hider: {volumes: ["./blank:/usr"]}
+        """,
+        shell("hider", "ls /usr"),
+        {"up": ""},
+        difference=Difference("blank", {"up": "bin"}),
+    ),
     "a small mount without `:ro` or `:rw`": Case(
         "",
         shell("reader", "echo app | tee /ini > /dev/null; cat /ini"),

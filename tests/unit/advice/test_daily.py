@@ -308,7 +308,9 @@ def test_a_renamed_folder_brings_no_old_database_back_unasked(site: Site) -> Non
     Path("old").rename("new")
     run(site, f"{UP} {run(site, UP, 1).split('`')[1]}")
     write_project(db=DB, app={"volumes": ["./old:/d"]})
-    assert "new and empty" not in run(site, UP)
+    returned = run(site, UP)
+    assert "new and empty" not in returned
+    assert "starts with the image's files" not in returned
 
 
 def test_an_image_id_is_shown_by_twelve_digits(site: Site) -> None:

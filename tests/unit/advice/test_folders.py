@@ -186,7 +186,10 @@ def test_a_service_that_is_left_out_does_not_bring_old_files_back(blog: Blog) ->
 def test_older_nodes_get_an_upload_which_stays_one_until_it_is_written(blog: Blog) -> None:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("swarmd.deploy.facts.FOLDERS_LEVEL", 99)
-        assert "./conf is uploaded" in blog.up(a="1")
+        assert (
+            "read-only (if the service writes there, add :rw; if not, add :ro): ./conf"
+            in blog.up(a="1")
+        )
     assert "add :rw" in blog.up("--dry-run")
     write_project(app={"volumes": ["./conf:/conf:rw"]})
     blog.up()

@@ -47,7 +47,6 @@ Project shop
     sent (1B): ./Caddyfile
   ./media is a data directory
     sent (1B): ./media/logo.png
-  if a path is only read, add :ro, and it ties no service to a node: ./Caddyfile, ./media
   uploaded, and read-only: ./init.sql, ./static
   cache stays on one node, with /data
   db stays on one node, with rows

@@ -36,7 +36,7 @@ def list_host_warnings(made: Plan) -> list[str]:
 def test_one_warning_names_all_that_use_their_host_and_its_remedies_end_it() -> None:
     assert list_host_warnings(plan(api=GATEWAY, exporter=PROC, web="")) == [
         (
-            "These services use their host, but may run on any node: api (host-gateway), exporter "
+            "These services use their host, but the swarm picks their node: api (host-gateway), exporter "
             "(/proc). To choose the host, add `node.hostname==NODE` to deploy.placement.constraints "
             "of api, exporter. To watch every host instead, give exporter `deploy.mode: global`"
         )

@@ -1,0 +1,42 @@
+"""Keeps a tmpfs writable for the owner that the file gives it.
+
+The engine's mounts take no `uid` or `gid`, so a task's tmpfs always belongs to root.
+"""
+
+import copy
+from dataclasses import replace
+
+from swarmd.compose.load import Loaded
+from swarmd.compose.notes import Severity
+from swarmd.compose.project.deployed_mounts import DeployedMounts
+from swarmd.compose.project.mounts import list_uses
+
+#: It has to be explicit: without a mode, a tmpfs gets that of the image's directory.
+_OPEN_MODE = 0o1777
+_OPENED = "a task's tmpfs belongs to root, so mode 1777 takes the place of uid and gid"
+_LEFT = "a task's tmpfs belongs to root, despite uid and gid: to let others write, give mode=1777"
+
+
+def open_owned_tmpfs(loaded: Loaded, deployed: DeployedMounts) -> Loaded:
+    """Let all users write to each tmpfs that loses its owner, with a note.
+
+    One that is deployed with the file's mode stays as it is, or its service would restart.
+    """
+    loaded = replace(loaded, model=copy.deepcopy(loaded.model))
+    notes = list(loaded.notes)
+    for use in list_uses(loaded):
+        options = use.mount.get("tmpfs", {})
+        if not options.get("has_owner"):
+            continue
+        at = loaded.place("services", use.name, "tmpfs")
+        mode = options.get("mode") or None
+        mount = deployed.find_mount(use) or {}
+        is_deployed = (
+            mount.get("Type") == "tmpfs" and mount.get("TmpfsOptions", {}).get("Mode") == mode
+        )
+        if is_deployed and mode != _OPEN_MODE:
+            notes.append(at.remark(Severity.UNSUPPORTED, _LEFT))
+        else:
+            options["mode"] = _OPEN_MODE
+            notes.append(replace(at.remark(Severity.DIFFERENT, _OPENED), has_remedy=False))
+    return replace(loaded, notes=tuple(notes))
