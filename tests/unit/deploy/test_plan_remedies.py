@@ -1,5 +1,7 @@
 """A plan accepts what Compose accepts, says what differs, and its remedies end its warnings."""
 
+from collections.abc import Collection
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, cast
 
@@ -7,6 +9,7 @@ import pytest
 
 from swarmd import compose
 from swarmd.compose import ComposeError
+from swarmd.compose.project.data import Swarm
 from swarmd.deploy.planner.facts import Facts
 from swarmd.deploy.planner.plan import Plan, plan_project
 from swarmd.deploy.project import Project
@@ -21,6 +24,11 @@ DISABLED = "healthcheck: {test: [CMD, 'true'], disable: true}"
 SOCKET = "volumes: ['/var/run/docker.sock:/var/run/docker.sock']"
 
 
+class WithFolders(Known):
+    def look_at(self, _stack: str, ignored_nodes: Collection[str]) -> Swarm:
+        return replace(super().look_at(_stack, ignored_nodes), takes_folders=lambda: True)
+
+
 @pytest.fixture(autouse=True)
 def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
@@ -30,7 +38,7 @@ def plan(known=None, top="volumes: {data: }", node=None, **services) -> Plan:
     lines = [f"  {name}: {{image: a, {keys}}}" for name, keys in services.items()]
     text = "\n".join(["services:", *lines, top])
     project = Project(name="s", folder=Path.cwd(), texts={"c.yml": text}, variables={})
-    facts = cast("Facts", known or Known())
+    facts = cast("Facts", known or WithFolders())
     return plan_project(facts, project, Request(node=node), lambda _: None)
 
 
@@ -182,6 +190,6 @@ def test_read_only_is_advised_only_where_it_frees_a_service() -> None:
 def test_uploads_and_empty_folders_share_a_line_each() -> None:
     for name in ("a", "b"):
         Path(name).write_text("1")
-    lines = word(plan(a="volumes: ['./a:/a', './b:/b', './c:/c:ro', './d:/d:ro']")).lines
+    lines = word(plan(Known(), a="volumes: ['./a:/a', './b:/b', './c:/c:ro', './d:/d:ro']")).lines
     assert "without files, and mounted as an empty directory: ./c, ./d" in lines
     assert sum(line.endswith("if not, add :ro): ./a, ./b") for line in lines) == 1
