@@ -37,7 +37,6 @@ Modules:
     inheritance    what services keep of Compose's containers after a take-over
     private_files  makes secrets of the configs that have a commit's given variables
     payload_modes  warns of a secret or config that does not keep its file's mode
-    addresses      refuses fixed addresses, and finds the keys that still rely on one
     tmpfs          keeps a tmpfs writable for the owner that it cannot have
     _old_managers  chooses the node for data if the leader is too old to do so
     finder_files   keeps a `.DS_Store` that an earlier version has uploaded

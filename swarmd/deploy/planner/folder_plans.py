@@ -116,7 +116,7 @@ def describe_lacking(item: FolderPlan, parts: Collection[str]) -> str:
     )
 
 
-def describe_volume(item: FolderPlan, *, is_uncopied: bool) -> str:
+def describe_volume(item: FolderPlan, *, is_uncopied: bool = False) -> str:
     """Return the plan's line on the folder.  `is_uncopied` says that its mounts have NoCopy."""
     folder = item.folder
     has_changes = any(describe_changes(item))
@@ -208,7 +208,7 @@ def describe_absent_parts(item: FolderPlan) -> Iterator[str]:
         )
 
 
-def describe_exchange(folders: Collection[Folder], adopted: Collection[str]) -> Iterator[str]:
+def describe_exchange(folders: Collection[Folder], adopted: Collection[str] = ()) -> Iterator[str]:
     """Yield warnings for those of these new volumes that may be meant as folders of the host.
 
     Only for the `adopted` volumes does a container of Compose tell where a relative path is.

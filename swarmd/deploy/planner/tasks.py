@@ -8,7 +8,6 @@ from swarmd.compose import api
 from swarmd.compose.dialects.relations import name_in
 from swarmd.compose.notes import Remark
 from swarmd.compose.project import tasks as project_tasks
-from swarmd.compose.project.addresses import check_fixed_addresses, note_dead_addresses
 from swarmd.compose.project.data import Swarm
 from swarmd.deploy import answers
 from swarmd.deploy.planner.facts import Facts
@@ -168,8 +167,8 @@ def plan_tasks(  # noqa: PLR0913 - all that the outcome depends on
     """Plan the tasks of the services `names`.  Raises InvalidArgumentError."""
     # A deployed service has done without its address, and must stay open to updates.
     new = [name for name in names if name_in(stack, name) not in swarm.services]
-    check_fixed_addresses(loaded, new)
-    loaded = note_dead_addresses(loaded)
+    project_tasks.check_fixed_addresses(loaded, new)
+    loaded = project_tasks.note_dead_addresses(loaded)
     hostnames = project_tasks.choose_nodes(loaded, stack, swarm, node)
     loaded = project_tasks.scale_services(loaded, stack, scales)
     loaded = project_tasks.pin_services(loaded, swarm, hostnames)
