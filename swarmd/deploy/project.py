@@ -163,11 +163,15 @@ class Project:
                 return info.st_mode & 0o755 | (0o555 if info.st_uid or info.st_gid else 0)
         return None
 
-    def stat_file(self, path: str, /) -> os.stat_result | None:
-        """Return a file's owner and mode, or None if it is missing or has none, as in a commit."""
+    def stat_file(self, path: str, /) -> LocalFile | None:
+        """Return a file's owner and mode, without its data.
+
+        Return None if the file is missing, or has no owner and mode of its own, as in a commit.
+        """
         if self.root is None:
             with contextlib.suppress(OSError):
-                return Path(path).stat()
+                info = Path(path).stat()
+                return LocalFile("", b"", stat.S_IMODE(info.st_mode), info.st_uid, info.st_gid)
         return None
 
     def scan(

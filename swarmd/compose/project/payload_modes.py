@@ -8,19 +8,18 @@ client's machine, and the service's user might no longer be able to read it.
 import stat
 from collections.abc import Callable, Iterator
 from dataclasses import replace
-from os import stat_result
 
 from swarmd.compose import model
 from swarmd.compose.load import Loaded
 from swarmd.compose.notes import Note, Severity
 from swarmd.compose.payloads import SECTIONS
 from swarmd.compose.project.deployed_mounts import DeployedMounts
-from swarmd.compose.project.mounts import Use, show_path
+from swarmd.compose.project.mounts import LocalFile, Use, show_path
 from swarmd.compose.project.trees import mount_payload
 
 
 def note_lost_modes(
-    loaded: Loaded, deployed: DeployedMounts, stat_file: Callable[[str], stat_result | None]
+    loaded: Loaded, deployed: DeployedMounts, stat_file: Callable[[str], LocalFile | None]
 ) -> Loaded:
     """Add a note for each new use of a private or executable file that sets no `mode`.
 
@@ -30,8 +29,8 @@ def note_lost_modes(
     for name, service in loaded.model["services"].items():
         for use in _list_uses_without_mode(loaded, name, service):
             is_new = not deployed.has_copy(use, is_payload=True)
-            if is_new and (info := stat_file(use.mount["source"])):
-                notes += _note_difference(loaded, use, info)
+            if is_new and (file := stat_file(use.mount["source"])):
+                notes += _note_difference(loaded, use, file)
     return replace(loaded, notes=tuple(notes))
 
 
@@ -43,12 +42,12 @@ def _list_uses_without_mode(loaded: Loaded, name: str, service: model.Service) -
                 yield Use(service, mount, loaded.place("services", name, section), name)
 
 
-def _note_difference(loaded: Loaded, use: Use, info: stat_result) -> Iterator[Note]:
-    mode = stat.S_IMODE(info.st_mode)
+def _note_difference(loaded: Loaded, use: Use, file: LocalFile) -> Iterator[Note]:
+    mode = file.mode
     keys = f"mode: {mode & 0o555:04o}"
     if not mode & stat.S_IROTH:
         effect = "every user of the container may read it"
-        keys = f'uid: "{info.st_uid}", gid: "{info.st_gid}", {keys}'
+        keys = f'uid: "{file.uid}", gid: "{file.gid}", {keys}'
     elif mode & stat.S_IXUSR:
         effect = "it is not executable"
     else:
