@@ -16,7 +16,7 @@ core_dumps    disables core dumps
 thread        the thread in which the disk or the kernel blocks
 background    helper processes that outlive the daemon
 programs      runs programs that end with the daemon
-confinement   keeps such a program from being led out of a volume
+confinement   keeps such a program from following a symbolic link out of a volume
 sandbox       locks a process out of the host's files
 exec_guard    ends a command in a container when its caller is gone
 peer_socket   gives a program a socket that leads to another node

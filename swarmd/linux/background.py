@@ -31,14 +31,16 @@ _POLL_INTERVAL_S = 0.02
 def own_command(*words: str) -> tuple[str, ...]:
     """Return the command line that runs this installation's `swarmd` with these arguments."""
     is_packaged = getattr(sys, "frozen", False)
-    return (sys.executable, *(() if is_packaged else ("-P", "-m", "swarmd")), *words)
+    module_options = () if is_packaged else ("-P", "-m", "swarmd")
+    return (sys.executable, *module_options, *words)
 
 
 async def start_apart(
     kernel: Kernel, *words: str, description: str, settings: Sequence[str] = (), name: str = ""
 ) -> None:
     """Run a command that calls `detach`, as a unit of its own under systemd.  Raises OSError."""
-    await kernel.output(*await apart(kernel, description, settings, name), *own_command(*words))
+    unit_prefix = await apart(kernel, description, settings, name)
+    await kernel.output(*unit_prefix, *own_command(*words))
 
 
 async def apart(
@@ -81,16 +83,16 @@ def end_leftovers() -> None:
             return (process / "cgroup").read_text()
         return ""
 
-    own_groups = read_groups(Path("/proc/self"))
-    if "/swarmd.service\n" not in own_groups:
+    own_cgroups = read_groups(Path("/proc/self"))
+    if "/swarmd.service\n" not in own_cgroups:
         return
     others = (path for path in Path("/proc").glob("[0-9]*") if path.name != str(os.getpid()))
-    leftovers = [process for process in others if read_groups(process) == own_groups]
+    leftovers = [process for process in others if read_groups(process) == own_cgroups]
     for process in leftovers:
         with contextlib.suppress(ProcessLookupError):
             os.kill(int(process.name), signal.SIGTERM)
     for _ in range(round(_END_TIMEOUT_S / _POLL_INTERVAL_S)):
-        if not any(read_groups(process) == own_groups for process in leftovers):
+        if not any(read_groups(process) == own_cgroups for process in leftovers):
             return
         time.sleep(_POLL_INTERVAL_S)
 
@@ -101,6 +103,7 @@ def runs_replaced_code(pid: int) -> bool:
         maps = Path(f"/proc/{pid}/maps").read_text(errors="surrogateescape")
     except (FileNotFoundError, ProcessLookupError):
         return False
+    # In a row of the memory map, column 1 has the permissions and column 5 the file.
     rows = (line.split(maxsplit=5) for line in maps.splitlines() if line.endswith(" (deleted)"))
     deleted = {Path(row[5].removesuffix(" (deleted)")) for row in rows if row[1] == "r-xp"}
     # An updated library may have another version in its name, so any library counts.  Generated

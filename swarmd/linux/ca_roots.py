@@ -13,7 +13,11 @@ def find_roots() -> str | None:
     The directory is needed on Ubuntu 22.04, where OpenSSL's default file is absent.
     """
     paths = ssl.get_default_verify_paths()
-    return paths.cafile or (paths.capath if paths.capath and _list_files(paths.capath) else None)
+    if paths.cafile:
+        return paths.cafile
+    if paths.capath and _list_files(paths.capath):
+        return paths.capath
+    return None
 
 
 def read_roots() -> bytes:

@@ -2,9 +2,11 @@
 
 A container can swap a directory for a symbolic link, or a file for a device, between two system
 calls of that program.  So the program gets a mount namespace in which the kernel follows no link
-of the volume, and opens none of its devices.  It can still read and create both.
+of the volume, and opens none of its devices.  The program can still read and create links and
+device files.
 
-A chroot would have to hold the repository and root's key for ssh, and a link could lead to those.
+A chroot would not do.  It would have to contain the backup repository and root's key for ssh, and a
+link could lead to those.
 
 Before Linux 5.10 the kernel cannot refuse to follow links.  `OldKernel` lists the alternatives.
 """
@@ -151,6 +153,7 @@ def enter_directory(path: str) -> None:
 def list_mounts(directory: Path) -> list[Path]:
     """Return the mount points below the directory.  Parents come before their children."""
     lines = Path("/proc/thread-self/mountinfo").read_bytes().split(b"\n")
+    # Column 4 is the mount point, in which special characters are escaped in octal.
     paths = {_unescape(line.split(b" ")[4]) for line in lines if line}
     return sorted(Path(path) for path in paths if directory in Path(path).parents)
 

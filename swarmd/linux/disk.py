@@ -125,8 +125,8 @@ class OpenFile:
         parts = []
         while size and (part := os.pread(self._descriptor, size, offset)):
             parts.append(part)
-            size = size - len(part)
-            offset = offset + len(part)
+            size -= len(part)
+            offset += len(part)
         return b"".join(parts)
 
     def pwrite(self, data: bytes, offset: int) -> None:
@@ -136,7 +136,7 @@ class OpenFile:
             # A full disk shows as a short write first and as ENOSPC at the next.
             size = os.pwrite(self._descriptor, rest[:_MAX_WRITE_BYTES], offset)
             rest = rest[size:]
-            offset = offset + size
+            offset += size
 
     def truncate(self, size: int) -> None:
         """Cut the file to `size` bytes."""

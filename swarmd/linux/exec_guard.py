@@ -61,15 +61,15 @@ class ExecGuard:
 def _detach(keep: int) -> None:
     """Ignore the signals to the parent's group or unit, and close every descriptor but `keep`."""
     os.setsid()
-    for number in (signal.SIGINT, signal.SIGTERM):
-        signal.signal(number, signal.SIG_IGN)
+    for signal_number in (signal.SIGINT, signal.SIGTERM):
+        signal.signal(signal_number, signal.SIG_IGN)
     os.closerange(0, keep)
     os.closerange(keep + 1, os.sysconf("SC_OPEN_MAX"))
 
 
 def _end_command(container_id: str, pid: int) -> None:
     sessions = {pid}
-    for number in (signal.SIGTERM, signal.SIGKILL):
+    for signal_number in (signal.SIGTERM, signal.SIGKILL):
         signalled: set[int] = set()
         for _ in range(round(_GRACE_S / _POLL_S)):
             members = _select_members(list(_list_processes(container_id)), sessions)
@@ -77,25 +77,27 @@ def _end_command(container_id: str, pid: int) -> None:
                 return
             for member in members - signalled:
                 with contextlib.suppress(ProcessLookupError):
-                    os.kill(member, number)
+                    os.kill(member, signal_number)
             signalled |= members
             time.sleep(_POLL_S)
 
 
 def _select_members(processes: list[_Process], sessions: set[int]) -> set[int]:
-    """Return the pids in these sessions and their descendants, and extend `sessions` by theirs.
+    """Return the pids in these sessions and of their descendants.
+
+    The sessions of those descendants are added to `sessions`.
 
     The runtime gives the command a session, which its orphans keep.  `su` starts another one.
     """
     members: set[int] = set()
-    while found := [
+    while new_members := [
         process
         for process in processes
         if process.pid not in members
         if process.session in sessions or process.parent in members
     ]:
-        members.update(process.pid for process in found)
-        sessions.update(process.session for process in found)
+        members.update(process.pid for process in new_members)
+        sessions.update(process.session for process in new_members)
     return members
 
 
@@ -104,6 +106,7 @@ def _list_processes(container_id: str) -> Iterator[_Process]:
     for folder in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):
             if container_id.encode() in (folder / "cgroup").read_bytes():
+                # The command's name is in parentheses and may contain spaces, so skip past it.
                 fields = (folder / "stat").read_bytes().rpartition(b")")[2].split()
                 state, parent, _group, session = fields[:4]
                 if state != b"Z":

@@ -18,9 +18,9 @@ from swarmd.linux.thread import CallThread
 from swarmd.ports import DiskSpace
 
 #: grep's limit of CPU time.  A usual pattern takes a hundredth of it for a few megabytes of text.
-_CPU_S = 2
-_MEMORY_BYTES = 256 << 20
-_NO_MATCH = 1
+_MAX_CPU_S = 2
+_MAX_MEMORY_BYTES = 256 << 20
+_NO_MATCH_STATUS = 1
 
 
 class HostLogFiles:
@@ -29,19 +29,19 @@ class HostLogFiles:
     def __init__(self, state_dir: Path) -> None:
         self._root = state_dir / LOGS_FOLDER
         self._thread = CallThread("kept logs")
-        self._grepping = asyncio.Lock()
+        self._grep_lock = asyncio.Lock()
 
     async def list(self) -> Mapping[str, int]:
         """See `LogFiles`.  Also delete the files that a killed process has left half written."""
 
         def list_sizes() -> Mapping[str, int]:
-            found = {}
+            sizes = {}
             for path in self._root.rglob("*.gz*"):
                 if path.match(".*.gz.new"):
                     path.unlink()
                 elif path.is_file():
-                    found[str(path.relative_to(self._root))] = path.stat().st_size
-            return found
+                    sizes[str(path.relative_to(self._root))] = path.stat().st_size
+            return sizes
 
         return await self._thread.run(list_sizes)
 
@@ -76,33 +76,34 @@ class HostLogFiles:
         """See `LogFiles`."""
 
         def measure() -> DiskSpace:
-            found = os.statvfs(self._root if self._root.exists() else self._root.parent)
-            used = (found.f_blocks - found.f_bfree) * found.f_frsize
-            return DiskSpace(used_bytes=used, total_bytes=used + found.f_bavail * found.f_frsize)
+            status = os.statvfs(self._root if self._root.exists() else self._root.parent)
+            used = (status.f_blocks - status.f_bfree) * status.f_frsize
+            return DiskSpace(used_bytes=used, total_bytes=used + status.f_bavail * status.f_frsize)
 
         return await self._thread.run(measure)
 
     async def matching(self, pattern: str, text: bytes, *, ignores_case: bool) -> Sequence[int]:
         """See `LogFiles`."""
-        found: list[int] = []
-        limits = ["prlimit", f"--cpu={_CPU_S}", f"--as={_MEMORY_BYTES}", "--core=0", "nice"]
+        line_indexes: list[int] = []
+        limits = ["prlimit", f"--cpu={_MAX_CPU_S}", f"--as={_MAX_MEMORY_BYTES}", "--core=0", "nice"]
         grep = [programs.find("grep"), "-aEni" if ignores_case else "-aEn"]
-        async with self._grepping:
+        async with self._grep_lock:
             # Every user of the host can read a command line, and a pattern may be a password.
             with (
                 programs.in_memory(text) as file,
                 programs.in_memory(f"{pattern}\n".encode()) as pattern_file,
             ):
                 path = f"/proc/self/fd/{pattern_file.fileno()}"
+                # grep begins each line with its number, counted from 1, and a colon.
                 ended = await programs.run(
                     [*limits, *grep, "-f", path],
                     environment={"LC_ALL": "C"},
                     stdin=file.fileno(),
-                    stdout=lambda line: found.append(int(line[: line.index(b":")]) - 1),
+                    stdout=lambda line: line_indexes.append(int(line[: line.index(b":")]) - 1),
                     inherits=[pattern_file.fileno()],
                 )
-        if ended.status in (0, _NO_MATCH):
-            return found
+        if ended.status in (0, _NO_MATCH_STATUS):
+            return line_indexes
         reason = ended.errors[-1].rpartition("grep: ")[2] if ended.errors else ""
         reason = reason.removeprefix(f"{path}:1: ")
         if ended.status < 0 or "exhausted" in reason or "overflow" in reason:

@@ -23,9 +23,9 @@ from swarmd.ports import MemoryFile
 
 T = TypeVar("T")
 
-_FOLDER = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
-_OLD_FILE = os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC
-_NEW_FILE = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
+_OPEN_FOLDER = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
+_OPEN_FILE = os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC
+_CREATE_FILE = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
 
 
 def root_for(state_dir: str) -> Path:
@@ -98,7 +98,7 @@ class MountedFiles:
     def _open_root(self) -> int | None:
         """Return a descriptor of the root, or None if no memory file system is mounted there."""
         try:
-            root = os.open(self._root, _FOLDER)
+            root = os.open(self._root, _OPEN_FOLDER)
         except FileNotFoundError:
             return None
         if is_memory(root):
@@ -132,7 +132,7 @@ class MountedFiles:
             _remove_tree(unfinished, root)
             try:
                 os.mkdir(unfinished, 0o700, dir_fd=root)
-                with _closing(os.open(unfinished, _FOLDER, dir_fd=root)) as inside:
+                with _closing(os.open(unfinished, _OPEN_FOLDER, dir_fd=root)) as inside:
                     for file in files:
                         _write_file(file, inside)
                     os.fchown(inside, *owner)
@@ -146,8 +146,8 @@ class MountedFiles:
     def _read(self, folder: str, name: str) -> bytes:
         with (
             _closing(self._open_or_mount_root()) as root,
-            _closing(os.open(folder, _FOLDER, dir_fd=root)) as inside,
-            os.fdopen(os.open(name, _OLD_FILE, dir_fd=inside), "rb") as file,
+            _closing(os.open(folder, _OPEN_FOLDER, dir_fd=root)) as inside,
+            os.fdopen(os.open(name, _OPEN_FILE, dir_fd=inside), "rb") as file,
         ):
             return file.read()
 
@@ -184,11 +184,11 @@ def _names_in(root: int) -> list[str]:
 
 def _write_file(file: MemoryFile, folder: int) -> None:
     assert "/" not in file.name, f"bad name {file.name!r}"
-    with os.fdopen(os.open(file.name, _NEW_FILE, 0o600, dir_fd=folder), "wb") as written:
-        written.write(file.data)
-        written.flush()
-        os.fchown(written.fileno(), file.uid, file.gid)
-        os.fchmod(written.fileno(), file.mode)
+    with os.fdopen(os.open(file.name, _CREATE_FILE, 0o600, dir_fd=folder), "wb") as opened:
+        opened.write(file.data)
+        opened.flush()
+        os.fchown(opened.fileno(), file.uid, file.gid)
+        os.fchmod(opened.fileno(), file.mode)
 
 
 def _remove_tree(name: str, root: int) -> None:

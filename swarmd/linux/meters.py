@@ -30,13 +30,13 @@ class _Cgroup(NamedTuple):
 
     def memory_bytes(self) -> int:
         """Return the figure of `docker stats`, which is also 0 without a memory controller."""
-        total = "memory.current" if self.is_v2 else "memory.usage_in_bytes"
-        cache = "inactive_file" if self.is_v2 else "total_inactive_file"
+        usage_file = "memory.current" if self.is_v2 else "memory.usage_in_bytes"
+        cache_field = "inactive_file" if self.is_v2 else "total_inactive_file"
         try:
-            used = int((self.memory / total).read_bytes())
+            used = int((self.memory / usage_file).read_bytes())
         except FileNotFoundError:
             return 0
-        return max(0, used - _read_field(self.memory / "memory.stat", cache))
+        return max(0, used - _read_field(self.memory / "memory.stat", cache_field))
 
 
 class LinuxMeters:
@@ -51,21 +51,21 @@ class LinuxMeters:
         """See `Meters`."""
         ticks = (self._proc / "stat").read_text().split(maxsplit=8)[1:8]
         user, nice, system, _idle, _iowait, irq, softirq = map(int, ticks)
-        memory = self._proc / "meminfo"
+        meminfo = self._proc / "meminfo"
+        used_kib = _read_field(meminfo, "MemTotal:") - _read_field(meminfo, "MemAvailable:")
         return Reading(
             cpu_ns=(user + nice + system + irq + softirq) * _TICK_NS,
-            memory_bytes=(_read_field(memory, "MemTotal:") - _read_field(memory, "MemAvailable:"))
-            * 1024,
+            memory_bytes=used_kib * 1024,
         )
 
     def containers(self, pids: Mapping[str, int]) -> Mapping[str, Reading]:
         """See `Meters`."""
-        known = self._cgroups
+        previous_cgroups = self._cgroups
         self._cgroups = {}
         readings = {}
         for container_id, pid in pids.items():
             with contextlib.suppress(OSError):
-                cgroup = known.get(container_id) or self._find_cgroup(container_id, pid)
+                cgroup = previous_cgroups.get(container_id) or self._find_cgroup(container_id, pid)
                 reading = Reading(cpu_ns=cgroup.cpu_ns(), memory_bytes=cgroup.memory_bytes())
                 self._cgroups[container_id] = cgroup
                 readings[container_id] = reading
@@ -79,12 +79,13 @@ class LinuxMeters:
     def _find_cgroup(self, container_id: str, pid: int) -> _Cgroup:
         paths = {}
         for line in os.fsdecode((self._proc / f"{pid}/cgroup").read_bytes()).split("\n"):
+            # A line reads `ID:CONTROLLERS:/PATH`.  With cgroup v2 it has no controllers.
             controllers, _, path = line.partition(":")[2].partition(":/")
             # An init system in the container moves itself into a cgroup below the container's.
-            before, found, after = path.partition(container_id)
-            if found:
-                own = before + found + after.partition("/")[0]
-                paths.update(dict.fromkeys(controllers.split(","), own))
+            before, matched_id, after = path.partition(container_id)
+            if matched_id:
+                container_path = before + matched_id + after.partition("/")[0]
+                paths.update(dict.fromkeys(controllers.split(","), container_path))
         if v1 := paths.get("cpuacct"):
             memory = self._mounts / "memory" / paths.get("memory", v1)
             return _Cgroup(self._mounts / "cpuacct" / v1, memory, is_v2=False)

@@ -49,8 +49,9 @@ def is_memory(descriptor: int) -> bool:
     lines = Path(f"/proc/self/fdinfo/{descriptor}").read_text().splitlines()
     mount_id = next(line.split()[1] for line in lines if line.startswith("mnt_id:"))
     with Path("/proc/self/mountinfo").open() as mounts:
-        found = next((line for line in mounts if line.startswith(f"{mount_id} ")), "")
-    kind, _, options = found.rpartition(" - ")[2].strip().partition(" ")
+        mount_line = next((line for line in mounts if line.startswith(f"{mount_id} ")), "")
+    # The line ends with ` - TYPE SOURCE OPTIONS`.
+    kind, _, options = mount_line.rpartition(" - ")[2].strip().partition(" ")
     is_noswap = "noswap" in options.rpartition(" ")[2].split(",")
     return kind == "ramfs" or (kind == "tmpfs" and is_noswap)
 

@@ -22,20 +22,20 @@ async def run_connected(
 
     Its input ends when the connection is lost, or when `progress` raises ConnectionError.
     """
-    ours, theirs = socket.socketpair()
-    with ours, theirs:
-        ours.setblocking(False)
-        for end in (ours, theirs):
+    our_end, program_end = socket.socketpair()
+    with our_end, program_end:
+        our_end.setblocking(False)
+        for end in (our_end, program_end):
             end.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, _CHUNK_BYTES)
         async with asyncio.TaskGroup() as group:
-            sending = group.create_task(_to_peer(ours, connection))
-            receiving = group.create_task(_from_peer(connection, ours, progress))
+            sending = group.create_task(_to_peer(our_end, connection))
+            receiving = group.create_task(_from_peer(connection, our_end, progress))
             try:
-                ended = await run(theirs.fileno())
+                ended = await run(program_end.fileno())
             except (ProgramError, OSError) as error:
                 ended = programs.Ended(1, [str(error)])
             with contextlib.suppress(OSError):
-                theirs.shutdown(socket.SHUT_RDWR)
+                program_end.shutdown(socket.SHUT_RDWR)
             await sending
             receiving.cancel()
     return ended

@@ -30,11 +30,11 @@ from swarmd.linux.confinement import (
 )
 
 #: The time that a program gets to end after each signal. restic uses it to remove its lock.
-_INTERRUPT_S = 5.0
-_POLL_S = 0.01
+_SIGNAL_GRACE_S = 5.0
+_POLL_INTERVAL_S = 0.01
 _EXIT_CHECK_INTERVAL_S = 0.5
-_KEPT_LINES = 20
-_LINE_CHARS = 500
+_MAX_ERROR_LINES = 20
+_MAX_LINE_CHARS = 500
 _READ_BYTES = 1 << 16
 #: A Python that was built for an old C library, as conda's is, has no `os.memfd_create`.
 _LIBC = ctypes.CDLL(None, use_errno=True)
@@ -65,10 +65,10 @@ class Ended(msgspec.Struct, frozen=True):
 
 def find(name: str) -> str:
     """Return the program that was shipped beside swarmd, or else the host's.  Raises ProgramError."""
-    found = shutil.which(name, path=Path(sys.executable).parent) or shutil.which(name)
-    if found is None:
+    path = shutil.which(name, path=Path(sys.executable).parent) or shutil.which(name)
+    if path is None:
         raise ProgramError(f"{name} is not installed on this host: install it, and try again")
-    return found
+    return path
 
 
 @contextlib.contextmanager
@@ -108,9 +108,9 @@ async def run(  # noqa: PLR0913 - options of a process
 
     def on_error(line: bytes) -> None:
         if text := line.decode(errors="replace").strip():
-            errors.append(one_line(text[:_LINE_CHARS]))
+            errors.append(one_line(text[:_MAX_LINE_CHARS]))
 
-    passed = {
+    inherited_variables = {
         name: value for name, value in os.environ.items() if _PASSED_VARIABLES.fullmatch(name)
     }
 
@@ -120,7 +120,7 @@ async def run(  # noqa: PLR0913 - options of a process
             enter_directory(cwd)
         return subprocess.Popen(
             [find("setpriv"), "--pdeathsig=KILL", "--", find(argv[0]), *argv[1:]],
-            env={**passed, **(environment or {})},
+            env={**inherited_variables, **(environment or {})},
             cwd=None if volumes else cwd,
             stdin=stdin,
             stdout=subprocess.PIPE if callable(stdout) else stdout,
@@ -203,7 +203,7 @@ async def _manage_process(
 
 def error_lines() -> deque[str]:
     """Return an empty buffer to pass as `errors` to `run`."""
-    return deque(maxlen=_KEPT_LINES)
+    return deque(maxlen=_MAX_ERROR_LINES)
 
 
 def _raise_oom_score(pid: int) -> None:
@@ -213,15 +213,15 @@ def _raise_oom_score(pid: int) -> None:
 
 
 async def _read_lines(pipe: IO[bytes], on_line: Callable[[bytes], None]) -> None:
-    rest = bytearray()
+    unfinished_line = bytearray()
     async for data in _read_chunks(pipe.fileno()):
-        *ends, start = data.split(b"\n")
-        for end in ends:
-            on_line(bytes(rest + end))
-            rest.clear()
-        rest += start
-    if rest:
-        on_line(bytes(rest))
+        *line_ends, next_line_start = data.split(b"\n")
+        for line_end in line_ends:
+            on_line(bytes(unfinished_line + line_end))
+            unfinished_line.clear()
+        unfinished_line += next_line_start
+    if unfinished_line:
+        on_line(bytes(unfinished_line))
 
 
 async def _read_chunks(descriptor: int) -> AsyncIterator[bytes]:
@@ -245,18 +245,19 @@ async def _wait_for_exit(process: "subprocess.Popen[bytes]", within_s: float = m
     """Wait for the exit of a process that has closed its output or was signalled."""
     now = asyncio.get_running_loop().time
     deadline = now() + within_s
-    while process.poll() is None and now() < deadline:  # noqa: ASYNC110 - nothing announces it
-        await asyncio.sleep(_POLL_S)
+    # Nothing announces the exit, so it is polled.
+    while process.poll() is None and now() < deadline:  # noqa: ASYNC110
+        await asyncio.sleep(_POLL_INTERVAL_S)
 
 
 async def _end(process: "subprocess.Popen[bytes]") -> None:
     """End the process if it still runs, and then kill its children."""
     try:
-        for number in (signal.SIGINT, signal.SIGKILL):
+        for signal_number in (signal.SIGINT, signal.SIGKILL):
             if process.poll() is None:
-                os.killpg(process.pid, number)
+                os.killpg(process.pid, signal_number)
                 # `asyncio.timeout` would raise CancelledError in a cancelled task of Python 3.11.2.
-                await _wait_for_exit(process, _INTERRUPT_S)
+                await _wait_for_exit(process, _SIGNAL_GRACE_S)
     finally:
         with contextlib.suppress(ProcessLookupError):
             os.killpg(process.pid, signal.SIGKILL)

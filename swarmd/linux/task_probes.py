@@ -93,6 +93,7 @@ async def _connect(stream: socket.socket, request: ProbeRequest) -> None:
     """Connect the socket.  The address is in the same namespace, so that usually takes no wait."""
     target = (request.address, request.port)
     stream.connect_ex(target)
+    # The first call starts the connection, and the second one reports how far it has come.
     code = stream.connect_ex(target)
     if code == errno.EALREADY:
         loop = asyncio.get_running_loop()
@@ -145,14 +146,21 @@ def _parse_status(answer: bytes) -> int:
 
 def _build_request(request: ProbeRequest) -> bytes:
     host = f"[{request.address}]" if ":" in request.address else request.address
-    usual = (f"Host: {host}:{request.port}", "User-Agent: swarmd-probe", "Connection: close")
-    headers = {line.partition(":")[0].lower(): line for line in (*usual, *request.headers)}
+    default_headers = (
+        f"Host: {host}:{request.port}",
+        "User-Agent: swarmd-probe",
+        "Connection: close",
+    )
+    headers = {
+        line.partition(":")[0].lower(): line for line in (*default_headers, *request.headers)
+    }
     return "\r\n".join((f"GET {request.path} HTTP/1.1", *headers.values(), "", "")).encode()
 
 
 def _find_server_name(request: ProbeRequest) -> str:
     """Return the domain name in the probe's own `Host` header, or "" if it has none."""
-    headers = dict(line.lower().partition(":")[::2] for line in request.headers)
+    fields = (line.lower().partition(":") for line in request.headers)
+    headers = {name: value for name, _, value in fields}
     host = headers.get("host", "").strip().partition(":")[0].removesuffix(".")
     return host if is_host(host) else ""
 

@@ -44,9 +44,10 @@ class CallThread:
 
     def _work(self) -> None:
         while job := self._calls.get():
-            if not (self._skips_cancelled and job[1].cancelled()):
-                _call(*job)
-            del job  # It may hold a snapshot or a key.
+            call, future = job
+            if not (self._skips_cancelled and future.cancelled()):
+                _call(call, future)
+            del job, call, future  # They may hold a snapshot or a key.
 
 
 def _call(call: Callable[[], T], future: asyncio.Future[T]) -> None:

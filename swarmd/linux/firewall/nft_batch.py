@@ -4,7 +4,10 @@ libnftables reads all chains and sets of a table before each transaction, which 
 change itself.  So the few kinds of lines that such a change has are encoded here, as the library
 would.  A transaction with any other line is left to the library.
 
-Attribute numbers are those of linux/netfilter/nf_tables.h.
+A netlink attribute is a number and a value.  Here, several attributes are written as a dict from
+their numbers to their values.  The numbers are those of the enums in linux/netfilter/nf_tables.h:
+`{1: table, 2: name}` stands for NFTA_RULE_TABLE and NFTA_RULE_CHAIN in a rule's message, for
+example.  In messages about sets and their elements, 1 and 2 are the table and the set.
 """
 
 import re
@@ -16,8 +19,8 @@ from typing import NamedTuple
 
 from swarmd.linux.networking.netlink import CREATE, NESTED, message, packed
 
-_BEGIN = 16
-_END = 17
+_BATCH_BEGIN = 16
+_BATCH_END = 17
 _NFTABLES = 10
 _NEWCHAIN = 3
 _DELCHAIN = 5
@@ -42,7 +45,7 @@ _REGISTER_2 = 2
 _REGISTER32_0 = 8
 _PROTOCOLS = {"tcp": 6, "udp": 17, "sctp": 132}
 #: The (header, offset, length) of each field of a packet.
-_FIELDS = {
+_PACKET_FIELDS = {
     "ip saddr": (1, 12, 4),
     "ip daddr": (1, 16, 4),
     "udp sport": (2, 0, 2),
@@ -51,7 +54,7 @@ _FIELDS = {
 #: This many elements fit in the 64 KiB of one attribute.
 _ELEMENTS_PER_MESSAGE = 1000
 #: The name of an anonymous map, in which the kernel fills in a number.
-_MAP = "__map%d"
+_ANONYMOUS_MAP_NAME = "__map%d"
 _ANONYMOUS_CONSTANT_MAP = 0xB
 #: nft's data types.
 _INTEGER = 4
@@ -63,7 +66,7 @@ _LINE = re.compile(r"(\w+ \w+) (ip6?) (\w+) (\w+)(?: (.+))?")
 _COUNT = re.compile(r'counter name "(\w+)"')
 _MARK = re.compile(r"meta mark set (0x[\da-f]+)")
 _DNAT = re.compile(r"(?:meta l4proto (tcp|udp|sctp) )?dnat (.+)")
-_TO_ONE = re.compile(r"to (?:([\d.]+|\[[\da-f:]+\]):(\d+)|([\d.]+|[\da-f:]+))")
+_TO_ONE_BACKEND = re.compile(r"to (?:([\d.]+|\[[\da-f:]+\]):(\d+)|([\d.]+|[\da-f:]+))")
 _ROUND_ROBIN = re.compile(r"(ip6? addr \. port )?to numgen inc mod (\d+) map \{ (.+) \}")
 _NAMED_MAP_ROUND_ROBIN = re.compile(r"to numgen inc mod (\d+) map @(\w+)(?::(\d+))?")
 _TO_CHAIN = re.compile(r"goto (\w+)")
@@ -94,23 +97,23 @@ def encode_batch(text: str) -> bytes | None:
     except (ValueError, KeyError, OSError, struct.error):  # inet_pton raises OSError
         return None
     head = _NFTABLES.to_bytes(4)
-    return b"".join((message(_BEGIN, 0, head), *body, message(_END, 0, head)))
+    return b"".join((message(_BATCH_BEGIN, 0, head), *body, message(_BATCH_END, 0, head)))
 
 
 def _encode_line(number: int, line: str) -> Iterator[bytes]:
-    verb, keyword, table, name, rest = _parse_groups(_LINE, line)
+    verb, keyword, table, name, arguments = _parse_groups(_LINE, line)
     family = _FAMILIES[keyword]
-    place = _fields({1: table, 2: name})
-    if not rest:
+    location = _fields({1: table, 2: name})
+    if not arguments:
         yield _message(family, *_encode_object(verb, table, name))
     elif verb == "add rule":
-        maps, expressions = _encode_rule(family, table, number, rest)
+        maps, expressions = _encode_rule(family, table, number, arguments)
         yield from maps
-        yield _message(family, _NEWRULE, CREATE | _APPEND, place + _nested(4, expressions))
+        yield _message(family, _NEWRULE, CREATE | _APPEND, location + _nested(4, expressions))
     elif verb in ("add element", "delete element"):
-        texts = rest.removeprefix("{ ").removesuffix(" }").split(", ")
+        texts = arguments.removeprefix("{ ").removesuffix(" }").split(", ")
         elements = [_nested(1, _encode_element(name, text)) for text in texts]
-        yield from _encode_elements(family, place, elements, is_added=verb == "add element")
+        yield from _encode_elements(family, location, elements, is_added=verb == "add element")
     else:
         raise ValueError(line)
 
@@ -139,7 +142,11 @@ def _encode_element(name: str, text: str) -> bytes:
         return encoded_key + (_data(2, _encode_value(value)) if value else b"")
     if name not in ("local", "ports", "served", "vips", "virtual"):
         raise ValueError(name)
-    goto = _verdict(2, {1: _GOTO, 2: _parse_groups(_TO_CHAIN, value)[0]}) if value else b""
+    goto = b""
+    if value:
+        (chain,) = _parse_groups(_TO_CHAIN, value)
+        goto = _verdict(2, {1: _GOTO, 2: chain})
+    # An element's attributes are its key (1) and, in a map, its value (2).
     return _data(1, _encode_value(key)) + goto
 
 
@@ -150,11 +157,11 @@ def _encode_rule(family: _Family, table: str, map_id: int, rule: str) -> tuple[l
     if rule == "drop":
         drop = _field(1, 0) + _verdict(2, {1: _DROP})  # Register 0 holds the verdict.
         return [], _nested(1, _field(1, "immediate") + _nested(2, drop))
-    if found := _COUNT.fullmatch(rule):
+    if matched := _COUNT.fullmatch(rule):
         # The attributes are the object type "counter", and the counter's name.
-        return [], _expression("objref", {1: 1, 2: found[1]})
-    if found := _MARK.fullmatch(rule):
-        mark = _load(_REGISTER_1, struct.pack("=I", int(found[1], 16)))
+        return [], _expression("objref", {1: 1, 2: matched[1]})
+    if matched := _MARK.fullmatch(rule):
+        mark = _load(_REGISTER_1, struct.pack("=I", int(matched[1], 16)))
         # The attributes are the key "mark", and the source register.
         return [], mark + _expression("meta", {2: 3, 3: _REGISTER_1})
     fields, zone = _parse_groups(_ZONE, rule)
@@ -165,18 +172,22 @@ def _encode_translation(
     family: _Family, table: str, map_id: int, rule: str
 ) -> tuple[list[bytes], bytes]:
     protocol, target = _parse_groups(_DNAT, rule)
-    match = _match_protocol(protocol) if protocol else b""
-    if found := _TO_ONE.fullmatch(target):
-        load = _load(_REGISTER_1, socket.inet_pton(family.number, found[3] or found[1].strip("[]")))
-        return [], match + load + _dnat_to_port(family, found[2])
-    if found := _NAMED_MAP_ROUND_ROBIN.fullmatch(target):
-        pick = _encode_next_pick(found[1], {1: found[2]})
-        return [], match + pick + _dnat_to_port(family, found[3])
-    ports, count, picks = _parse_groups(_ROUND_ROBIN, target)
-    pick = _encode_next_pick(count, {1: _MAP, 4: map_id})
-    maps = _encode_map(family, table, map_id, picks.split(", "), has_ports=bool(ports))
-    port_register = _REGISTER32_0 + family.size // 4 if ports else 0
-    return list(maps), match + pick + _dnat(family, port_register)
+    protocol_test = _match_protocol(protocol) if protocol else b""
+    if matched := _TO_ONE_BACKEND.fullmatch(target):
+        address_before_port, port, bare_address = matched.groups()
+        address = bare_address or address_before_port.strip("[]")
+        load = _load(_REGISTER_1, socket.inet_pton(family.number, address))
+        return [], protocol_test + load + _dnat_to_port(family, port)
+    if matched := _NAMED_MAP_ROUND_ROBIN.fullmatch(target):
+        count, map_name, port = matched.groups()
+        pick = _encode_next_pick(count, {1: map_name})
+        return [], protocol_test + pick + _dnat_to_port(family, port)
+    port_clause, count, entries = _parse_groups(_ROUND_ROBIN, target)
+    pick = _encode_next_pick(count, {1: _ANONYMOUS_MAP_NAME, 4: map_id})
+    maps = _encode_map(family, table, map_id, entries.split(", "), has_ports=bool(port_clause))
+    # The lookup leaves the port in the 4-byte register that follows the address.
+    port_register = _REGISTER32_0 + family.size // 4 if port_clause else 0
+    return list(maps), protocol_test + pick + _dnat(family, port_register)
 
 
 def _encode_next_pick(count: str, map_fields: dict[int, int | str | bytes]) -> bytes:
@@ -194,41 +205,43 @@ def _dnat_to_port(family: _Family, port: str | None) -> bytes:
 
 
 def _encode_map(
-    family: _Family, table: str, map_id: int, picks: list[str], *, has_ports: bool
+    family: _Family, table: str, map_id: int, entries: list[str], *, has_ports: bool
 ) -> Iterator[bytes]:
-    place = _fields({1: table, 2: _MAP})
+    location = _fields({1: table, 2: _ANONYMOUS_MAP_NAME})
     kind = family.kind
     size = family.size
     if has_ports:
+        # nft numbers a concatenated type by giving 6 bits to each of its parts.
         kind = kind << 6 | _PORT
         size = size + 4
     # The attributes are the flags, the type and length of keys and of values, and the id.
     shape = _fields({3: _ANONYMOUS_CONSTANT_MAP, 4: _INTEGER, 5: 4, 6: kind, 7: size, 10: map_id})
-    capacity = _nested(9, _fields({1: len(picks)}))
-    yield _message(family, _NEWSET, CREATE, place + shape + capacity + packed(13, _HOST_ORDER))
+    capacity = _nested(9, _fields({1: len(entries)}))
+    yield _message(family, _NEWSET, CREATE, location + shape + capacity + packed(13, _HOST_ORDER))
     # All elements have the same attribute headers: 12 bytes before the key, 8 before the value.
     blank = _nested(1, _data(1, bytes(4)) + _data(2, bytes(size)))
     element = struct.Struct(f"=12sI8s{size}s")
-    before = blank[:12]
-    between = blank[16:24]
-    pairs = [pick.split(" : ") for pick in picks]
+    key_header = blank[:12]
+    value_header = blank[16:24]
+    pairs = [entry.split(" : ") for entry in entries]
     elements = [
-        element.pack(before, int(key), between, _encode_value(value)) for key, value in pairs
+        element.pack(key_header, int(key), value_header, _encode_value(value))
+        for key, value in pairs
     ]
-    yield from _encode_elements(family, place + _fields({4: map_id}), elements, is_added=True)
+    yield from _encode_elements(family, location + _fields({4: map_id}), elements, is_added=True)
 
 
 def _encode_elements(
-    family: _Family, place: bytes, elements: list[bytes], *, is_added: bool
+    family: _Family, location: bytes, elements: list[bytes], *, is_added: bool
 ) -> Iterator[bytes]:
     kind, flags = (_NEWSETELEM, CREATE | _EXCLUSIVE) if is_added else (_DELSETELEM, 0)
     for start in range(0, len(elements), _ELEMENTS_PER_MESSAGE):
         portion = b"".join(elements[start : start + _ELEMENTS_PER_MESSAGE])
-        yield _message(family, kind, flags, place + _nested(3, portion))
+        yield _message(family, kind, flags, location + _nested(3, portion))
 
 
 def _encode_zone_update(fields: list[str], zone: int) -> bytes:
-    parts = [_FIELDS[field] for field in fields]
+    parts = [_PACKET_FIELDS[field] for field in fields]
     key = b"".join(
         _expression("payload", {1: register, 2: header, 3: offset, 4: length})
         for register, (header, offset, length) in enumerate(parts, _REGISTER32_0)

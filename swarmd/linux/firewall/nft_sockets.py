@@ -40,9 +40,9 @@ class NftSockets:
     def __init__(self) -> None:
         self._lock = threading.Lock()
         #: The sockets used since the closing thread last woke, by their namespace's inode.
-        self._fresh: dict[int, socket.socket] = {}
+        self._recently_used: dict[int, socket.socket] = {}
         #: The sockets last used before that, which the thread closes when it wakes next.
-        self._aging: dict[int, socket.socket] = {}
+        self._expiring: dict[int, socket.socket] = {}
         self._is_closer_running = False
 
     @contextlib.contextmanager
@@ -86,34 +86,38 @@ class NftSockets:
     def release(self) -> None:
         """Close all unused sockets now, in another thread."""
         with self._lock:
-            idle = (*self._aging.values(), *self._fresh.values())
-            self._aging = {}
-            self._fresh = {}
+            idle = (*self._expiring.values(), *self._recently_used.values())
+            self._expiring = {}
+            self._recently_used = {}
         if idle:
             _in_background(partial(_close, idle))
 
     def _take(self, inode: int) -> socket.socket | None:
         with self._lock:
-            return self._fresh.pop(inode, None) or self._aging.pop(inode, None)
+            return self._recently_used.pop(inode, None) or self._expiring.pop(inode, None)
 
     def _keep(self, inode: int, kernel: socket.socket) -> bool:
         with self._lock:
-            if inode in self._fresh or len(self._fresh) + len(self._aging) >= _MAX_IDLE_SOCKETS:
+            if (
+                inode in self._recently_used
+                or len(self._recently_used) + len(self._expiring) >= _MAX_IDLE_SOCKETS
+            ):
                 return False
             if not self._is_closer_running:
                 _in_background(self._close_unused)
                 self._is_closer_running = True
-            self._fresh[inode] = kernel
+            self._recently_used[inode] = kernel
             return True
 
     def _close_unused(self) -> None:
         """Close the sockets that stay unused, and return when none is left."""
         while True:
             with self._lock:
-                expired = self._aging
-                self._aging = self._fresh
-                self._fresh = {}
-                has_more = self._is_closer_running = bool(self._aging)
+                expired = self._expiring
+                self._expiring = self._recently_used
+                self._recently_used = {}
+                has_more = bool(self._expiring)
+                self._is_closer_running = has_more
             _close(expired.values())
             if not has_more:
                 return
@@ -187,15 +191,15 @@ def inside(namespace: int | None) -> Iterator[None]:
     if namespace is None:
         yield
         return
-    own = os.open("/proc/thread-self/ns/net", os.O_RDONLY | os.O_CLOEXEC)
+    own_namespace = os.open("/proc/thread-self/ns/net", os.O_RDONLY | os.O_CLOEXEC)
     try:
         _enter(namespace)
         try:
             yield
         finally:
-            _enter(own)
+            _enter(own_namespace)
     finally:
-        os.close(own)
+        os.close(own_namespace)
 
 
 def _enter(namespace: int) -> None:

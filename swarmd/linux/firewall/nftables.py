@@ -55,15 +55,18 @@ class Nftables:
         """
         if self._send_directly(text, namespace):
             return
-        before = self._read_generation(namespace)
+        generation_before = self._read_generation(namespace)
         with inside(namespace):
             self._run(text)
-        after = self._read_generation(namespace)
+        generation_after = self._read_generation(namespace)
         inode = inode_of(namespace)
         is_first = namespace is not None and text.startswith(_FIRST_TRANSACTION_PREFIX)
-        is_ours = is_first or before == self._generations.get(inode, before)
+        is_ours = is_first or generation_before == self._generations.get(inode, generation_before)
         # If the count has risen by more than one, another program has written at the same time.
-        self._remember(inode, after if is_ours and after - before <= 1 else None)
+        self._remember(
+            inode,
+            generation_after if is_ours and generation_after - generation_before <= 1 else None,
+        )
 
     def run_each(self, text: str, pids: Iterable[int], table: str) -> dict[int, dict[str, int]]:
         """Implement `Kernel.nft_each`, but do nothing if the transaction needs the library.  Blocks."""
@@ -80,9 +83,9 @@ class Nftables:
     def is_touched(self, namespace: int | None = None) -> bool:
         """Whether another program has written rules there since the last call.  Raises OSError."""
         inode = inode_of(namespace)
-        known = self._generations.get(inode)
+        last_generation = self._generations.get(inode)
         self._generations[inode] = self._read_generation(namespace)
-        return known != self._generations[inode]
+        return last_generation != self._generations[inode]
 
     def _read_generation(self, namespace: int | None) -> int:
         with self._sockets.of(namespace) as kernel:
@@ -126,10 +129,10 @@ class Nftables:
 
 def _check_free_descriptors() -> None:
     """Raise unless the library can get a socket that it can watch, or it would end the process."""
-    with contextlib.ExitStack() as held:
-        probe = held.enter_context(nft_socket())
+    with contextlib.ExitStack() as opened:
+        probe = opened.enter_context(nft_socket())
         for _ in range(_SPARE_DESCRIPTORS - 1):
             spare = os.dup(probe.fileno())
-            held.callback(os.close, spare)
+            opened.callback(os.close, spare)
             if spare >= MOST_WATCHED:
                 raise CrowdedError

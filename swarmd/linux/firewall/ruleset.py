@@ -94,11 +94,11 @@ P = TypeVar("P", Chain, Set, Counter)
 
 
 def _replaced(
-    known: Mapping[str, P], kind: type[P], old: Iterable[Part], new: Iterable[Part]
+    existing: Mapping[str, P], kind: type[P], old: Iterable[Part], new: Iterable[Part]
 ) -> Mapping[str, P]:
     removed = {part.name: part for part in old if isinstance(part, kind)}
     added = {part.name: part for part in new if isinstance(part, kind)}
-    return edited(known, removed, added) if removed or added else known
+    return edited(existing, removed, added) if removed or added else existing
 
 
 def hook(kind: str, place: str, priority: int) -> str:
@@ -189,10 +189,10 @@ def _set_lines(table: str, before: Set | None, wanted: Set) -> Iterator[str]:
     place = f"{table} {wanted.name}"
     if before is None or before.declaration != wanted.declaration:
         yield f"add {wanted.keyword} {place} {{ {wanted.declaration}; }}"
-    known = before.elements if before else Members()
-    keys = (element.partition(" : ")[0] for element in known - wanted.elements)
+    old_elements = before.elements if before else Members()
+    keys = (element.partition(" : ")[0] for element in old_elements - wanted.elements)
     yield from element_lines("delete", place, sorted(keys))
-    yield from element_lines("add", place, sorted(wanted.elements - known))
+    yield from element_lines("add", place, sorted(wanted.elements - old_elements))
 
 
 def element_lines(verb: str, place: str, elements: Iterable[str]) -> Iterator[str]:
@@ -210,9 +210,13 @@ def port_list(numbers: Iterable[int]) -> str:
     Long runs become ranges, because nft takes seconds for thousands of single ports.
     """
     texts: list[str] = []
+    # Within a run of consecutive ports, the port minus its index is constant.
     for _, pairs in groupby(enumerate(sorted(numbers)), key=lambda pair: pair[1] - pair[0]):
         run = [number for _, number in pairs]
-        texts += [f"{run[0]}-{run[-1]}"] if len(run) >= _SHORTEST_RANGE else map(str, run)
+        if len(run) >= _SHORTEST_RANGE:
+            texts.append(f"{run[0]}-{run[-1]}")
+        else:
+            texts += map(str, run)
     return ", ".join(texts)
 
 
@@ -231,8 +235,8 @@ def read_table(name: str, listed: str) -> Table | None:
 def _read_part(keyword: str, name: str, body: str) -> Chain | Set:
     lines = tuple(line.strip() for line in body.splitlines())
     if keyword != "chain":
-        found = _ELEMENTS.search(body)
-        elements = frozenset(map(str.strip, found[1].split(",") if found else ()))
+        match = _ELEMENTS.search(body)
+        elements = frozenset(map(str.strip, match[1].split(",") if match else ()))
         return Set(name, lines[0] if lines else "", elements)
     if lines and lines[0].startswith("type "):
         return Chain(name, lines[1:], lines[0])

@@ -33,32 +33,41 @@ class TableWriter:
     ) -> None:
         """Write the differences to `wanted`, if any, in one transaction.  Raises OSError.
 
-        `also` is appended to the transaction.  If the kernel's state is unknown, the result of
-        `also_anew` is appended instead.
+        `also` is further text for the same transaction, such as changes to objects that the tables
+        do not describe.  It assumes that the last write still holds.  If the kernel's state is
+        unknown, `also_anew` is called to compute that text from scratch.
         """
-        known = self._written
+        last_written = self._written
         self._written = None
         needs_repair = True
-        if known is not None:
-            text = "".join(changes(known.get(table.name), table) for table in wanted) + also
-            needs_repair = bool(await self._try_transaction(text))
+        if last_written is not None:
+            text = "".join(changes(last_written.get(table.name), table) for table in wanted)
+            refusal = await self._try_transaction(text + also)
+            needs_repair = refusal != ""
         if needs_repair:
-            await self._repair(wanted, await also_anew() if also_anew else "")
+            extra_text = await also_anew() if also_anew else ""
+            await self._repair(wanted, extra_text)
         self._written = {table.name: table for table in wanted}
 
-    async def _repair(self, wanted: Sequence[Table], also: str) -> None:
+    async def _repair(self, wanted: Sequence[Table], extra_text: str) -> None:
+        """Read the tables from the kernel, and change them in two transactions.
+
+        The first one adds what is new, and keeps the old sets.  The second one deletes those sets.
+        """
         listed = [
             read_table(table.name, await list_table(self._kernel, table.name, pid=self._pid))
             for table in wanted
         ]
-        intermediate = list(map(with_old_sets, listed, wanted))
-        reason = await self._try_transaction("".join(map(changes, listed, intermediate)) + also)
-        if not reason:
-            reason = await self._try_transaction("".join(map(changes, intermediate, wanted)))
+        intermediate = [with_old_sets(old, new) for old, new in zip(listed, wanted, strict=True)]
+        refusal = await self._try_transaction(_join_changes(listed, intermediate) + extra_text)
+        if not refusal:
+            refusal = await self._try_transaction(_join_changes(intermediate, wanted))
         # The hook of a chain and the type of a set cannot change, so such a table is replaced.
-        if reason:
-            await self._kernel.nft("".join(map(replacement, wanted)) + also, pid=self._pid)
-            log.info("replaced nftables tables that could not be changed", extra={"reason": reason})
+        if refusal:
+            await self._kernel.nft("".join(map(replacement, wanted)) + extra_text, pid=self._pid)
+            log.info(
+                "replaced nftables tables that could not be changed", extra={"reason": refusal}
+            )
 
     async def _try_transaction(self, text: str) -> str:
         """Run a transaction, and return why the kernel refused it, or "" if it succeeded."""
@@ -72,10 +81,14 @@ class TableWriter:
         return ""
 
 
+def _join_changes(before: Sequence[Table | None], after: Sequence[Table]) -> str:
+    return "".join(changes(old, new) for old, new in zip(before, after, strict=True))
+
+
 async def list_set(kernel: Kernel, table: str, name: str, *, pid: int = 0) -> frozenset[str] | None:
     """Return the elements of a set, or None if there is no such set."""
-    found = read_table(table, await _run_listing(kernel, pid, "list", "set", *table.split(), name))
-    return frozenset(found.sets[name].elements) if found else None
+    listed = read_table(table, await _run_listing(kernel, pid, "list", "set", *table.split(), name))
+    return frozenset(listed.sets[name].elements) if listed else None
 
 
 async def list_table(kernel: Kernel, name: str, *options: str, pid: int = 0) -> str:

@@ -26,13 +26,14 @@ _LIST = 18
 #: SOCK_DESTROY
 _DESTROY = 21
 #: The states in which a socket waits for its peer: ESTABLISHED, SYN_SENT, FIN_WAIT1 and FIN_WAIT2.
-_WAITING = sum(1 << state for state in (1, 2, 4, 5))
+_WAITING_STATES = sum(1 << state for state in (1, 2, 4, 5))
 #: An inet_diag_req for all sockets in those states.
-_LIST_QUERY = struct.pack("=52xI4x", _WAITING)
+_LIST_QUERY = struct.pack("=52xI4x", _WAITING_STATES)
 #: An inet_diag_req_v2 up to the socket's id.
 _REQUEST = struct.Struct("=BBxxI")
 #: The position of the socket's id in an inet_diag_msg.
 _ID = slice(4, 52)
+#: The start of that id: the source and destination ports, and then the two addresses.
 _ENDS = struct.Struct("!HH16s16s")
 _IPV4_MAPPED = bytes(10) + b"\xff\xff"
 _SYN_ACK = 0x12
@@ -41,18 +42,18 @@ _SEND_TIMEOUT_S = 1.0
 
 def destroy_sockets(own: Iterable[str], peers: Iterable[str], vips: Iterable[str]) -> None:
     """Implement `Kernel.reset_connections` in this thread's network namespace.  Blocks."""
-    sources = _pack(own)
-    dead = _pack(peers)
-    virtual = _pack(vips)
+    own_addresses = _pack(own)
+    dead_addresses = _pack(peers)
+    virtual_addresses = _pack(vips)
     with (
         socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _SOCK_DIAG) as kernel,
         nft_socket() as conntrack,
     ):
         for request, flow in _list_sockets(kernel):
-            if flow.source in sources:
-                is_virtual = flow.destination in virtual
+            if flow.source in own_addresses:
+                is_virtual = flow.destination in virtual_addresses
                 backend = find_backend(conntrack, flow) if is_virtual else flow.destination
-                if backend in dead:
+                if backend in dead_addresses:
                     _destroy(kernel, request)
 
 
@@ -70,7 +71,7 @@ def _list_sockets(kernel: socket.socket) -> Iterator[tuple[bytes, TcpFlow]]:
         size = 4 if family == socket.AF_INET else 16
         source_port, port, *ends = _ENDS.unpack_from(body, _ID.start)
         source, destination = (end[:size].removeprefix(_IPV4_MAPPED) for end in ends)
-        request = _REQUEST.pack(family, socket.IPPROTO_TCP, _WAITING) + body[_ID]
+        request = _REQUEST.pack(family, socket.IPPROTO_TCP, _WAITING_STATES) + body[_ID]
         yield request, TcpFlow(source, source_port, destination, port)
 
 
@@ -108,8 +109,14 @@ def reset_clients(backends: Collection[str]) -> None:
 def _build_tickle(flow: TcpFlow) -> bytes:
     """Build an IPv4 packet to the flow's client.  The kernel fills in its length and checksum."""
     addresses = flow.destination + flow.source
-    head = struct.pack("!HH8xBBH", flow.port, flow.source_port, 5 << 4, _SYN_ACK, 1024)
-    covered = addresses + struct.pack("!HH", socket.IPPROTO_TCP, len(head) + 4) + head
-    checksum = -int.from_bytes(covered) % 0xFFFF
-    ip_head = struct.pack("!B7xBB2x", 0x45, 64, socket.IPPROTO_TCP)
-    return ip_head + addresses + head + struct.pack("!H2x", checksum)
+    # The TCP header up to its checksum: the ports, zero sequence numbers, a length of 5 words, the
+    # flags, and the window.  The checksum and the urgent pointer add 4 bytes.
+    tcp_header = struct.pack("!HH8xBBH", flow.port, flow.source_port, 5 << 4, _SYN_ACK, 1024)
+    checksummed = (
+        addresses + struct.pack("!HH", socket.IPPROTO_TCP, len(tcp_header) + 4) + tcp_header
+    )
+    # The one's complement sum of 16-bit words equals the whole number modulo 0xFFFF.
+    checksum = -int.from_bytes(checksummed) % 0xFFFF
+    # IPv4 with a header of 5 words, and a TTL of 64.
+    ip_header = struct.pack("!B7xBB2x", 0x45, 64, socket.IPPROTO_TCP)
+    return ip_header + addresses + tcp_header + struct.pack("!H2x", checksum)

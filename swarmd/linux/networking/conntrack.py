@@ -34,36 +34,42 @@ from swarmd.linux.networking.netlink import (
 )
 from swarmd.ports import UdpFlow
 
-#: From linux/netfilter/nfnetlink_conntrack.h: message types, an entry's attributes, and the
-#: attributes nested in those.
+#: The following numbers are from linux/netfilter/nfnetlink_conntrack.h.  These are message types.
 _NEW = 0x100
 _GET = 0x101
 _DELETE = 0x102
+#: An entry's attributes.  The first two are its tuples, one for each direction.
+_ORIGINAL = NESTED | 1
 _REPLY = NESTED | 2
 _STATUS = 3
 _PROTOCOL_INFO = NESTED | 4
 _FILTER = NESTED | 25
+#: A tuple's attributes.
 _ADDRESSES = NESTED | 1
+_PORTS = NESTED | 2
+#: The attributes in `_ADDRESSES`.
 _SOURCE = 1
-_ORIGINAL = NESTED | 1
 _DESTINATION = 2
 _SOURCE6 = 3
 _DESTINATION6 = 4
-_PORTS = NESTED | 2
+#: The attributes in `_PORTS`.
 _PROTOCOL = 1
 _SOURCE_PORT = 2
 _DESTINATION_PORT = 3
+#: The attribute in `_PROTOCOL_INFO` for TCP, and the attribute of the state within it.
+_TCP = NESTED | 1
+_STATE = 1
+#: The attributes in `_FILTER`, which say which fields of each tuple must match.
 _ORIGINAL_FIELDS = 1
+_REPLY_FIELDS = 2
+#: The flags for those fields.
+_BY_SOURCE = struct.pack("=I", 1)
 _BY_PROTOCOL = 1 << 3
 _BY_DESTINATION_PORT = 1 << 5
 _UDP = bytes([socket.IPPROTO_UDP])
-_TCP = NESTED | 1
-_STATE = 1
-_REPLY_FIELDS = 2
-_BY_SOURCE = struct.pack("=I", 1)
 #: nf_conntrack_common.h: IPS_DST_NAT.
 _TRANSLATED = 1 << 5
-#: nf_conntrack_tcp.h: TIME_WAIT and CLOSE.
+#: nf_conntrack_tcp.h: the states of a connection.  `_CLOSED` has TIME_WAIT and CLOSE.
 _CLOSED = (b"\7", b"\10")
 _SYN_SENT = b"\1"
 _ESTABLISHED = b"\3"
@@ -210,6 +216,7 @@ def _list_udp_flows(
     kernel: socket.socket, head: bytes, ports: Collection[int]
 ) -> Iterator[tuple[UdpFlow, bytes]]:
     """Yield at least the flows to `ports` (all flows if it is empty), each with its reply tuple."""
+    # Each port gets a listing of its own.  Port 0 stands for one listing of all UDP flows.
     port_filters = ports if 0 < len(ports) <= _MAX_FILTERS else (0,)
     for port in port_filters:
         is_filtered = True
@@ -255,12 +262,12 @@ def _delete(kernel: socket.socket, head: bytes, replies: Iterable[bytes]) -> Non
     _send(kernel, requests, errno.ENOENT)  # A missing entry has expired or was replaced.
 
 
-def _send(kernel: socket.socket, requests: Sequence[bytes], harmless: int) -> None:
+def _send(kernel: socket.socket, requests: Sequence[bytes], harmless_errno: int) -> None:
     errors: set[int] = set()
     for start in range(0, len(requests), _REQUESTS_PER_SEND):
         kernel.send(b"".join(requests[start : start + _REQUESTS_PER_SEND]))
         errors.update(refusals(kernel))
-    errors.discard(harmless)
+    errors.discard(harmless_errno)
     if number := min(errors, default=0):
         raise OSError(number, f"conntrack: {os.strerror(number)}")
 
@@ -270,20 +277,23 @@ def _list_entries(
 ) -> list[bytes]:
     """Return the TCP connections in these states that were translated to these addresses."""
     backends = {socket.inet_aton(address) for address in addresses}
-    found = []
+    entries = []
+    # Each backend gets a listing of its own.  b"" stands for one listing without a filter.
     backend_filters = backends if len(backends) <= _MAX_FILTERS else (b"",)
-    for wanted in backend_filters:
+    for filter_address in backend_filters:
         is_filtered = True
-        for body in dump(kernel, _GET, _build_query(wanted), _NEW, "the tracked connections"):
+        for body in dump(
+            kernel, _GET, _build_query(filter_address), _NEW, "the tracked connections"
+        ):
             entry = body[len(_HEAD) :]
             reply = attribute(entry, _REPLY)
             source = attribute(attribute(reply, _ADDRESSES), _SOURCE)
-            is_filtered = is_filtered and source == wanted
+            is_filtered = is_filtered and source == filter_address
             if source in backends and _read_state(entry) in states:
-                found.append(entry)
+                entries.append(entry)
         if not is_filtered:  # Before Linux 5.8 the kernel ignores the filter and lists everything.
             break
-    return found
+    return entries
 
 
 def _build_query(source: bytes) -> bytes:

@@ -54,7 +54,7 @@ class LinuxKernel:
 
     def __init__(self, *, command_s: Seconds = _COMMAND_TIMEOUT_S) -> None:
         self._command_s = command_s
-        self._slots = asyncio.Semaphore(_MAX_PROCESSES)
+        self._process_semaphore = asyncio.Semaphore(_MAX_PROCESSES)
         self._threads = ThreadPoolExecutor(_MAX_PROCESSES, thread_name_prefix="kernel")
         # Cancelled calls are skipped, because a caller that gave up reads the kernel again, and a
         # late write would undo its repair.
@@ -114,7 +114,9 @@ class LinuxKernel:
 
     async def counters(self, table: str) -> Mapping[str, int]:
         """Implement `Kernel.counters` by nfnetlink, without a child process."""
-        return (await self.container_counters(table, [0]))[0]
+        host_pid = 0
+        counters_by_pid = await self.container_counters(table, [host_pid])
+        return counters_by_pid[host_pid]
 
     async def counter(self, table: str, name: str) -> int | None:
         """See `Kernel.counter`."""
@@ -261,13 +263,13 @@ class LinuxKernel:
 
         The upper half of the process's file descriptors is left for its other work.
         """
-        held = _bind_socket(protocol, port, address)
+        bound = _bind_socket(protocol, port, address)
         limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
         # The kernel gives out the lowest free number.
-        if held.fileno() >= limit // 2:
-            held.close()
+        if bound.fileno() >= limit // 2:
+            bound.close()
             raise NoSpareFileError(f"half of the {limit} file descriptors are in use")
-        return held
+        return bound
 
     def is_port_served(self, protocol: str, port: int, address: str) -> bool:
         """Whether a program has bound the port.  Connections in TIME_WAIT do not count."""
@@ -294,9 +296,9 @@ class LinuxKernel:
 
     async def rules_touched(self) -> AsyncGenerator[ChainName, None]:
         """Implement `Kernel.rules_touched` by nfnetlink, without a child process."""
-        async with aclosing(rules_touched()) as places:
-            async for place in places:
-                yield place
+        async with aclosing(rules_touched()) as chains:
+            async for chain in chains:
+                yield chain
 
     async def _run_batch(self, tool: str, lines: Sequence[str]) -> None:
         invalid = [line for line in lines if not _is_one_command(line)]
@@ -334,7 +336,7 @@ class LinuxKernel:
         """
         command = _Command(argv, text)
         timeout_s = timeout_s or self._command_s
-        async with self._slots:
+        async with self._process_semaphore:
             running = asyncio.get_running_loop().run_in_executor(self._threads, command.run)
             try:
                 async with asyncio.timeout(timeout_s):
@@ -351,18 +353,18 @@ def _bind_socket(protocol: str, port: int, address: str, *options: int) -> socke
     """Return a socket that is bound to the port.  Raises OSError if the port is in use."""
     kind = socket.SOCK_DGRAM if protocol == "udp" else socket.SOCK_STREAM
     is_ipv6 = ":" in address
-    held = socket.socket(socket.AF_INET6 if is_ipv6 else socket.AF_INET, kind)
+    bound = socket.socket(socket.AF_INET6 if is_ipv6 else socket.AF_INET, kind)
     try:
         if is_ipv6:
-            held.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
+            bound.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
         for option in options:
-            held.setsockopt(socket.SOL_SOCKET, option, 1)
-        held.setsockopt(socket.IPPROTO_IP, _FREEBIND, 1)
-        held.bind((address, port))
+            bound.setsockopt(socket.SOL_SOCKET, option, 1)
+        bound.setsockopt(socket.IPPROTO_IP, _FREEBIND, 1)
+        bound.bind((address, port))
     except OSError:
-        held.close()
+        bound.close()
         raise
-    return held
+    return bound
 
 
 class _Command:
@@ -423,12 +425,12 @@ def _transact(nftables: Nftables, text: str, pid: int) -> None:
 
 def _list_touched(nftables: Nftables, pids: Collection[int]) -> list[int]:
     """Return the pids whose rules another program has changed.  Blocks for under 0.1 ms each."""
-    found = []
+    touched_pids = []
     for pid in pids:
         with contextlib.suppress(ProcessLookupError), namespace_of(pid) as namespace:
             if nftables.is_touched(namespace):
-                found.append(pid)
-    return found
+                touched_pids.append(pid)
+    return touched_pids
 
 
 def _read_counter(sockets: NftSockets, table: str, name: str) -> int | None:
@@ -439,15 +441,15 @@ def _read_counter(sockets: NftSockets, table: str, name: str) -> int | None:
 def _read_counters(
     sockets: NftSockets, table: str, pids: Collection[int]
 ) -> dict[int, dict[str, int]]:
-    found = {}
+    counters = {}
     for pid in pids:
         with (
             contextlib.suppress(ProcessLookupError),
-            namespace_of(pid) as opened,
-            sockets.of(opened) as kernel,
+            namespace_of(pid) as namespace,
+            sockets.of(namespace) as kernel,
         ):
-            found[pid] = nft_counters(kernel, table)
-    return found
+            counters[pid] = nft_counters(kernel, table)
+    return counters
 
 
 def _write_setting(path: Path, value: str) -> None:

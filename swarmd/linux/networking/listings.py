@@ -23,8 +23,9 @@ _GETROUTE = 26
 _GETNEIGH = 30
 _GETRULE = 34
 
-#: linux/if_link.h.  ifinfomsg: index, flags
+#: linux/if_link.h.  The header ifinfomsg, of which the index and the flags are read.
 _LINK = struct.Struct("=4xiI4x")
+#: A link's attributes.
 _MAC = 1
 _NAME = 3
 _MTU = 4
@@ -33,16 +34,20 @@ _MASTER = 10
 _INFO = 18
 _ALIAS = 20
 _FILTER = 29
+#: The attributes in `_INFO`.
 _KIND = 1
 _DATA = 2
+#: The attributes in a VXLAN device's `_DATA`.
 _VNI = 1
-_THROUGH = 3
+_UNDERLYING_LINK = 3
 _LOCAL4 = 4
 _LEARNING = 7
 _PROXY = 11
 _PORT = 15
 _LOCAL6 = 17
+#: The flag of a link that is up.
 _UP = 1
+#: The value of `_FILTER` that makes the kernel omit each link's statistics.
 _WITHOUT_STATISTICS = 8
 
 #: linux/if_addr.h.  ifaddrmsg: family, prefix length, flags, link
@@ -81,8 +86,8 @@ _Attributes = Mapping[int, bytes]
 
 def links() -> list[Link]:
     """Return all links, with their addresses."""
-    brief = packed(_FILTER, _WITHOUT_STATISTICS.to_bytes(4, sys.byteorder))
-    rows = list(_dump_rows(_GETLINK, _LINK, socket.AF_UNSPEC, "links", brief))
+    link_filter = packed(_FILTER, _WITHOUT_STATISTICS.to_bytes(4, sys.byteorder))
+    rows = list(_dump_rows(_GETLINK, _LINK, socket.AF_UNSPEC, "links", link_filter))
     names = {index: _read_text(attributes, _NAME) for (index, _), attributes in rows}
     subnets, temporary = _list_addresses()
     return [
@@ -129,7 +134,7 @@ def _read_vxlan(info: _Attributes, names: Mapping[int, str]) -> Vxlan | None:
         port=int.from_bytes(attributes.get(_PORT, b""), "big"),
         learning=bool(_read_number(attributes, _LEARNING)),
         proxy=bool(_read_number(attributes, _PROXY)),
-        link=names.get(_read_number(attributes, _THROUGH), ""),
+        link=names.get(_read_number(attributes, _UNDERLYING_LINK), ""),
     )
 
 
@@ -216,10 +221,10 @@ def forwarding() -> list[Entry]:
 
 
 def _dump_rows(
-    request: int, header: struct.Struct, family: int, what: str, more: bytes = b""
+    request: int, header: struct.Struct, family: int, what: str, attributes: bytes = b""
 ) -> Iterator[tuple[tuple[int, ...], _Attributes]]:
     """Request a listing, and yield the header's fields and the attributes of each answer."""
-    query = bytes([family]).ljust(header.size, b"\0") + more
+    query = bytes([family]).ljust(header.size, b"\0") + attributes
     for body in route_dump(request, query, f"the {what}"):
         yield header.unpack_from(body), attributes_of(body, header.size)
 

@@ -116,7 +116,7 @@ class AddressWatch:
         self._notifications.bind((0, _ADDRESS_GROUPS))
         #: The addresses by the key from `_address_entry`, since several links may have the same
         #: one.
-        self._known: dict[bytes, _IPAddress] = {}
+        self._addresses: dict[bytes, _IPAddress] = {}
         self._is_complete = False
 
     def current(self) -> frozenset[_IPAddress]:
@@ -124,9 +124,9 @@ class AddressWatch:
         self._read_notifications()
         if not self._is_complete:
             bodies = route_dump(_GETADDR, bytes(_IFADDR_BYTES), "the host's addresses")
-            self._known = dict(map(_address_entry, bodies))
+            self._addresses = dict(map(_address_entry, bodies))
             self._is_complete = True
-        return frozenset(self._known.values())
+        return frozenset(self._addresses.values())
 
     def close(self) -> None:
         """Close the socket."""
@@ -146,20 +146,26 @@ class AddressWatch:
             for kind, body in _parse_messages(data):
                 key, address = _address_entry(body)
                 if kind == _NEWADDR:
-                    self._known[key] = address
+                    self._addresses[key] = address
                 else:
-                    self._known.pop(key, None)
+                    self._addresses.pop(key, None)
 
 
 def _address_entry(body: bytes) -> tuple[bytes, _IPAddress]:
     """Parse a message about an address.  Return a key that identifies the entry, and the address."""
     attributes = body[_IFADDR_BYTES:]
-    # If the message also has a local address, as on a point-to-point link, this is the peer's.
-    other = attribute(attributes, _ADDRESS)
-    own = attribute(attributes, _LOCAL) or other
+    # `_ADDRESS` is the peer's address if the message also has a local one, as on a point-to-point
+    # link.  Otherwise it is the link's own.
+    peer_address = attribute(attributes, _ADDRESS)
+    own_address = attribute(attributes, _LOCAL) or peer_address
+    family = body[0]
+    prefix_length = body[1:2]
+    link_index = body[4:_IFADDR_BYTES]
+    key = link_index + own_address
     # Only IPv4 allows one address twice on a link, with another prefix length or another peer.
-    rest = body[1:2] + other if body[0] == socket.AF_INET else b""
-    return body[4:_IFADDR_BYTES] + own + rest, ipaddress.ip_address(own)
+    if family == socket.AF_INET:
+        key += prefix_length + peer_address
+    return key, ipaddress.ip_address(own_address)
 
 
 @functools.cache
@@ -189,12 +195,12 @@ def nft_generation(kernel: socket.socket) -> int:
 def nft_counters(kernel: socket.socket, table: str) -> dict[str, int]:
     """Return the packets of each named counter in a table, over all families.  Raises OSError."""
     query = bytes(_NFGEN_BYTES) + _select_counters(table)
-    found: dict[str, int] = {}
+    packets: dict[str, int] = {}
     for body in dump(kernel, _GETOBJ, query, _NEWOBJ, "the counters of nftables"):
         attributes = body[_NFGEN_BYTES:]
         name = _read_text(attributes, _OBJECT_NAME)
-        found[name] = found.get(name, 0) + _read_packets(attributes)
-    return found
+        packets[name] = packets.get(name, 0) + _read_packets(attributes)
+    return packets
 
 
 def nft_counter(kernel: socket.socket, table: str, name: str) -> int | None:
@@ -217,12 +223,12 @@ def _read_packets(counter: bytes) -> int:
 def hairpin_modes(bridge: str) -> dict[str, bool]:
     """Return whether each port of a bridge is in hairpin mode.  Raises OSError."""
     query = bytes(_IFINFO_BYTES) + packed(_MASTER, struct.pack("=i", socket.if_nametoindex(bridge)))
-    found = {}
+    modes = {}
     for body in route_dump(_GETLINK, query, f"the ports of {bridge}"):
         attributes = body[_IFINFO_BYTES:]
         port = attribute(attribute(attributes, _LINK_INFO), _PORT_DATA)
-        found[_read_text(attributes, _IFNAME)] = any(attribute(port, HAIRPIN))
-    return found
+        modes[_read_text(attributes, _IFNAME)] = any(attribute(port, HAIRPIN))
+    return modes
 
 
 def message(kind: int, flags: int, body: bytes) -> bytes:
@@ -245,7 +251,13 @@ def refusals(kernel: socket.socket) -> Iterator[int]:
         except BlockingIOError:
             return
         kind, body = next(_parse_messages(answers))
-        yield -struct.unpack_from("=i", body)[0] if kind == _ERROR else errno.EPROTO
+        yield _read_errno(body) if kind == _ERROR else errno.EPROTO
+
+
+def _read_errno(body: bytes) -> int:
+    """Return the error number that a message reports, or 0.  The kernel sends it negated."""
+    number: int = struct.unpack_from("=i", body)[0]
+    return -number
 
 
 def route_dump(request: int, query: bytes, what: str) -> list[bytes]:
@@ -276,7 +288,8 @@ def ask(
     An OSError carries the kernel's error number, and names `what` was requested.
     """
     asked.send(message(request, _REQUEST_ALL if is_dump else _ACKNOWLEDGE, query))
-    return _receive_answer(asked, what)[0]
+    bodies, _flags = _receive_answer(asked, what)
+    return bodies
 
 
 def _receive_answer(kernel: socket.socket, what: str) -> tuple[list[bytes], int]:
@@ -288,7 +301,7 @@ def _receive_answer(kernel: socket.socket, what: str) -> tuple[list[bytes], int]
             all_flags |= flags
             if kind not in (_DONE, _ERROR):
                 bodies.append(body)
-            elif (number := -struct.unpack_from("=i", body)[0]) > 0:
+            elif (number := _read_errno(body)) > 0:
                 raise OSError(number, f"could not get {what}: {os.strerror(number)}")
             else:
                 return bodies, all_flags
@@ -324,11 +337,11 @@ async def rules_touched() -> AsyncGenerator[ChainName, None]:
 
     ("", "") means that anything may have changed.  Raises OSError.
     """
-    gone: set[str] = set()
+    deleted_tables: set[str] = set()
     async for data in _receive_datagrams(_NETFILTER, _NFTABLES_GROUP):
-        places = touched(data, gone) if data else [("", "")]
-        for place in places:
-            yield place
+        chains = touched(data, deleted_tables) if data else [("", "")]
+        for chain in chains:
+            yield chain
 
 
 async def _receive_datagrams(
@@ -356,7 +369,8 @@ def _admit_only(notifications: socket.socket, kinds: Sequence[int]) -> None:
 
     A container's start causes dozens of notifications, and each would wake the daemon.
     """
-    # The filter reads the kind, at byte 4, in network byte order.
+    # This is a classic BPF program.  It loads the kind, at byte 4, in network byte order.  A test
+    # that matches jumps to the last step, which accepts.  Otherwise the step before it drops.
     tests = [(_IF_EQUAL, len(kinds) - i, 0, socket.htons(kind)) for i, kind in enumerate(kinds)]
     steps = [(_LOAD, 0, 0, 4), *tests, (_RETURN, 0, 0, 0), (_RETURN, 0, 0, _BUFFER_BYTES)]
     code = ctypes.create_string_buffer(b"".join(_INSTRUCTION.pack(*step) for step in steps))
@@ -430,15 +444,15 @@ def attribute(attributes: bytes, wanted: int) -> bytes:
 
 def attributes_of(data: bytes, start: int = 0) -> dict[int, bytes]:
     """Return the value of each attribute from `start` on, by its kind."""
-    found = {}
-    last = len(data) - _ATTRIBUTE.size
-    while start <= last:
+    values = {}
+    last_start = len(data) - _ATTRIBUTE.size
+    while start <= last_start:
         length, kind = _ATTRIBUTE.unpack_from(data, start)
         if length < _ATTRIBUTE.size:
             break
-        found[kind & ~NESTED] = data[start + _ATTRIBUTE.size : start + length]
+        values[kind & ~NESTED] = data[start + _ATTRIBUTE.size : start + length]
         start += (length + _ALIGN - 1) & -_ALIGN
-    return found
+    return values
 
 
 def packed(kind: int, value: bytes) -> bytes:

@@ -11,20 +11,20 @@ from pathlib import Path
 from swarmd.ports import PortUser
 
 #: The state of a socket that waits for clients.
-_WAITING = {"tcp": "0A", "udp": "07"}
+_LISTENING_STATES = {"tcp": "0A", "udp": "07"}
 #: A loopback address that is covered only by a socket which listens on all IPv4 addresses.
 _PROBE_ADDRESS = "127.93.0.2"
 
 
 def port_users(protocol: str, port: int) -> list[PortUser]:
     """Implement `Kernel.port_users`."""
-    found = [entry for family in ("", "6") for entry in _list_sockets(protocol, family, port)]
-    addresses = {address for address, _ in found}
+    listeners = [entry for family in ("", "6") for entry in _list_sockets(protocol, family, port)]
+    addresses = {address for address, _ in listeners}
     # /proc does not say whether a socket of all IPv6 addresses serves IPv4 too.
-    is_dual = "::" in addresses and "0.0.0.0" not in addresses and _has_ipv4(protocol, port)  # noqa: S104
+    is_dual_stack = "::" in addresses and "0.0.0.0" not in addresses and _has_ipv4(protocol, port)  # noqa: S104
     return [
-        PortUser("*" if address == "::" and is_dual else address, _find_program(inode))
-        for address, inode in found
+        PortUser("*" if address == "::" and is_dual_stack else address, _find_program(inode))
+        for address, inode in listeners
     ]
 
 
@@ -36,9 +36,10 @@ def _list_sockets(protocol: str, family: str, port: int) -> Iterator[tuple[str, 
         next(lines)
         for line in lines:
             _, local, _, state, _, _, _, _, _, inode, *_ = line.split()
-            if state != _WAITING[protocol]:
+            if state != _LISTENING_STATES[protocol]:
                 if protocol == "tcp":
                     return  # Listening sockets come first.
+            # `local` is `ADDRESS:PORT` in hexadecimal, with four digits for the port.
             elif int(local[-4:], 16) == port:
                 yield _parse_address(local[:-5]), inode
 
@@ -51,6 +52,7 @@ def _parse_address(digits: str) -> str:
 
 
 def _has_ipv4(protocol: str, port: int) -> bool:
+    """Whether a socket serves the port on all IPv4 addresses, which makes a bind fail."""
     kind = socket.SOCK_DGRAM if protocol == "udp" else socket.SOCK_STREAM
     with socket.socket(socket.AF_INET, kind) as probe:
         try:
@@ -63,10 +65,10 @@ def _has_ipv4(protocol: str, port: int) -> bool:
 @lru_cache(maxsize=1024)
 def _find_program(inode: str) -> str:
     """Return the name and pid of a process that has the socket, or "" if the kernel owns it."""
-    wanted = f"socket:[{inode}]"
+    socket_link = f"socket:[{inode}]"
     for process in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):  # The process may have ended.
-            if wanted in _open_files(process):
+            if socket_link in _open_files(process):
                 name = (process / "comm").read_text(errors="replace").strip()
                 return f"{name} (pid {process.name})"
     return ""

@@ -55,8 +55,8 @@ def parse_lines(tool: str, lines: Sequence[str]) -> list[Request] | None:
     requests: list[Request] = []
     for line in (f"{tool} {line}" for line in lines):
         for pattern, encode in _FORMS:
-            if found := pattern.fullmatch(line):
-                requests.append((line, partial(encode, *found.groups())))
+            if match := pattern.fullmatch(line):
+                requests.append((line, partial(encode, *match.groups())))
                 break
         else:
             return None
@@ -72,7 +72,7 @@ def send_requests(requests: Sequence[Request]) -> None:
                 send_change(kernel, encode())
             except (OSError, ValueError, struct.error) as error:
                 # A learned address may be gone already, because a bridge forgets those by itself.
-                if not (isinstance(error, FileNotFoundError) and _FORGET.fullmatch(line)):
+                if not (isinstance(error, FileNotFoundError) and _DELETE_LEARNED.fullmatch(line)):
                     failure = failure or f"{line}: {error}"
     if failure:
         raise OSError(failure)
@@ -138,7 +138,7 @@ def _encode_mac(mac: str) -> bytes:
 
 _ENTRY = r"(\S+) dev (\S+) dst (\S+) self"
 _IN_TABLE = r"table (\d+) proto (\d+)"
-_FORGET = re.compile(r"bridge fdb del (\S+) dev (\S+) master")
+_DELETE_LEARNED = re.compile(r"bridge fdb del (\S+) dev (\S+) master")
 _FORMS: tuple[tuple[re.Pattern[str], Callable[..., bytes]], ...] = (
     (re.compile(r"ip neigh replace (\S+) lladdr (\S+) dev (\S+) nud permanent"), _set_neighbour),
     (re.compile(r"ip neigh del (\S+) dev (\S+)"), _delete_neighbour),
@@ -147,7 +147,7 @@ _FORMS: tuple[tuple[re.Pattern[str], Callable[..., bytes]], ...] = (
         partial(_encode_forwarding, _NEWNEIGH, _REPLACE),
     ),
     (re.compile(f"bridge fdb del {_ENTRY}"), partial(_encode_forwarding, _DELNEIGH, 0)),
-    (_FORGET, _delete_learned_address),
+    (_DELETE_LEARNED, _delete_learned_address),
     (re.compile(rf"ip route replace ([\d.]+) via (\S+) dev (\S+) onlink {_IN_TABLE}"), _set_route),
     (re.compile(rf"ip route replace ([\d.]+) ()dev (\S+) {_IN_TABLE}"), _set_route),
     (re.compile(rf"ip route del ([\d.]+) {_IN_TABLE}"), _delete_route),

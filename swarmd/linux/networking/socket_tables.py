@@ -38,6 +38,7 @@ def is_idle(pid: int) -> bool:
 def _has_sctp(pid: int) -> bool:
     try:
         with Path(f"/proc/{pid}/net/sctp/eps").open() as table:
+            # The first line is the header.
             return bool(table.readline() and table.readline())
     except FileNotFoundError:  # the module is not loaded
         return False

@@ -6,7 +6,8 @@ import os
 import shutil
 from pathlib import Path
 
-#: A disk is nearly full below this, which is what images leave free, or below a tenth of its size.
+#: A disk is nearly full if less than this is free, or less than a tenth of a small disk.  Images
+#: leave the same reserve.
 _LOW_BYTES = 2 << 30
 #: linux/btrfs.h
 _BTRFS_IOC_SYNC = 0x9408

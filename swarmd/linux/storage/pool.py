@@ -116,16 +116,18 @@ def follow_link(volume: Volume) -> Volume:
 def inspect_pool(engine_root: Path) -> PoolInfo | None:
     """See `Pool.inspect`."""
     path = engine_root / POOL_NAME
-    place = path if path.is_dir() else engine_root
+    has_pool_directory = path.is_dir()
+    place = path if has_pool_directory else engine_root
     if not _is_usable(place):
         problem = f"its pool is not mounted: run `mount {path}` there"
-        return PoolInfo(path=str(path), problem=problem) if place is path else None
+        return PoolInfo(path=str(path), problem=problem) if has_pool_directory else None
     try:
         programs.find("btrfs")
     except ProgramError:
-        return PoolInfo(path=str(path), problem=NO_PROGRAM) if place is path else None
+        return PoolInfo(path=str(path), problem=NO_PROGRAM) if has_pool_directory else None
     is_separate = path.is_mount()
-    # Inspect the file first, so that a concurrent growth shows as unfinished or in the space.
+    # The file is inspected before the space is measured.  A growth that runs meanwhile then shows
+    # either as unfinished, or as added space.
     file = _inspect_file(engine_root) if is_separate else None
     space = _measure(place)
     if file and file.grows:
@@ -153,17 +155,18 @@ def _inspect_file(engine_root: Path) -> PoolFile | None:
     except FileNotFoundError:
         return None
     try:
-        goal = locate_growth_note(engine_root).read_bytes()
+        growth_note = locate_growth_note(engine_root).read_bytes()
     except FileNotFoundError:
-        unfinished = 0
+        unfinished_bytes = 0
     else:
         # A crash may leave the note empty.
-        unfinished = max(int(goal) if goal.isdigit() else 0, size)
+        target_bytes = int(growth_note) if growth_note.isdigit() else 0
+        unfinished_bytes = max(target_bytes, size)
     label = _read_ioctl(engine_root / POOL_NAME, _GET_LABEL, _LABEL_BYTES).partition(b"\0")[0]
     return PoolFile(
         size_bytes=size,
         grows=label == GROWING_LABEL.encode(),
-        unfinished_bytes=unfinished,
+        unfinished_bytes=unfinished_bytes,
         disk=_measure(engine_root),
     )
 
@@ -174,12 +177,15 @@ def _differs(tree: Path, snapshot: Path) -> bool:
     A snapshot records its origin's id, and the last transaction that had changed the origin.
     Writes that btrfs replays from its log after a crash show only in the tree's generation.
     """
-    live = _read_ioctl(tree, _GET_SUBVOL_INFO, _SUBVOL_INFO_BYTES)
-    taken = _read_ioctl(snapshot, _GET_SUBVOL_INFO, _SUBVOL_INFO_BYTES)
-    written_in = int.from_bytes(live[_GENERATION], sys.byteorder)
-    taken_in = int.from_bytes(taken[_OTRANSID], sys.byteorder)
-    is_same = (taken[_PARENT_UUID], taken[_CTRANSID]) == (live[_UUID], live[_CTRANSID])
-    return not is_same or written_in > taken_in
+    tree_info = _read_ioctl(tree, _GET_SUBVOL_INFO, _SUBVOL_INFO_BYTES)
+    snapshot_info = _read_ioctl(snapshot, _GET_SUBVOL_INFO, _SUBVOL_INFO_BYTES)
+    tree_generation = int.from_bytes(tree_info[_GENERATION], sys.byteorder)
+    snapshot_generation = int.from_bytes(snapshot_info[_OTRANSID], sys.byteorder)
+    is_same = (snapshot_info[_PARENT_UUID], snapshot_info[_CTRANSID]) == (
+        tree_info[_UUID],
+        tree_info[_CTRANSID],
+    )
+    return not is_same or tree_generation > snapshot_generation
 
 
 def _read_ioctl(directory: Path, request: int, size: int) -> bytes:
@@ -224,6 +230,7 @@ def _count_disk_writes(pool: Path) -> int:
     else:
         device = place.stat().st_dev
         files = [Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat")]
+    # Column 4 counts the completed writes.
     return sum(int(file.read_text().split()[4]) for file in files)
 
 
@@ -245,10 +252,10 @@ def _inspect_and_refill(engine_root: Path) -> PoolInfo | None:
             if status.st_blocks * 512 < status.st_size:
                 allocate(file, status.st_size)
         except OSError as error:
-            why = (
+            problem = (
                 f"the space of {file} is no longer reserved ({error.strerror}): make room beside it"
             )
-            return msgspec.structs.replace(info, problem=why)
+            return msgspec.structs.replace(info, problem=problem)
     return info
 
 
@@ -368,12 +375,12 @@ class BtrfsPool:
 
     async def has_changed(self, tree: str, snapshot: str) -> bool:
         """See `Pool`.  Writes that are still in memory count only after a flush."""
-        live = Path(tree)
-        taken = Path(snapshot) / SUBVOLUME
-        if await asyncio.to_thread(_differs, live, taken):
+        tree_path = Path(tree)
+        snapshot_path = Path(snapshot) / SUBVOLUME
+        if await asyncio.to_thread(_differs, tree_path, snapshot_path):
             return True
         ended = await programs.run(("sync", "--file-system", tree))
-        return bool(ended.status) or await asyncio.to_thread(_differs, live, taken)
+        return bool(ended.status) or await asyncio.to_thread(_differs, tree_path, snapshot_path)
 
     async def _create_partial(self, snapshot: str) -> Path:
         partial = Path(snapshot + PARTIAL_SUFFIX)
@@ -402,15 +409,16 @@ class BtrfsPool:
         partial = await self._create_partial(snapshot)
         is_full = False
         directory = str(partial.parent)
-        # The free space counts a write only once it has reached the disk.
-        before = shutil.disk_usage(directory)
+        # The reported free space shrinks only once a write has reached the disk.  So `check_room`
+        # also subtracts the received bytes from the space that was free at the start.
+        usage_before = shutil.disk_usage(directory)
 
         def check_room(done_bytes: int) -> None:
             nonlocal is_full
             progress(done_bytes)
             usage = shutil.disk_usage(directory)
-            grown_bytes = usage.total - before.total
-            free = min(usage.free, before.free + grown_bytes - done_bytes)
+            grown_bytes = usage.total - usage_before.total
+            free = min(usage.free, usage_before.free + grown_bytes - done_bytes)
             is_full = free < reserve_bytes
             if is_full:
                 raise ConnectionAbortedError  # A closed connection would still deliver its buffer.
@@ -419,14 +427,14 @@ class BtrfsPool:
         try:
             ended = await run_connected(
                 connection,
-                lambda end: programs.run(
-                    argv, stdin=end, volumes=[directory], old_kernel=OldKernel.RUN
+                lambda descriptor: programs.run(
+                    argv, stdin=descriptor, volumes=[directory], old_kernel=OldKernel.RUN
                 ),
                 check_room,
             )
             if is_full and ended.status:
-                why = f"less than {size_text(reserve_bytes)} are free in the pool: make room"
-                raise PoolFullError(f"btrfs failed: {why}")
+                reason = f"less than {size_text(reserve_bytes)} are free in the pool: make room"
+                raise PoolFullError(f"btrfs failed: {reason}")
             _check(ended)
             await _verify(partial, volumes)
             await asyncio.to_thread(_note_volumes, partial / RECEIVED, volumes)
@@ -447,8 +455,10 @@ class BtrfsPool:
 
     async def delete_if_unused(self, tree: str) -> None:
         """See `Pool`."""
-        places = await asyncio.to_thread(_list_entries, Path(tree))
-        if not any([await asyncio.to_thread((place / "_data").exists) for place in places]):
+        volume_dirs = await asyncio.to_thread(_list_entries, Path(tree))
+        if not any(
+            [await asyncio.to_thread((volume_dir / "_data").exists) for volume_dir in volume_dirs]
+        ):
             await self.delete(tree)
 
 
@@ -461,9 +471,9 @@ async def _btrfs(*words: str | Path) -> list[str]:
 def _check(ended: programs.Ended, name: str = "btrfs") -> None:
     if ended.status:
         errors = [line.removeprefix("ERROR: ") for line in ended.errors if "ERROR" in line]
-        why = next(iter(errors or ended.errors), f"it {ended.how}")
-        kind = MissingParentError if _MISSING_PARENT.search(why) else ProgramError
-        raise kind(f"{name} failed: {why}")
+        reason = next(iter(errors or ended.errors), f"it {ended.how}")
+        error_type = MissingParentError if _MISSING_PARENT.search(reason) else ProgramError
+        raise error_type(f"{name} failed: {reason}")
 
 
 async def _create_subvolume(path: Path) -> None:
@@ -502,8 +512,8 @@ def _is_subvolume(path: Path) -> bool:
     return _is_directory(path) and path.lstat().st_ino == _SUBVOLUME_INODE and is_btrfs(path)
 
 
-def _has_volume(place: Path) -> bool:
-    return _is_directory(place) and _is_directory(place / "_data")
+def _has_volume(volume_dir: Path) -> bool:
+    return _is_directory(volume_dir) and _is_directory(volume_dir / "_data")
 
 
 def _list_entries(directory: Path) -> list[Path]:
@@ -518,22 +528,25 @@ def _list_subvolumes(path: Path) -> list[Path]:
 
 
 def _list_strays(tree: Path, volumes: Sequence[str]) -> list[Path]:
-    places = _list_entries(tree)
-    kept = [place for place in places if place.name in volumes and _has_volume(place)]
-    beside = (
+    """Return what a tree has besides these volumes, with their `_data` and their id files."""
+    entries = _list_entries(tree)
+    volume_dirs = [entry for entry in entries if entry.name in volumes and _has_volume(entry)]
+    strays_in_tree = [entry for entry in entries if entry not in volume_dirs]
+    strays_in_volumes = [
         path
-        for place in kept
-        for path in _list_entries(place)
+        for volume_dir in volume_dirs
+        for path in _list_entries(volume_dir)
         if path.name != "_data" and not VOLUME_ID.fullmatch(path.name)
-    )
-    return [*(place for place in places if place not in kept), *beside]
+    ]
+    return strays_in_tree + strays_in_volumes
 
 
 def _make_directories(directory: Path) -> None:
     """Create a top-level directory of the pool, and the pool's own if it is on the engine's disk."""
-    if not _is_usable(directory.parent if directory.parent.exists() else directory.parents[1]):
-        raise ProgramError(f"the pool is not mounted: run `mount {directory.parent}`")
-    for path in (directory.parent, directory):
+    pool = directory.parent
+    if not _is_usable(pool if pool.exists() else directory.parents[1]):
+        raise ProgramError(f"the pool is not mounted: run `mount {pool}`")
+    for path in (pool, directory):
         path.mkdir(exist_ok=True)
         path.chmod(_DIRECTORY_MODE)
 
@@ -545,7 +558,9 @@ def _add_volume(path: Path, volume_id: str) -> bool:
     """
     if path.exists():
         return False
-    remapped = re.fullmatch(r"([0-9]+)\.([0-9]+)", path.parents[4].name)
+    # Such an engine names its root directory `UID.GID`.
+    engine_root = path.parents[4]
+    remapped = re.fullmatch(r"([0-9]+)\.([0-9]+)", engine_root.name)
     path.parent.mkdir(exist_ok=True)
     path.parent.chmod(_DIRECTORY_MODE)
     path.with_name(volume_id).touch()
@@ -568,16 +583,16 @@ def _exchange_for_link(mountpoint: Path, path: Path, former: Path) -> None:
 
     The link is relative, so that it survives a move of the engine's data directory.
     """
-    text = os.path.relpath(path, mountpoint.parent)
+    link_text = os.path.relpath(path, mountpoint.parent)
     if (
-        not resolve_link(str(mountpoint), text)
-        or (mountpoint.parent / text).resolve() != path.resolve()
+        not resolve_link(str(mountpoint), link_text)
+        or (mountpoint.parent / link_text).resolve() != path.resolve()
     ):
         raise ProgramError(
             f"a link in {mountpoint.parent} does not reach the pool: mount the engine's directory "
             "of volumes, instead of linking to it"
         )
-    former.symlink_to(text)
+    former.symlink_to(link_text)
     if _libc.renameat2(_AT_FDCWD, bytes(former), _AT_FDCWD, bytes(mountpoint), _RENAME_EXCHANGE):
         raise _make_os_error(mountpoint)
 

@@ -115,7 +115,7 @@ class HostPoolMaker:
         #: This lock is for threads, because a thread keeps running when its caller is cancelled.
         self._lock = threading.Lock()
         #: Callers wait here, so that a pool that hangs does not hold a thread for each of them.
-        self._growing = asyncio.Lock()
+        self._growth_lock = asyncio.Lock()
 
     async def check(self, engine_root: str, device: str) -> int:
         """See `PoolMaker`."""
@@ -146,7 +146,7 @@ class HostPoolMaker:
 
     async def grow(self, engine_root: str, size_bytes: int | None) -> None:
         """See `PoolMaker`."""
-        async with self._growing:
+        async with self._growth_lock:
             await asyncio.to_thread(_enlarge, Path(engine_root), size_bytes)
 
 
@@ -163,9 +163,9 @@ def grow(engine_root: Path, size_bytes: int | None) -> None:
             else "this pool is on a device: enlarge that, and run this command without --size"
         )
     if size_bytes is not None:
-        present = file.stat().st_size
-        if size_bytes < present:
-            raise InvalidArgumentError(f"the pool has {size_text(present)}: it cannot shrink")
+        current_bytes = file.stat().st_size
+        if size_bytes < current_bytes:
+            raise InvalidArgumentError(f"the pool has {size_text(current_bytes)}: it cannot shrink")
     _enlarge(engine_root, size_bytes)
 
 
@@ -201,14 +201,14 @@ def _write_note(note: Path, size_bytes: int) -> None:
 
 def _extend(file: Path, size_bytes: int, note: Path) -> None:
     """Extend the file.  Shrink it back after a failed allocation, which may have filled the disk."""
-    present = file.stat().st_size
+    current_bytes = file.stat().st_size
     _write_note(note, size_bytes)
     try:
-        for start in range(present, size_bytes, _ALLOCATION_BYTES):
+        for start in range(current_bytes, size_bytes, _ALLOCATION_BYTES):
             allocate(file, min(start + _ALLOCATION_BYTES, size_bytes), start)
     except OSError:
-        os.truncate(file, present)
-        _write_note(note, present)  # An earlier growth may still be unfinished.
+        os.truncate(file, current_bytes)
+        _write_note(note, current_bytes)  # An earlier growth may still be unfinished.
         raise
 
 

@@ -48,10 +48,12 @@ def _locate_area(root: Path) -> Path:
     return (root if is_mounted else root.parent) / f".{root.name}.swarmd-incoming"
 
 
-def _check_private(area: Path, shown: Path) -> None:
+def _check_private(area: Path, displayed_path: Path) -> None:
     status = area.stat()
     if status.st_uid != os.geteuid() or status.st_mode & 0o077:
-        raise ProgramError(f"other users can reach {shown}: remove it, or use a Linux file system")
+        raise ProgramError(
+            f"other users can reach {displayed_path}: remove it, or use a Linux file system"
+        )
 
 
 def create(root: str, name: str) -> None:
@@ -105,26 +107,30 @@ def install(root: str, name: str, path: str, suffix: str, file_name: str) -> str
     """See `VolumeFiles.install_staged`."""
     area = _locate_area(Path(root))
     target = Path(path)
-    kept = area.with_name(".".join(target.relative_to(Path(root).parent).parts) + suffix)
-    with open_staged(root, name) as staged, _pin(kept.parent) as beside:
+    old_content = area.with_name(".".join(target.relative_to(Path(root).parent).parts) + suffix)
+    with open_staged(root, name) as staged, _pin(old_content.parent) as old_parent:
         if file_name:
-            _replace_file(target, Path(staged, file_name), beside / kept.name)
+            _replace_file(target, Path(staged, file_name), old_parent / old_content.name)
         else:
-            _replace_entries(target, Path(staged), kept, area)
-        sync_file_system(int(beside.name), path)
-        return str(kept) if os.path.lexists(beside / kept.name) else ""
+            _replace_entries(target, Path(staged), old_content, area)
+        # The last part of a pinned path is its descriptor.
+        sync_file_system(int(old_parent.name), path)
+        return str(old_content) if os.path.lexists(old_parent / old_content.name) else ""
 
 
-def _replace_file(target: Path, staged: Path, kept: Path) -> None:
+def _replace_file(target: Path, staged: Path, old_content: Path) -> None:
     # The engine would follow a link when it mounts the file.
     if staged.is_symlink() or not staged.is_file():
         raise ProgramError(f"the swarm has no regular file for {target}")
     with _pin(target.parent) as parent:
         file = parent / target.name
-        _rename_all([(file, kept), (staged, file)] if os.path.lexists(file) else [(staged, file)])
+        renames = [(staged, file)]
+        if os.path.lexists(file):
+            renames.insert(0, (file, old_content))
+        _rename_all(renames)
 
 
-def _replace_entries(target: Path, staged: Path, kept: Path, area: Path) -> None:
+def _replace_entries(target: Path, staged: Path, old_content: Path, area: Path) -> None:
     with _pin(target.parent) as parent:
         (parent / target.name).mkdir(exist_ok=True)
     with _pin(target) as folder, contextlib.ExitStack() as stack:
@@ -133,13 +139,13 @@ def _replace_entries(target: Path, staged: Path, kept: Path, area: Path) -> None
         if area.parent == target:
             old_names.discard(area.name)
         if old_names:
-            kept_parent = stack.enter_context(_pin(kept.parent))
-            (kept_parent / kept.name).mkdir(_PRIVATE)
-            aside = stack.enter_context(_pin(kept))
-            _check_private(aside, kept)
-            if kept.parent == target.parent:
-                _copy_access(folder, aside)
-            renames = _list_renames(old_names, folder, aside)
+            old_parent = stack.enter_context(_pin(old_content.parent))
+            (old_parent / old_content.name).mkdir(_PRIVATE)
+            old_folder = stack.enter_context(_pin(old_content))
+            _check_private(old_folder, old_content)
+            if old_content.parent == target.parent:
+                _copy_access(folder, old_folder)
+            renames = _list_renames(old_names, folder, old_folder)
         _rename_all(renames + _list_renames(os.listdir(staged), staged, folder))
         _copy_access(staged, folder)
 

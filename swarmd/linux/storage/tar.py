@@ -83,12 +83,14 @@ async def unpack(path: str, chunks: AsyncIterator[bytes]) -> None:
         ended = await running
     if ended.status or ended.errors:
         raise ProgramError(_explain(_get_cause(ended)))
-    if _END_OF_ARCHIVE % (size // _BLOCK_BYTES - 1) not in map(bytes.strip, last_lines):
+    last_block = size // _BLOCK_BYTES - 1
+    if _END_OF_ARCHIVE % last_block not in map(bytes.strip, last_lines):
         raise ProgramError(_explain("its end is missing"))
 
 
 def _get_cause(ended: programs.Ended) -> str:
-    return next(iter(ended.errors), f"tar {ended.how}").rpartition("/tar: ")[2]
+    first_error = next(iter(ended.errors), f"tar {ended.how}")
+    return first_error.rpartition("/tar: ")[2]  # without the program's path
 
 
 def _explain(cause: str) -> str:
@@ -118,24 +120,24 @@ async def _start(
 
     With `on_line`, the output goes there instead.  tar has ended once the block is left.
     """
-    ours, theirs = socket.socketpair()
+    our_end, tar_end = socket.socketpair()
 
     async def run() -> programs.Ended:
-        with theirs:
-            end = theirs.fileno()
+        with tar_end:
+            descriptor = tar_end.fileno()
             return await programs.run(
                 argv,
                 cwd=path,
-                stdin=end,
-                stdout=on_line or end,
+                stdin=descriptor,
+                stdout=on_line or descriptor,
                 volumes=[path],
                 old_kernel=old_kernel,
             )
 
-    with ours, theirs:
-        ours.setblocking(False)
+    with our_end, tar_end:
+        our_end.setblocking(False)
         try:
             async with asyncio.TaskGroup() as group:
-                yield ours, group.create_task(run())
+                yield our_end, group.create_task(run())
         except ExceptionGroup as errors:
             raise errors.exceptions[0] from None

@@ -121,8 +121,9 @@ class _HostTree:
         if isinstance(source, bytes):
             file = io.BytesIO(source)
         else:
-            assert isinstance(source[0], _HostTree)
-            file = source[0].open_file(source[1])
+            source_tree, source_path = source
+            assert isinstance(source_tree, _HostTree)
+            file = source_tree.open_file(source_path)
         digest = hashlib.sha256()
         self._staged[path] = self._make_staging_path()
         with file, self._staged[path].open("xb") as staged:
