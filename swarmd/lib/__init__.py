@@ -9,20 +9,20 @@ timeouts     timeouts of equal length that share one timer
 settled      lets callers wait until a loop has applied their change
 decoding     the exceptions that malformed input raises
 reading      reads a body that arrives in chunks
-large_files  where temporary files go that may be large
+large_files  chooses a directory on disk for large temporary files
 redact       hides secret fields in a record's repr
-advice       the next steps of an error or a problem
+advice       the advice that follows an error or a warning
 printable    makes untrusted text safe to print
-clients      what limits count as one client
+clients      decides which addresses count as one client for rate limits
 attempts     limits the failed logins of a client
 api_tokens   the text of a token of the remote API
 http_log     keeps malformed requests out of the log
 repairs      records a node's recent repairs and unrepaired faults
-sites        the hosts and paths that routes may have
-password_cost  the CPU time of a password's hash
+sites        validates and matches the hosts and paths of routes
+password_cost  estimates the CPU time of a password's hash
 memo         caches results computed from immutable objects
 layered      cheap copies of large dicts and sets, and their differences
-env_comments  the comments in a file of variables
+env_comments  strips comments from the values in an env file
 golang       parses durations, sizes, CPUs and command lines as Docker does
 gotemplate/  Go's text/template
 """

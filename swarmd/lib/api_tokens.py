@@ -1,7 +1,7 @@
 """The text of a token of the remote API: `SWMAPI-1-<root>-<secret>`.
 
-`root` begins the SHA-256 of the swarm's root certificate.  With it a client recognises the swarm
-before it sends the secret.  The swarm stores only the secret's SHA-256.
+`root` is the start of the SHA-256 of the swarm's root certificate.  With it a client recognises the
+swarm before it sends the secret.  The swarm stores only the secret's SHA-256.
 """
 
 import hashlib
@@ -25,11 +25,11 @@ def token_text(root_certificate: str, secret: bytes) -> str:
 
 def root_of(text: str) -> str:
     """Return the fingerprint in a token, or "" if the text is not a token."""
-    found = _FORM.fullmatch(text.strip())
-    return found[1] if found else ""
+    match = _FORM.fullmatch(text.strip())
+    return match[1] if match else ""
 
 
 def digest_of(text: str) -> str:
     """Return the hash that the swarm stores of a token, or "" if the text is not a token."""
-    found = _FORM.fullmatch(text.strip())
-    return hashlib.sha256(bytes.fromhex(found[2])).hexdigest() if found else ""
+    match = _FORM.fullmatch(text.strip())
+    return hashlib.sha256(bytes.fromhex(match[2])).hexdigest() if match else ""

@@ -11,11 +11,12 @@ class Attempts:
     """Limits failed logins by client address.  A limit by name would let anybody lock users out."""
 
     def __init__(self) -> None:
+        #: The client and the time of each attempt that still counts.
         self._recent: list[tuple[str, float]] = []
 
     def admit(self, address: str, now: float) -> bool:
         """Count an attempt before it is checked.  False if the address has had too many."""
-        self._recent = [attempt for attempt in self._recent if attempt[1] > now - ATTEMPTS_S]
+        self._recent = [(other, at) for other, at in self._recent if at > now - ATTEMPTS_S]
         client = network_of(address)
         if sum(other == client for other, _ in self._recent) >= MAX_ATTEMPTS:
             return False

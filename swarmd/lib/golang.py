@@ -48,7 +48,8 @@ def nanoseconds(text: str) -> int:
     Raises ValueError.
     """
     invalid = ValueError(f"time: invalid duration {quoted(text)}")
-    sign, rest = (-1, text[1:]) if text.startswith("-") else (1, text.removeprefix("+"))
+    sign = -1 if text.startswith("-") else 1
+    rest = text[1:] if text.startswith(("-", "+")) else text
     if rest == "0":
         return 0
     if not rest:
@@ -56,14 +57,17 @@ def nanoseconds(text: str) -> int:
     total = 0
     while rest:
         part = _DURATION_PART.match(rest)
-        if part is None or not (part[1] or part[2]):
+        if part is None:
             raise invalid
-        if not part[3]:
+        whole, fraction, unit_name = part.groups()
+        if not (whole or fraction):
+            raise invalid
+        if not unit_name:
             raise ValueError(f"time: missing unit in duration {quoted(text)}")
-        unit = _UNITS_NS.get(part[3])
+        unit = _UNITS_NS.get(unit_name)
         if unit is None:
-            raise ValueError(f"time: unknown unit {quoted(part[3])} in duration {quoted(text)}")
-        total += _scale(part[1], part[2], unit)
+            raise ValueError(f"time: unknown unit {quoted(unit_name)} in duration {quoted(text)}")
+        total += _scale(whole, fraction, unit)
         rest = rest[part.end() :]
     if total > _MAX_INT64:
         raise invalid
@@ -75,8 +79,8 @@ def moment_ns(text: str, now_ns: int) -> int:
 
     It follows Docker's `GetTimestamp`.  A date without a zone is local time.  Raises ValueError.
     """
-    if found := _UNIX_TIME.fullmatch(text):
-        return _scale(found[1], found[2], _SECOND_NS)
+    if match := _UNIX_TIME.fullmatch(text):
+        return _scale(match[1], match[2], _SECOND_NS)
     try:
         return now_ns - nanoseconds(text)
     except ValueError:
@@ -93,7 +97,8 @@ def lifetime_text(value_ns: int) -> str:
 
 def duration_text(value_ns: int) -> str:
     """Format a duration as Go does: `1m30s`, `500ms`, `1h0m0s`, `0s`."""
-    sign, rest = ("-", -value_ns) if value_ns < 0 else ("", value_ns)
+    sign = "-" if value_ns < 0 else ""
+    rest = abs(value_ns)
     if rest < _SECOND_NS:
         for unit in ("ms", "µs", "ns"):
             if rest >= _UNITS_NS[unit]:
@@ -117,13 +122,17 @@ def size_bytes(text: str) -> int:
     """
     match = _SIZE.fullmatch(text)
     number = _parse_decimal(match[1] or match[2]) if match else None
-    if match is None or number is None or number[0] < 0:
+    if match is None or number is None:
+        raise ValueError(f"invalid size: '{text}'")
+    numerator, denominator = number
+    if numerator < 0:
         raise ValueError(f"invalid size: '{text}'")
     suffix = _SIZE_SUFFIX.fullmatch(match[3])
     if suffix is None:
         raise ValueError(f"invalid suffix: '{match[3].lower()}'")
     power = "kmgtp".index(suffix[1].lower()) + 1 if suffix[1] else 0
-    size = number[0] * (1 << 10 * power) // number[1]
+    unit_bytes = 1 << (10 * power)
+    size = numerator * unit_bytes // denominator
     if size > _MAX_INT64:
         raise ValueError(f"invalid size: '{text}'")
     return size
@@ -155,11 +164,16 @@ def nano_cpus(text: str) -> int:
 def _parse_decimal(text: str) -> tuple[int, int] | None:
     """Return (numerator, denominator) of `1.5`, `1_000` or `5e+08`, or None for any other text."""
     decimal = _DECIMAL.fullmatch(_DIGIT_SEPARATOR.sub("", text))
-    if decimal is None or not (decimal[2] or decimal[3]):
+    if decimal is None:
         return None
-    digits = decimal[3] or ""
-    exponent = int(decimal[4] or 0) - len(digits)
-    return int(decimal[1] + decimal[2] + digits) * 10 ** max(exponent, 0), 10 ** max(-exponent, 0)
+    sign, whole, fraction, exponent_text = decimal.groups("")
+    if not (whole or fraction):
+        return None
+    mantissa = int(sign + whole + fraction)
+    exponent = int(exponent_text or 0) - len(fraction)
+    if exponent >= 0:
+        return mantissa * 10**exponent, 1
+    return mantissa, 10**-exponent
 
 
 def number_text(value: float) -> str:
@@ -231,12 +245,13 @@ def _split_first_word(text: str) -> tuple[str, str]:
     while at < len(text) and text[at] not in " \t\r\n":
         piece = _PIECE.match(text, at)
         if piece is None:
-            is_escape = text[at] != "'" and (len(text) - len(text.rstrip("\\"))) % 2
+            trailing_backslashes = len(text) - len(text.rstrip("\\"))
+            is_escape = text[at] != "'" and trailing_backslashes % 2 == 1
             missing = "after escape character" if is_escape else "when expecting closing quote"
             raise ValueError(f"EOF found {missing}")
-        found = piece[piece.lastgroup or 0]
+        content = piece[piece.lastgroup or 0]
         is_double = piece.lastgroup == "double"
-        pieces.append(re.sub(r"\\(.)", r"\1", found, flags=re.DOTALL) if is_double else found)
+        pieces.append(re.sub(r"\\(.)", r"\1", content, flags=re.DOTALL) if is_double else content)
         at = piece.end()
     return "".join(pieces), text[at:]
 

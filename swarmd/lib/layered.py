@@ -37,7 +37,7 @@ def fork(table: MutableMapping[K, V]) -> MutableMapping[K, V]:
 
 
 def edited(table: Mapping[K, V], gone: Iterable[K], come: Mapping[K, V]) -> Mapping[K, V]:
-    """Return a copy of the table without the keys `gone`, and then with the items `come`.
+    """Return a copy of the table, with the keys in `gone` removed and the items in `come` then set.
 
     If that changes nothing, the table itself is returned.  Nobody may write to `table` any more.
     """
@@ -66,13 +66,16 @@ def changed_keys(before: Mapping[K, V], after: Mapping[K, V]) -> list[K]:
     """
     if before is after:
         return []
-    base, *old = _layers(before)
-    other, *new = _layers(after)
-    if base is not other:
-        old = [_plain(before)]
-        new = [_plain(after)]
-    suspects = dict.fromkeys(chain.from_iterable(map(_not_identical, old, new)))
-    return [key for key in suspects if _differs(before.get(key, _ABSENT), after.get(key, _ABSENT))]
+    old_base, *old_layers = _layers(before)
+    new_base, *new_layers = _layers(after)
+    # Tables with the same base can differ only in their layers.  Others must be compared whole.
+    if old_base is not new_base:
+        old_layers = [_plain(before)]
+        new_layers = [_plain(after)]
+    candidates = dict.fromkeys(chain.from_iterable(map(_not_identical, old_layers, new_layers)))
+    return [
+        key for key in candidates if _differs(before.get(key, _ABSENT), after.get(key, _ABSENT))
+    ]
 
 
 def _differs(first: object, other: object) -> bool:
@@ -80,10 +83,13 @@ def _differs(first: object, other: object) -> bool:
 
 
 def _not_identical(old: Mapping[K, object], new: Mapping[K, object]) -> Iterator[K]:
-    # Iterators in C keep this fast: first the keys with a new value, then the keys that are gone.
-    known = map(old.get, new, repeat(_ABSENT))
-    replaced = compress(new, map(operator.is_not, known, new.values()))
-    return chain(replaced, filterfalse(new.__contains__, old))
+    """Return the keys whose value in `new` is another object, and then the keys that `new` lacks."""
+    # This is written with iterators that run in C, because a Python loop would be slower.
+    old_values = map(old.get, new, repeat(_ABSENT))
+    is_replaced = map(operator.is_not, old_values, new.values())
+    replaced_keys = compress(new, is_replaced)
+    removed_keys = filterfalse(new.__contains__, old)
+    return chain(replaced_keys, removed_keys)
 
 
 def _layers(table: Mapping[K, V]) -> tuple[Mapping[K, object], ...]:
@@ -100,8 +106,8 @@ class Layered(MutableMapping[K, V]):  # noqa: PLW1641 - like a dict, it has no h
     def __init__(self, base: dict[K, V]) -> None:
         self._base = base
         self._size = len(base)
-        #: The deleted keys of the base.  One that is set again stays here, because it moves to the
-        #: end.
+        #: The deleted keys of the base.  A key that is set again stays in here, so that a merge
+        #: moves it to the end, as a dict would.
         self._deleted: dict[K, None] = {}
         self._changed: dict[K, V] = {}
         #: How many changes were copied since the last merge, by this table and those that it was
@@ -158,14 +164,15 @@ class Layered(MutableMapping[K, V]):  # noqa: PLW1641 - like a dict, it has no h
 
     def __getitem__(self, key: K) -> V:
         if key in self._changed or key in self._deleted:
-            return self._changed[key]
+            return self._changed[key]  # This raises KeyError for a deleted key.
         return self._base[key]
 
     def __contains__(self, key: object) -> bool:
         return key in self._changed or (key in self._base and key not in self._deleted)
 
     def __setitem__(self, key: K, value: V) -> None:
-        self._size += key not in self
+        if key not in self:
+            self._size += 1
         self._changed[key] = value
 
     def __delitem__(self, key: K) -> None:
@@ -196,7 +203,7 @@ class _Values(ValuesView[V]):
 
 
 class Members(Set[K]):  # noqa: PLW1641 - a hash would read all members
-    """An immutable set that keeps its order.  Copies and their differences are as in `edited`."""
+    """An immutable set that keeps its order.  Copying it, and comparing its copies, is cheap."""
 
     __slots__ = ("_table",)
 
@@ -204,7 +211,7 @@ class Members(Set[K]):  # noqa: PLW1641 - a hash would read all members
         self._table: Mapping[K, None] = dict.fromkeys(members)
 
     def edited(self, gone: Iterable[K], come: Iterable[K]) -> "Members[K]":
-        """Return this set without `gone` and then with `come`, or the set itself if nothing changes."""
+        """Return a copy with `gone` removed and `come` added, or this set if nothing changes."""
         table = edited(self._table, gone, dict.fromkeys(come))
         if table is self._table:
             return self

@@ -18,17 +18,20 @@ class Memo(Generic[K, V]):
 
     def __init__(self, make: Callable[[K], V]) -> None:
         self._make = make
-        #: by id of the object
+        #: The results by the id of their argument.  The weak reference deletes its own entry when
+        #: the argument dies, and is stored only to keep it alive.
         self._known: dict[int, tuple[weakref.ref[K], V]] = {}
 
     def __call__(self, value: K) -> V:
         """Return `make(value)`, from the cache if possible."""
         identity = id(value)
-        known = self._known.get(identity)
-        if known is None:
-            gone = weakref.ref(value, lambda _: self._known.pop(identity, None))
-            known = self._known[identity] = gone, self._make(value)
-        return known[1]
+        entry = self._known.get(identity)
+        if entry is None:
+            reference = weakref.ref(value, lambda _: self._known.pop(identity, None))
+            entry = reference, self._make(value)
+            self._known[identity] = entry
+        _, result = entry
+        return result
 
     def __len__(self) -> int:
         return len(self._known)

@@ -5,9 +5,9 @@ from collections.abc import AsyncIterable
 
 async def up_to(most: int, pieces: AsyncIterable[bytes]) -> bytes:
     """Read to the end, or up to `most` bytes.  A single read would return only what has arrived."""
-    found = bytearray()
+    data = bytearray()
     async for piece in pieces:
-        found += piece
-        if len(found) >= most:
+        data += piece
+        if len(data) >= most:
             break
-    return bytes(found[:most])
+    return bytes(data[:most])

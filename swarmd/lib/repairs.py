@@ -48,16 +48,16 @@ class Repairs:
         #: The current failure of each loop that has one.
         self._failures: dict[str, str] = {}
         #: The loops that also failed the time before.
-        self._lasting: set[str] = set()
+        self._failed_twice: set[str] = set()
 
     def repaired(self, whats: Iterable[str], now: float) -> None:
         """Record and log a repair of each item in `whats`."""
         for what in whats:
-            times, at = self._repairs.pop(what, (0, -TOLD_S))
+            times, last_at = self._repairs.pop(what, (0, -TOLD_S))
             self._repairs[what] = times + 1, now
             # If another program undoes the repair again and again, warn only the first time, and
             # again after an hour without repairs.
-            level = logging.WARNING if now - at >= TOLD_S else logging.DEBUG
+            level = logging.WARNING if now - last_at >= TOLD_S else logging.DEBUG
             log.log(level, "repaired what another program had changed", extra={"what": what})
         for what in list(self._repairs)[:-_MAX_REPAIRS]:
             del self._repairs[what]
@@ -65,16 +65,16 @@ class Repairs:
     def ended(self, who: str, failure: str = "") -> None:
         """Record the result of a check by `who`; an empty `failure` means success."""
         if self._failures.pop(who, None) and failure:
-            self._lasting.add(who)
+            self._failed_twice.add(who)
         else:
-            self._lasting.discard(who)
+            self._failed_twice.discard(who)
         if failure:
             self._failures[who] = failure
 
     def warnings(self, known: Sequence[str]) -> tuple[str, ...]:
         """Return the `known` warnings, and one for each other failure that has outlasted a retry."""
         known_texts = [warning.removeprefix("WARNING: ") for warning in known]
-        lasting = (failure for who, failure in self._failures.items() if who in self._lasting)
+        lasting = (failure for who, failure in self._failures.items() if who in self._failed_twice)
         others = (
             failure for failure in lasting if not any(text in failure for text in known_texts)
         )
@@ -101,9 +101,9 @@ class Pace:
 
     def __init__(self, period_s: float) -> None:
         self._period_s = period_s
-        self._took_s = deque([0.0], maxlen=_REMEMBERED_CHECKS)
+        self._durations_s = deque([0.0], maxlen=_REMEMBERED_CHECKS)
 
     def pause_after(self, took_s: float) -> float:
         """Record a check's duration and return the pause before the next one."""
-        self._took_s.append(took_s)
-        return max(self._period_s, _PAUSE_FACTOR * min(self._took_s))
+        self._durations_s.append(took_s)
+        return max(self._period_s, _PAUSE_FACTOR * min(self._durations_s))

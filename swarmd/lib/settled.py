@@ -11,26 +11,26 @@ class Settled:
     """
 
     def __init__(self) -> None:
-        self._told = 0
-        self._done = 0
+        self._requested = 0
+        self._applied = 0
         #: Notified at each `end`.
-        self._news = Broadcast()
+        self._round_ended = Broadcast()
 
     def tell(self) -> None:
         """Count a new change for the loop to apply."""
-        self._told += 1
+        self._requested += 1
 
     def begin(self) -> int:
         """Return the number of the newest change, to be passed to `end`."""
-        return self._told
+        return self._requested
 
     def end(self, number: int) -> None:
         """Mark all changes up to `number` as applied."""
-        self._done = max(self._done, number)
-        self._news.notify()
+        self._applied = max(self._applied, number)
+        self._round_ended.notify()
 
     async def wait(self) -> None:
         """Wait, without a timeout, until all changes counted so far are applied."""
-        wanted = self._told
-        while self._done < wanted:
-            await self._news.wait()
+        newest = self._requested
+        while self._applied < newest:
+            await self._round_ended.wait()

@@ -1,24 +1,27 @@
 """The hosts and paths of web sites, limited to characters that mean nothing to a proxy.
 
-A path is a pattern.  `/api` stands for itself and all below it, `/api*` for all that begins so, and
-`/api$` for itself alone.  The empty one stands for every path.
+A path is a pattern.  `/api` matches that path and all paths below it.  `/api*` matches every path
+that begins with `/api`, such as `/apis`.  `/api$` matches only `/api`.  The empty pattern matches
+every path.
 """
 
 import re
 
+#: The suffix of a pattern that matches every path with this beginning.
 BEGINS = "*"
+#: The suffix of a pattern that matches exactly one path.
 ENDS = "$"
-_HOST_CHARS = 253
-_PATH_CHARS = 255
-_PART = r"[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?"
-_HOST = re.compile(rf"(?:\*\.)?(?:{_PART}\.)*(?![0-9]+$){_PART}")
+_MAX_HOST_CHARS = 253
+_MAX_PATH_CHARS = 255
+_LABEL = r"[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?"
+_HOST = re.compile(rf"(?:\*\.)?(?:{_LABEL}\.)*(?![0-9]+$){_LABEL}")
 _SEGMENT = r"/(?!\.\.?(?:[/*$]|$))[A-Za-z0-9._~@+=-]+"
 _PATH = re.compile(rf"(?:{_SEGMENT})*(?:{_SEGMENT}[*$]?|/\$)?")
 
 
 def is_host(text: str) -> bool:
     """Whether the text is a domain name in lower case.  It may begin with `*.`."""
-    return len(text) <= _HOST_CHARS and _HOST.fullmatch(text) is not None
+    return len(text) <= _MAX_HOST_CHARS and _HOST.fullmatch(text) is not None
 
 
 def wildcard_for(host: str) -> str:
@@ -28,7 +31,7 @@ def wildcard_for(host: str) -> str:
 
 def is_path(text: str) -> bool:
     """Whether the text is a valid path pattern."""
-    return len(text) <= _PATH_CHARS and _PATH.fullmatch(text) is not None
+    return len(text) <= _MAX_PATH_CHARS and _PATH.fullmatch(text) is not None
 
 
 def beginning_with(prefix: str) -> str:

@@ -33,16 +33,18 @@ class Crashes:
     """Records the crashes of one daemon's loops.  Times are on the event loop's clock."""
 
     def __init__(self) -> None:
-        #: by loop, since the daemon started
+        #: How often each loop has crashed since the daemon started.
         self.counts = Counter[str]()
-        #: loop → the times of its last crashes, and the type of the last exception
+        #: For each loop, the times of its last crashes and the type of the last exception.
         self._last: dict[str, tuple[tuple[float, ...], str]] = {}
 
     def record(self, loop: str, error: BaseException, now: float) -> None:
         """Count a crash.  The exception's text is only logged, since it may quote a secret."""
         self.counts[loop] += 1
         times, _ = self._last.get(loop, ((), ""))
-        self._last[loop] = (*times, now)[-_REPEATED_CRASHES:], type(leaves(error)[0]).__name__
+        recent_times = (*times, now)[-_REPEATED_CRASHES:]
+        error_type = type(leaves(error)[0]).__name__
+        self._last[loop] = recent_times, error_type
 
     def repeated(self, now: float) -> tuple[str, ...]:
         """Return a sentence, without its full stop, for each loop that keeps crashing."""
@@ -71,7 +73,7 @@ async def supervise(
     crashes = crashes or Crashes()
     backoff = Backoff(uniform, first_s=0.1, most_s=8.0)
     while True:
-        began = asyncio.get_running_loop().time()
+        started_at = asyncio.get_running_loop().time()
         try:
             await asyncio.ensure_future(run())  # noqa: TID251 - awaiting it passes cancellation on
         except (Exception, BaseExceptionGroup) as error:
@@ -83,7 +85,7 @@ async def supervise(
             crashes.record(name, error, asyncio.get_running_loop().time())
         else:
             return
-        if asyncio.get_running_loop().time() - began > backoff.most_s:
+        if asyncio.get_running_loop().time() - started_at > backoff.most_s:
             backoff.reset()
         await asyncio.sleep(backoff.next_s())
 
@@ -124,7 +126,7 @@ def _check_cancelled() -> None:
 
 
 def expire(timeout: asyncio.Timeout | None, after_s: float = 0.0) -> None:
-    """Move another task's timeout forward, unless it has fired and that task has yet to notice."""
+    """Make another task's timeout fire after `after_s`.  Do nothing if it has already fired."""
     if timeout is not None and not timeout.expired():
         timeout.reschedule(asyncio.get_running_loop().time() + after_s)
 

@@ -21,7 +21,8 @@ class Timeouts:
         task = asyncio.current_task()
         assert task is not None
         timeout = Timeout(task, self._deadlines)
-        self._deadlines[timeout] = deadline = task.get_loop().time() + self._seconds
+        deadline = task.get_loop().time() + self._seconds
+        self._deadlines[timeout] = deadline
         if not self._has_timer:
             self._set_timer(deadline)
         return timeout
@@ -56,7 +57,7 @@ class Timeout:
 
     def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> None:
         if self._deadlines.pop(self, None) is not None:
-            return
+            return  # The block has ended before its deadline.
         is_only_cause = self.task.uncancel() <= self._cancellations
         if is_only_cause and isinstance(error, asyncio.CancelledError):
             raise TimeoutError from error

@@ -20,15 +20,16 @@ def unequal(left: object, right: object) -> bool:
 
 def less(left: object, right: object) -> bool:
     """`lt`: compares numbers by value and strings by their bytes."""
-    kinds = _kind(left), _kind(right)
-    if not all(kinds):
+    left_kind = _kind(left)
+    right_kind = _kind(right)
+    if not (left_kind and right_kind):
         raise CallError("invalid type for comparison")
-    if kinds[0] != kinds[1]:
+    if left_kind != right_kind:
         raise CallError("incompatible types for comparison")
     if isinstance(left, str) and isinstance(right, str):
         return left < right
-    if kinds[0] in ("int", "float") and isinstance(left, int | float):
-        assert isinstance(right, int | float), kinds
+    if left_kind in ("int", "float") and isinstance(left, int | float):
+        assert isinstance(right, int | float), right_kind
         return left < right
     raise CallError("invalid type for comparison")
 

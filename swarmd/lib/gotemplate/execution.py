@@ -50,7 +50,8 @@ class _Arguments:
     piped: object = _NOTHING
 
     def __len__(self) -> int:
-        return len(self.operands) + (self.piped is not _NOTHING)
+        piped_count = 0 if self.piped is _NOTHING else 1
+        return len(self.operands) + piped_count
 
 
 class Execution:
@@ -61,7 +62,7 @@ class Execution:
         self._parts = parts
         self._budget = budget or Budget(program.limits)
         self._template = program.name
-        self._place: tree.Located = tree.Dot(0)
+        self._current_node: tree.Located = tree.Dot(0)
         self._variables: list[tuple[str, object]] = []
         self._depth = 0
 
@@ -75,10 +76,10 @@ class Execution:
 
     def _locate_error(self, cause: CallError) -> TemplateError:
         """Return the error with the current position, in Go's words."""
-        before = utf8(self._program.source[: self._place.at])
+        before = utf8(self._program.source[: self._current_node.at])
         line = before.count(b"\n") + 1
         column = len(before) - (before.rfind(b"\n") + 1)
-        part = str(self._place)
+        part = str(self._current_node)
         shown = part if len(part) <= _MAX_QUOTED_CHARS else part[:_MAX_QUOTED_CHARS] + "…"
         where = f"executing {quoted(self._template)} at <{shown}>: "
         return TemplateError(
@@ -102,14 +103,14 @@ class Execution:
         Return "break" or "continue" if one of those ended them, or else "".
         """
         self._descend()
-        leave = ""
+        loop_keyword = ""
         for node in nodes:
             self._budget.step()
-            leave = self._run_node(node, dot)
-            if leave:
+            loop_keyword = self._run_node(node, dot)
+            if loop_keyword:
                 break
         self._depth -= 1
-        return leave
+        return loop_keyword
 
     def _run_node(self, node: tree.Node, dot: object) -> str:
         match node:
@@ -120,13 +121,13 @@ class Execution:
                 if not node.pipeline.variables:
                     self._write("<no value>" if value is None else printed(value))
             case tree.Branches() | tree.Range():
-                known = len(self._variables)
+                outer_variable_count = len(self._variables)
                 if isinstance(node, tree.Range):
-                    leave = self._run_range(node, dot)
+                    loop_keyword = self._run_range(node, dot)
                 else:
-                    leave = self._run_branches(node, dot)
-                del self._variables[known:]
-                return leave
+                    loop_keyword = self._run_branches(node, dot)
+                del self._variables[outer_variable_count:]
+                return loop_keyword
             case tree.Leave():
                 return node.keyword
             case tree.Include():
@@ -141,24 +142,24 @@ class Execution:
         return self._run_body(node.otherwise, dot)
 
     def _run_range(self, node: tree.Range, dot: object) -> str:
-        self._place = node.pipeline
+        self._current_node = node.pipeline
         value = self._eval_commands(node.pipeline, dot)
         variables = node.pipeline.variables
-        known = len(self._variables)
+        outer_variable_count = len(self._variables)
         is_empty = True
         for key, item in self._list_items(value, len(variables)):
             self._budget.step()
             is_empty = False
-            named = (key, item) if len(variables) == 2 else (item,)
-            for variable, assigned in zip(variables, named, strict=False):
+            loop_values = (key, item) if len(variables) == 2 else (item,)
+            for variable, assigned in zip(variables, loop_values, strict=False):
                 self._set_variable(variable, assigned, declares=node.pipeline.declares)
-            leave = self._run_body(node.body, item)
-            del self._variables[known:]
-            if leave == "break":
+            loop_keyword = self._run_body(node.body, item)
+            del self._variables[outer_variable_count:]
+            if loop_keyword == "break":
                 break
         return self._run_body(node.otherwise, dot) if is_empty else ""
 
-    def _list_items(self, value: object, variables: int) -> Iterable[tuple[object, object]]:
+    def _list_items(self, value: object, variable_count: int) -> Iterable[tuple[object, object]]:
         if value is None or isinstance(value, NilPointer):
             return ()
         if isinstance(value, Mapping) and not isinstance(value, Struct):
@@ -166,7 +167,7 @@ class Execution:
         if is_list(value):
             return enumerate(value)
         if isinstance(value, int) and not isinstance(value, bool):
-            if variables == 2:
+            if variable_count == 2:
                 rest = " to iterate over more than one variable"
                 raise CallError("can't use ", str(value), rest)
             return ((number, number) for number in range(value))
@@ -174,7 +175,7 @@ class Execution:
 
     def _run_include(self, node: tree.Include, dot: object) -> None:
         """Execute another template, which sees no variable except `$`."""
-        self._place = node
+        self._current_node = node
         body = self._program.templates.get(node.name)
         if body is None:
             raise CallError(f"template {quoted(node.name)} not defined")
@@ -190,7 +191,7 @@ class Execution:
     # ---- pipelines
 
     def _eval_pipeline(self, pipeline: tree.Pipeline, dot: object) -> object:
-        self._place = pipeline
+        self._current_node = pipeline
         self._descend()
         value = self._eval_commands(pipeline, dot)
         self._depth -= 1
@@ -202,8 +203,8 @@ class Execution:
         if declares:
             self._variables.append((name, value))
             return
-        places = range(len(self._variables) - 1, -1, -1)
-        latest = next(place for place in places if self._variables[place][0] == name)
+        indexes = range(len(self._variables) - 1, -1, -1)
+        latest = next(index for index in indexes if self._variables[index][0] == name)
         self._variables[latest] = (name, value)
 
     def _eval_commands(self, pipeline: tree.Pipeline, dot: object) -> object:
@@ -215,7 +216,7 @@ class Execution:
 
     def _eval_command(self, command: tree.Command, arguments: _Arguments) -> object:
         first = command.operands[0]
-        self._place = first
+        self._current_node = first
         match first:
             case tree.Name():
                 return self._eval_function(first, arguments, command)
@@ -230,7 +231,7 @@ class Execution:
     def _eval_operand(self, operand: tree.Operand, dot: object) -> object:
         """Evaluate an operand without arguments."""
         self._budget.step()
-        self._place = operand
+        self._current_node = operand
         match operand:
             case tree.Dot():
                 return dot
@@ -273,14 +274,14 @@ class Execution:
     def _eval_field(self, value: object, name: str, arguments: _Arguments) -> object:
         """Return a field, a method's result or a map's element, or _NOTHING if the map lacks it."""
         if isinstance(value, Mapping) and name in value:
-            found = value[name]
-            if isinstance(found, Function):
-                return self._call(found, name, arguments, self._place)
+            member = value[name]
+            if isinstance(member, Function):
+                return self._call(member, name, arguments, self._current_node)
             if len(arguments):
                 if isinstance(value, Struct):
                     raise CallError(f"{name} has arguments but cannot be invoked as function")
                 raise CallError(f"{name} is not a method but has arguments")
-            return found
+            return member
         if isinstance(value, Mapping) and not isinstance(value, Struct):
             if self._program.needs_keys:
                 raise CallError(f"map has no entry for key {quoted(name)}")
@@ -314,28 +315,31 @@ class Execution:
         self, function: Function, name: str, arguments: _Arguments, place: tree.Located
     ) -> object:
         self._check_count(function, name, len(arguments))
+        # The parameters after those in `takes` all have the type `rest`.
         types = (*function.takes, *[function.rest or ""] * len(arguments))
         values = [
             self._eval_argument(operand, type_, arguments.dot)
             for operand, type_ in zip(arguments.operands, types, strict=False)
         ]
         if arguments.piped is not _NOTHING:
-            self._place = place.operands[0] if isinstance(place, tree.Command) else place
+            self._current_node = place.operands[0] if isinstance(place, tree.Command) else place
             values.append(self._check_type(arguments.piped, types[len(values)]))
         try:
             result = function.call(*values)
         except CallError as error:
-            self._place = place
+            self._current_node = place
             raise error.of(name) from None
         self._budget.spend(weight(result))
         return result
 
     @staticmethod
     def _check_count(function: Function, name: str, given: int) -> None:
-        wanted = len(function.takes)
-        if given < wanted or (given > wanted and function.rest is None):
+        required = len(function.takes)
+        if given < required or (given > required and function.rest is None):
             at_least = "at least " if function.rest else ""
-            raise CallError(f"wrong number of args for {name}: want {at_least}{wanted} got {given}")
+            raise CallError(
+                f"wrong number of args for {name}: want {at_least}{required} got {given}"
+            )
 
     def _eval_argument(self, operand: tree.Operand, type_: str, dot: object) -> object:
         value = self._eval_operand(operand, dot)

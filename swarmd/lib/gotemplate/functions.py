@@ -81,10 +81,10 @@ def part(value: object, *bounds: object) -> object:
     if isinstance(value, str) and len(bounds) == 3:
         raise CallError("cannot 3-index slice a string")
     items = utf8(value) if isinstance(value, str) else value
-    places = [_position(bound, len(items)) for bound in bounds]
-    start = places[0] if places else 0
-    end = places[1] if len(places) > 1 else len(items)
-    for low, high in zip((start, end), (end, *places[2:]), strict=False):
+    positions = [_position(bound, len(items)) for bound in bounds]
+    start = positions[0] if positions else 0
+    end = positions[1] if len(positions) > 1 else len(items)
+    for low, high in zip((start, end), (end, *positions[2:]), strict=False):
         if low > high:
             raise CallError("invalid slice index: ", f"{low} > {high}")
     cut = items[start:end]

@@ -67,42 +67,44 @@ class Token:
 def tokens(source: str) -> Iterator[Token]:
     """Yield all tokens.  The last one is an `end` or an `error`."""
     at = 0
-    trims = False
+    trims_next_text = False
     while True:
         start = source.find("{{", at)
         text = source[at:] if start < 0 else source[at:start]
-        text = text.lstrip(_BLANKS) if trims else text
+        text = text.lstrip(_BLANKS) if trims_next_text else text
         if start < 0:
             if text:
                 yield Token("text", text, at)
             yield Token("end", "", len(source))
             return
-        inside = start + 2
-        if source[inside : inside + 1] == "-" and source[inside + 1 : inside + 2] in tuple(_BLANKS):
+        action_start = start + 2
+        if source[action_start : action_start + 1] == "-" and source[
+            action_start + 1 : action_start + 2
+        ] in tuple(_BLANKS):
             text = text.rstrip(_BLANKS)
-            inside = inside + 1
+            action_start = action_start + 1
         if text:
             yield Token("text", text, at)
-        if comment := _COMMENT.match(source, inside):
+        if comment := _COMMENT.match(source, action_start):
             end = source.find("*/", comment.end())
-            closed = _COMMENT_END.match(source, end + 2) if end >= 0 else None
-            if closed is None:
+            comment_end = _COMMENT_END.match(source, end + 2) if end >= 0 else None
+            if comment_end is None:
                 problem = (
                     "comment ends before closing delimiter" if end >= 0 else "unclosed comment"
                 )
                 yield Token("error", problem, start)
                 return
-            at = closed.end()
-            trims = closed[1] is not None
+            at = comment_end.end()
+            trims_next_text = comment_end[1] is not None
             continue
         yield Token("open", "{{", start)
         last = Token("open", "{{", start)
-        for last in _scan_action(source, inside):
+        for last in _scan_action(source, action_start):
             yield last
         if last.kind != "close":
             return
         at = last.at + len(last.text)
-        trims = last.text != "}}"
+        trims_next_text = last.text != "}}"
 
 
 def _scan_action(source: str, at: int) -> Iterator[Token]:

@@ -74,7 +74,9 @@ def _decode_escape(escape: re.Match[str]) -> bytes:
 
 def number(literal: str) -> int | float:
     """Return the value of a number literal.  Raises ValueError if it is invalid."""
-    sign, digits = (-1, literal[1:]) if literal[0] == "-" else (1, literal.lstrip("+"))
+    is_negative = literal[0] == "-"
+    sign = -1 if is_negative else 1
+    digits = literal[1:] if is_negative else literal.lstrip("+")
     if _OCTAL.fullmatch(digits):
         return sign * int(digits, 8)
     if _HEX_FLOAT.fullmatch(digits):
@@ -100,7 +102,8 @@ class _Escapes(dict[int, str]):
         self._is_ascii = is_ascii
 
     def __missing__(self, code: int) -> str:
-        self[code] = escape = self._escape(code)
+        escape = self._escape(code)
+        self[code] = escape
         return escape
 
     def _escape(self, code: int) -> str:

@@ -37,9 +37,9 @@ class Parser:
         self._functions = functions
         self._tokens = tokens(source)
         self._budget = budget
-        self._ahead: Token | None = None
+        self._lookahead: Token | None = None
         self._variables = ["$"]
-        self._opened = Token("open", "{{", 0)
+        self._action_start = Token("open", "{{", 0)
         self._depth = 0
         self._range_depth = 0
 
@@ -62,31 +62,31 @@ class Parser:
     # ---- tokens
 
     def _peek(self) -> Token:
-        if self._ahead is None:
+        if self._lookahead is None:
             try:
                 self._budget.step()
             except CallError:
                 raise TemplateError(self._name, "it has too many parts: make it shorter") from None
-            self._ahead = next(self._tokens)
-        return self._ahead
+            self._lookahead = next(self._tokens)
+        return self._lookahead
 
     def _next(self) -> Token:
         token = self._peek()
         if token.kind == "error":
             raise self._error(token.text + self._where_opened(token), token)
-        self._ahead = None
+        self._lookahead = None
         return token
 
     def _where_opened(self, token: Token) -> str:
         """Return the text that names the first line of an action, if the token is on a later one."""
-        line = self._line(self._opened)
+        line = self._line(self._action_start)
         if line == self._line(token):
             return ""
         in_action = "" if token.text.endswith(" action") else " in action"
         return f"{in_action} started at {self._name}:{line}"
 
     def _open(self) -> None:
-        self._opened = self._expect("open", "input")
+        self._action_start = self._expect("open", "input")
 
     def _expect(self, kind: str, context: str) -> Token:
         token = self._next()
@@ -122,9 +122,9 @@ class Parser:
         self._depth += 1
         if self._depth > MAX_DEPTH:
             raise self._error(f"nested more than {MAX_DEPTH} levels deep", self._peek())
-        known = len(self._variables)
+        outer_variable_count = len(self._variables)
         yield
-        del self._variables[known:]
+        del self._variables[outer_variable_count:]
         self._depth -= 1
 
     # ---- bodies and what ends them
@@ -139,23 +139,23 @@ class Parser:
             if token.kind == "text":
                 body.append(token.text)
                 continue
-            self._opened = token
+            self._action_start = token
             end = self._parse_action(body)
             if end is not None:
                 return tuple(body), end
 
     def _parse_template_body(self, context: str) -> tree.Body:
         """Parse the body of a separate template, which sees no outer variables and has no `else`."""
-        variables = self._variables
-        ranges = self._range_depth
+        outer_variables = self._variables
+        outer_range_depth = self._range_depth
         self._variables = ["$"]
         self._range_depth = 0
         with self._nested():
             body, end = self._parse_body()
         if end.text != "end":
             raise self._error(f"unexpected {{{{{end.text}}}}} in {context}", end)
-        self._variables = variables
-        self._range_depth = ranges
+        self._variables = outer_variables
+        self._range_depth = outer_range_depth
         return body
 
     def _parse_definition(self) -> None:
@@ -166,10 +166,10 @@ class Parser:
     def _add_template(self, name: str, body: tree.Body) -> None:
         """Store a template.  An empty one never replaces another."""
         is_empty = all(isinstance(node, str) and not node.strip() for node in body)
-        known = self.templates.get(name, ())
+        existing = self.templates.get(name, ())
         if is_empty and name in self.templates:
             return
-        if any(not isinstance(node, str) or node.strip() for node in known):
+        if any(not isinstance(node, str) or node.strip() for node in existing):
             problem = f"template: multiple definition of template {quoted(name)}"
             raise self._error(problem, self._peek())
         self.templates[name] = body

@@ -60,8 +60,8 @@ def parse(
     Raises TemplateError, with Go's message, if the syntax is invalid.
     """
     text = from_utf8(source) if isinstance(source, bytes) else source
-    known = {**BUILTINS, **functions}
-    parser = Parser(name, text, known, budget or Budget(limits))
+    all_functions = {**BUILTINS, **functions}
+    parser = Parser(name, text, all_functions, budget or Budget(limits))
     parser.parse()
     templates: Mapping[str, tree.Body] = parser.templates
-    return Template(Program(name, text, templates, known, needs_keys, limits), budget)
+    return Template(Program(name, text, templates, all_functions, needs_keys, limits), budget)

@@ -60,8 +60,8 @@ class Fields:
     names: tuple[str, ...]
 
     def __str__(self) -> str:
-        behind = "".join(f".{name}" for name in self.names)
-        return behind if self.of is None else shown(self.of) + behind
+        fields = "".join(f".{name}" for name in self.names)
+        return fields if self.of is None else shown(self.of) + fields
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,8 +91,8 @@ class Pipeline:
 
     def __str__(self) -> str:
         sign = " := " if self.declares else " = "
-        given = ", ".join(self.variables) + sign if self.variables else ""
-        return given + " | ".join(map(str, self.commands))
+        assignment = ", ".join(self.variables) + sign if self.variables else ""
+        return assignment + " | ".join(map(str, self.commands))
 
 
 Operand: TypeAlias = Dot | Nil | Literal | Name | Fields | Pipeline

@@ -84,24 +84,26 @@ class _Printer:
         if letter == "%":
             return "%"
         self._go_to(match["at"])
-        width, is_width = self._read_size(match["width"])
-        precision, is_precision = self._read_size(match["precision"])
-        bad = ("" if is_width else "%!(BADWIDTH)") + ("" if is_precision else "%!(BADPREC)")
+        width, is_width_valid = self._read_size(match["width"])
+        precision, is_precision_valid = self._read_size(match["precision"])
+        complaints = ("" if is_width_valid else "%!(BADWIDTH)") + (
+            "" if is_precision_valid else "%!(BADPREC)"
+        )
         self._go_to(match["at2"])
         if not 0 <= self._next < len(self._values):
-            return f"{bad}%!{letter}({'BADINDEX' if self._is_reordered else 'MISSING'})"
+            return f"{complaints}%!{letter}({'BADINDEX' if self._is_reordered else 'MISSING'})"
         value = self._values[self._next]
         self._next += 1
         flags = match["flags"] + ("-" if width < 0 else "")
-        given = None if match["precision"] is None or precision < 0 else precision
-        return bad + _format_value(_Verb(letter, flags, abs(width), given), value)
+        given_precision = None if match["precision"] is None or precision < 0 else precision
+        return complaints + _format_value(_Verb(letter, flags, abs(width), given_precision), value)
 
     def extra(self) -> str:
         """Return Go's complaint about the values that no verb has used."""
-        left = self._values[self._next :]
-        if not left or self._is_reordered:
+        unused = self._values[self._next :]
+        if not unused or self._is_reordered:
             return ""
-        return "%!(EXTRA " + ", ".join(map(_format_with_type, left)) + ")"
+        return "%!(EXTRA " + ", ".join(map(_format_with_type, unused)) + ")"
 
     def _go_to(self, index: str | None) -> None:
         if index:
@@ -137,17 +139,17 @@ def _format_value(verb: _Verb, value: object) -> str:
         return _pad(verb, "<nil>") if verb.letter == "v" else f"%!{verb.letter}(<nil>)"
     if isinstance(value, Mapping) or is_list(value):
         return _format_collection(verb, value)
-    formats: Callable[[_Verb, object], str | None]
+    formatter: Callable[[_Verb, object], str | None]
     match value:
         case bool():
-            formats = _format_bool
+            formatter = _format_bool
         case int():
-            formats = _format_integer
+            formatter = _format_integer
         case float():
-            formats = _format_float
+            formatter = _format_float
         case _:
-            formats = _format_string
-    text = formats(verb, value)
+            formatter = _format_string
+    text = formatter(verb, value)
     return f"%!{verb.letter}({_format_with_type(value, verb)})" if text is None else text
 
 
@@ -197,9 +199,9 @@ def _format_string(verb: _Verb, value: object) -> str | None:
 
 
 def _format_hex(verb: _Verb, data: bytes) -> str:
-    mark = "0x" if "#" in verb.flags and data else ""
-    between = f" {mark}" if " " in verb.flags else ""
-    digits = mark + between.join(f"{byte:02x}" for byte in data)
+    prefix = "0x" if "#" in verb.flags and data else ""
+    separator = f" {prefix}" if " " in verb.flags else ""
+    digits = prefix + separator.join(f"{byte:02x}" for byte in data)
     return digits if verb.letter == "x" else digits.upper()
 
 
@@ -240,25 +242,25 @@ def _format_float(verb: _Verb, value: object) -> str | None:
     assert isinstance(value, float)
     if verb.letter not in "veEfFgG":
         return None
-    size = abs(value)
+    magnitude = abs(value)
     if verb.letter in "vgG" and verb.precision is None:
-        digits = _format_shortest(size)
+        digits = _format_shortest(magnitude)
         digits = digits.upper() if verb.letter == "G" else digits
     else:
         letter = "g" if verb.letter == "v" else verb.letter
-        digits = format(size, f".{6 if verb.precision is None else verb.precision}{letter}")
+        digits = format(magnitude, f".{6 if verb.precision is None else verb.precision}{letter}")
     return _add_sign(verb, digits, is_negative=str(value).startswith("-"))
 
 
-def _format_shortest(size: float) -> str:
+def _format_shortest(magnitude: float) -> str:
     """Return the fewest digits that identify the number, with an exponent from 1e+06 on."""
-    if not math.isfinite(size):
-        return "NaN" if math.isnan(size) else "+Inf"
-    if size == 0 or 1e-4 <= size < 1e6:
-        return repr(size).removesuffix(".0")
-    mantissa, _, exponent = repr(size).partition("e")
-    whole, _, part = mantissa.partition(".")
+    if not math.isfinite(magnitude):
+        return "NaN" if math.isnan(magnitude) else "+Inf"
+    if magnitude == 0 or 1e-4 <= magnitude < 1e6:
+        return repr(magnitude).removesuffix(".0")
+    mantissa, _, exponent = repr(magnitude).partition("e")
+    whole, _, fraction = mantissa.partition(".")
     power = int(exponent or 0) + len(whole) - 1
-    digits = (whole + part).rstrip("0")
+    digits = (whole + fraction).rstrip("0")
     point = "." if len(digits) > 1 else ""
     return f"{digits[0]}{point}{digits[1:]}e{power:+03d}"
