@@ -12,9 +12,9 @@ removes only images that swarmd itself has brought, after it has asked the leade
     built         loads the images that clients have built, and removes unneeded ones
     arrivals      caches the archives of new built images, to pass them on without an export
     _compression  decompresses those archives
-    keeping       keeps each image that no registry has on several nodes
-    survey        records, on the leader, which nodes have those images
-    holding       protects them, and the images of mirrors, from `docker image prune`
+    keeping       copies each image that no registry has to several nodes, its keepers
+    survey        records, on the leader, which nodes have an image that no registry has
+    holding       protects the images that a fail-over needs from `docker image prune`
     renewal       renews the swarm's registry logins with credential programs
     prune         frees a filling disk of images and kept logs, the least useful first
     room          limits how much of a disk images may take, and ends a pull that does not fit

@@ -26,15 +26,15 @@ _Decoder = Callable[[bytes], Iterator[bytes]]
 
 async def decompress(chunks: AsyncIterator[bytes]) -> AsyncGenerator[bytes, None]:
     """Decompress gzip or zstd in small pieces, and pass other data through. Raises WireError."""
-    start = b""
+    header = b""
     decode = None
     read_bytes = content_bytes = 0
     async for chunk in chunks:
         read_bytes += len(chunk)
-        data = start + chunk
-        start = b""
+        data = header + chunk
+        header = b""
         if decode is None and len(data) < len(ZSTD_MAGIC):
-            start = data
+            header = data
             continue
         decode = decode or _choose_decoder(data)
         try:

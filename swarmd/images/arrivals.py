@@ -33,10 +33,12 @@ class Arrivals:
         Large archives share `most_bytes`, and never displace a small one.
         """
         is_small = len(archive) <= MOST_BYTES
-        archives, room = (self._small, MOST_BYTES) if is_small else (self._large, most_bytes)
+        archives = self._small if is_small else self._large
+        limit_bytes = MOST_BYTES if is_small else most_bytes
         archives[image, known_count] = archive
-        while sum(map(len, archives.values())) > room:
-            del archives[next(iter(archives))]
+        while sum(map(len, archives.values())) > limit_bytes:
+            oldest = next(iter(archives))
+            del archives[oldest]
 
     def chunks(self, image: str, known_count: int) -> Iterator[bytes] | None:
         """Return the archive for a node that has the lowest `known_count` layers, or None."""

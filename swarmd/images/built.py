@@ -45,8 +45,8 @@ _PRUNE_DELAY_S: Seconds = 3.0
 #: How long an unneeded image stays. An image arrives before its spec, and a saved plan may wait for
 #: an hour.
 GRACE_S: Seconds = 7200.0
-#: A manager caches large uploads in its host's free memory divided by this number.
-_UPLOADS_SHARE = 8
+#: A manager's cache of large uploads may take 1/8 of its host's free memory.
+_UPLOAD_CACHE_DIVISOR = 8
 #: That cache never grows beyond this size.
 _MAX_UPLOADS_BYTES = 512 << 20
 
@@ -64,7 +64,7 @@ class BuiltImages:
         self._ports = ports
         self._engine = ports.engine
         self._peers = peers
-        self._ask = ask_leader
+        self._ask_leader = ask_leader
         self._arrivals = arrivals
         #: The cached layers of each image, by its name. A name always stands for the same content.
         self._layers: dict[str, dict[str, int]] = {}
@@ -88,7 +88,8 @@ class BuiltImages:
         If `besides` is the image's prefix, one load does not count: that of the caller.
         """
         prefix = _parse_name(image).prefix
-        return self._loading.count(prefix) > (prefix == besides)
+        own_loads = 1 if prefix == besides else 0
+        return self._loading.count(prefix) > own_loads
 
     def on_engine(self) -> None:
         """Forget the image directory, which may have changed while the engine was away."""
@@ -104,12 +105,12 @@ class BuiltImages:
 
     async def known(self, prefix: str) -> dict[str, int]:
         """Return the layers of one stack's images, in the form that `BuiltVerifier` takes."""
-        found: dict[str, int] = {}
+        layers: dict[str, int] = {}
         for name in await self.names(prefix):
             if not self._layers.get(name):
                 self._layers[name] = await self._inspect_layers(name)
-            found |= self._layers[name]
-        return found
+            layers |= self._layers[name]
+        return layers
 
     async def _inspect_layers(self, name: str) -> dict[str, int]:
         image = await self._engine.inspect_image(name)
@@ -117,7 +118,8 @@ class BuiltImages:
             return {}
         if image.id == _parse_name(name).digest:  # the classic store
             return dict.fromkeys(chains(image.layers), 0)
-        sizes = layer_sizes(next(iter(await self._engine.image_manifests(image.id)), b""))
+        manifests = await self._engine.image_manifests(image.id)
+        sizes = layer_sizes(next(iter(manifests), b""))
         pairs = zip(chains(image.layers), image.layers, strict=True)
         return {chain: sizes[layer] for chain, layer in pairs if layer in sizes}
 
@@ -154,15 +156,14 @@ class BuiltImages:
 
         It is verified, since an engine may leave a layer out without an error.
         """
-        if (found := await self._engine.inspect_image(image)) is None:
+        if (local_image := await self._engine.inspect_image(image)) is None:
             raise NotFoundError("image", image)
-        is_classic = (
-            found.id == _parse_name(image).digest
-        )  # that store first writes the archive to disk
-        if is_classic and (lacking := found.size_bytes - await self._measure_room()) > 0:
+        # The classic image store first writes the whole archive to disk.
+        is_classic = local_image.id == _parse_name(image).digest
+        if is_classic and (lacking := local_image.size_bytes - await self._measure_room()) > 0:
             raise PreconditionError(f"to export it, free {size_text(lacking)} on the leader's disk")
         verifier = BuiltVerifier(image, _parse_name(image).digest, {}, sys.maxsize)
-        async with contextlib.aclosing(self._engine.save_image(found.id)) as chunks:
+        async with contextlib.aclosing(self._engine.save_image(local_image.id)) as chunks:
             async for chunk in chunks:
                 yield verifier.feed(chunk)
         yield verifier.finish()
@@ -181,9 +182,11 @@ class BuiltImages:
         most_bytes = MOST_BYTES
 
         async def recorded() -> AsyncIterator[bytes]:
+            """Pass the chunks through, and collect them for the cache while they fit into it."""
             nonlocal size, most_bytes
             async for chunk in chunks:
-                if is_upload and size <= MOST_BYTES < size + len(chunk):
+                outgrows_small_cache = size <= MOST_BYTES < size + len(chunk)
+                if is_upload and outgrows_small_cache:
                     most_bytes = await self._measure_memory()
                 size += len(chunk)
                 if size <= most_bytes:
@@ -229,15 +232,17 @@ class BuiltImages:
         """Pass an archive through, and remove old images whenever it outgrows its limit."""
         async for chunk in chunks:
             while verifier.bytes_fed + len(chunk) > limit:
-                before = await self._measure_room()
+                room_before = await self._measure_room()
                 if not (self.make_room and await self.make_room(prefix)):
                     raise ArchiveTooLargeError(
                         "the archive is too large for the free space on this node's disk: at most "
                         f"{size_text(max(limit, 0))} fit, and the node has no old image to remove. "
                         "See `docker system df` there"
                     )
-                limit += max(await self._measure_room() - before, 0) // 2
+                freed_bytes = max(await self._measure_room() - room_before, 0)
+                limit += freed_bytes // 2
                 verifier.allow(limit)
+                # Making room may have removed layers that the verifier counts on.
                 for chain in known.keys() - await self.known(prefix):
                     del known[chain]  # the verifier shares the mapping
             yield chunk
@@ -249,7 +254,7 @@ class BuiltImages:
         except OSError as error:
             log.warning("could not measure the free memory", extra={"reason": str(error)})
             return 0
-        return min(free // _UPLOADS_SHARE, _MAX_UPLOADS_BYTES)
+        return min(free // _UPLOAD_CACHE_DIVISOR, _MAX_UPLOADS_BYTES)
 
     async def _measure_room(self) -> int:
         """The bytes of the engine's disk that images may still take."""
@@ -262,23 +267,24 @@ class BuiltImages:
 
     async def run(self) -> None:
         """Prune once a period while there are built images, until cancelled."""
-        has_any = True
+        has_images = True
         while True:
-            if await self._bell.wait(PERIOD_S if has_any else None):
+            if await self._bell.wait(PERIOD_S if has_images else None):
                 await asyncio.sleep(_PRUNE_DELAY_S)
             else:
                 self._arrivals.clear()  # no image has arrived for a period
             try:
-                has_any = await self._prune()
+                has_images = await self._prune()
             except SwarmError as error:
-                has_any = True
+                has_images = True
                 log.warning("could not prune built images", extra={"reason": str(error)})
 
     async def _prune(self) -> bool:
+        """Remove images that have been unneeded for `GRACE_S`. Return whether the node had any."""
         names = await self.names()
         now = self._ports.clock.monotonic()
-        asked = pack(sorted(set(map(short_name, names))))
-        needed = unpack(await self._ask(asked), frozenset[str]) if names else frozenset()
+        request = pack(sorted(set(map(short_name, names))))
+        needed = unpack(await self._ask_leader(request), frozenset[str]) if names else frozenset()
         self._layers = {name: self._layers[name] for name in names if name in self._layers}
         self._unneeded_since = {
             name: self._unneeded_since.get(name, now) for name in names if name not in needed

@@ -1,7 +1,7 @@
 """Copies pinned images between any two nodes.  The receiver does not trust the sender.
 
-A node sends an image only to a node for which a manager has asked it.  A copy has no name in the
-engine, so each node keeps a list of its copies by digest.
+A node sends an image only after a manager has named the receiver in an `Offer`. A copy has no
+name in the engine, so each node keeps a list of its copies by digest.
 """
 
 import asyncio
@@ -30,13 +30,13 @@ from swarmd.wire.packed import pack, unpack
 
 log = logging.getLogger(__name__)
 
-#: A receiver must connect within this time after a manager has asked for it.
+#: A receiver must connect within this time after a manager has made the offer.
 OFFER_S: Seconds = 60.0
 #: The most unused offers of one image that a receiver can collect.
 _MAX_UNUSED_OFFERS = 16
 #: A sender gets this long to export the image.
 EXPORT_S: Seconds = 300.0
-#: It gets one more second for each such number of bytes that it sends.
+#: The deadline of a copy moves by one second for every this many bytes that arrive.
 _MIN_BYTES_PER_S = 256 << 10
 #: This is one of the agent's files, which are deleted when the node leaves the swarm.
 _FILE = "agent/image-copies"
@@ -72,7 +72,7 @@ class _UnusedOffer(msgspec.Struct, frozen=True):
     """An offer whose copy has not started."""
 
     offer: Offer
-    held: _LocalImage
+    image: _LocalImage
     expires_at: Seconds
 
 
@@ -91,14 +91,16 @@ class Copies:
 
     async def offer(self, offer: Offer) -> bool:
         """Allow a node to copy an image. Return False if it is not here, or is not verifiable."""
-        held = await self._find_verifiable(offer.image)
-        if held is None:
+        local_image = await self._find_verifiable(offer.image)
+        if local_image is None:
             return False
         self._expire()
-        self._offers.append(_UnusedOffer(offer, held, self._ports.clock.monotonic() + OFFER_S))
-        same = [entry for entry in self._offers if entry.offer == offer]
-        if len(same) > _MAX_UNUSED_OFFERS:
-            self._offers.remove(same[0])
+        self._offers.append(
+            _UnusedOffer(offer, local_image, self._ports.clock.monotonic() + OFFER_S)
+        )
+        duplicates = [entry for entry in self._offers if entry.offer == offer]
+        if len(duplicates) > _MAX_UNUSED_OFFERS:
+            self._offers.remove(duplicates[0])
         return True
 
     async def _find_verifiable(self, reference: str) -> _LocalImage | None:
@@ -106,11 +108,16 @@ class Copies:
         if built_parts(reference):
             return _LocalImage(image_id=reference, manifests=()) if image else None
         digest = pinned_digest(reference)
-        held = await self._find_copy(digest)
+        local_image = await self._find_copy(digest)
         if image:
             manifests = await self._engine.image_manifests(digest)
-            held = _LocalImage(image_id=image.id, manifests=tuple(manifests))
-        return held if held and (held.manifests or held.image_id == digest) else None
+            local_image = _LocalImage(image_id=image.id, manifests=tuple(manifests))
+        if local_image is None:
+            return None
+        # The receiver needs the manifests to get from the digest to the image, unless the digest is
+        # the image's id.
+        is_verifiable = local_image.manifests or local_image.image_id == digest
+        return local_image if is_verifiable else None
 
     def _expire(self) -> None:
         now = self._ports.clock.monotonic()
@@ -120,7 +127,7 @@ class Copies:
         self._expire()
         for index, entry in enumerate(self._offers):
             if entry.offer == offer:
-                return self._offers.pop(index).held
+                return self._offers.pop(index).image
         raise NotPermittedError("no manager has allowed this copy")
 
     async def answer_offer(self, _peer: Peer, payload: bytes) -> bytes:
@@ -129,28 +136,30 @@ class Copies:
 
     async def send(self, peer: Peer, payload: bytes) -> AsyncGenerator[bytes, None]:
         """Answer an image reference with its manifests, and then its archive in chunks."""
-        held = self._consume_offer(Offer(image=unpack(payload, str), node_id=peer.node_id))
-        yield pack(held.manifests)
-        async with contextlib.aclosing(self._engine.save_image(held.image_id)) as chunks:
+        local_image = self._consume_offer(Offer(image=unpack(payload, str), node_id=peer.node_id))
+        yield pack(local_image.manifests)
+        async with contextlib.aclosing(self._engine.save_image(local_image.image_id)) as chunks:
             async for chunk in chunks:
                 yield chunk
 
     async def send_layers(self, peer: Peer, payload: bytes) -> AsyncGenerator[bytes, None]:
         """Answer `Wanted` with the archive in chunks, without the layers that the receiver has."""
-        wanted = unpack(payload, Wanted)
-        held = self._consume_offer(Offer(image=wanted.image, node_id=peer.node_id))
-        if (image := await self._engine.inspect_image(held.image_id)) is None:
-            raise NotFoundError("image", wanted.image)
-        known = frozenset(wanted.chains)
-        if arrived := self.arrivals.chunks(wanted.image, count_known(image.layers, known)):
-            stored = _iterate(arrived)
+        request = unpack(payload, Wanted)
+        local_image = self._consume_offer(Offer(image=request.image, node_id=peer.node_id))
+        if (image := await self._engine.inspect_image(local_image.image_id)) is None:
+            raise NotFoundError("image", request.image)
+        known_chains = frozenset(request.chains)
+        if cached_chunks := self.arrivals.chunks(
+            request.image, count_known(image.layers, known_chains)
+        ):
+            stored = _iterate(cached_chunks)
             async with contextlib.aclosing(
-                stored if wanted.can_decompress else decompress(stored)
+                stored if request.can_decompress else decompress(stored)
             ) as chunks:
                 async for chunk in chunks:
                     yield chunk
             return
-        rewriter = without_known(image.layers, known)
+        rewriter = without_known(image.layers, known_chains)
         async with contextlib.aclosing(self._engine.save_image(image.id)) as chunks:
             async for chunk in chunks:
                 if part := rewriter.feed(chunk):
@@ -172,12 +181,12 @@ class Copies:
 
     async def find(self, image: str) -> str:
         """Return the id of this node's copy of a pinned image, or "" if it has none."""
-        held = await self._find_copy(pinned_digest(image))
-        if held is None:
+        copy = await self._find_copy(pinned_digest(image))
+        if copy is None:
             return ""
         # Earlier versions recorded whatever a manager sent.
-        is_wrong = not held.manifests and await self.platform_problem(image, held.image_id)
-        return "" if is_wrong else held.image_id
+        is_wrong = not copy.manifests and await self.platform_problem(image, copy.image_id)
+        return "" if is_wrong else copy.image_id
 
     async def platform_problem(self, image: str, image_id: str) -> str:
         """Explain why a manager's copy cannot stand for a pinned image, or return "" if it can.
@@ -185,33 +194,35 @@ class Copies:
         An image index has the same digest on all architectures, but an image id belongs to only
         one.
         """
-        found = await self._engine.inspect_image(image_id) if "@" in image else None
-        if found is None or not found.architecture:
+        local_image = await self._engine.inspect_image(image_id) if "@" in image else None
+        if local_image is None or not local_image.architecture:
             return ""
         machine = (await self._engine.info()).architecture
-        is_wrong = is_foreign(found.architecture, machine)
-        return f"its image is for {found.architecture}, not {machine}" if is_wrong else ""
+        is_wrong = is_foreign(local_image.architecture, machine)
+        return f"its image is for {local_image.architecture}, not {machine}" if is_wrong else ""
 
     async def record(self, image: str, image_id: str, manifests: Sequence[bytes] = ()) -> None:
         """Add a copy of a pinned image to the list, and drop those that were removed."""
         async with self._write_lock:
-            present = await self._engine.list_images()
-            kept = {
+            present_ids = await self._engine.list_images()
+            copies = {
                 key: record
                 for key, record in (await self._read_list()).items()
-                if record.image_id in present
+                if record.image_id in present_ids
             }
-            kept[pinned_digest(image)] = _LocalImage(image_id=image_id, manifests=tuple(manifests))
+            copies[pinned_digest(image)] = _LocalImage(
+                image_id=image_id, manifests=tuple(manifests)
+            )
             try:
-                await self._disk.run(lambda: self._disk.write(_FILE, pack(kept)))
+                await self._disk.run(lambda: self._disk.write(_FILE, pack(copies)))
             except OSError as error:
                 log.warning(
                     "could not write the list of image copies", extra={"reason": str(error)}
                 )
 
     async def _find_copy(self, digest: str) -> _LocalImage | None:
-        held = (await self._read_list()).get(digest)
-        return held if held and await self._engine.inspect_image(held.image_id) else None
+        copy = (await self._read_list()).get(digest)
+        return copy if copy and await self._engine.inspect_image(copy.image_id) else None
 
     async def _read_list(self) -> dict[str, _LocalImage]:
         try:
@@ -249,7 +260,10 @@ async def load_verified(engine: Engine, verifier: Rewriter, chunks: AsyncIterato
 
 
 async def in_time(items: AsyncIterator[bytes]) -> AsyncGenerator[bytes, None]:
-    """Pass the items through, and raise UnavailableError if the sender is too slow."""
+    """Pass the items through, and raise UnavailableError if the sender is too slow.
+
+    The sender must keep up an average rate, and may never pause for longer than `EXPORT_S`.
+    """
     deadline = asyncio.get_running_loop().time() + EXPORT_S
     while True:
         try:

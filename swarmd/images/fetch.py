@@ -99,17 +99,17 @@ class Images:
         self.copies = Copies(ports)
         self._ask_leader = ask_leader
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
-        needed = partial(ask_leader, methods.NEEDED_IMAGES)
-        self.built = BuiltImages(ports, peers, needed, self.copies.arrivals)
-        self._pruner = Pruner(ports.engine, ports.disk, ports.meters, needed)
+        ask_needed = partial(ask_leader, methods.NEEDED_IMAGES)
+        self.built = BuiltImages(ports, peers, ask_needed, self.copies.arrivals)
+        self._pruner = Pruner(ports.engine, ports.disk, ports.meters, ask_needed)
         self._pruner.manage(self.built)
-        self._guard = PullGuard(self.built.measure_disk, self._pruner.free_for_pull)
+        self._pull_guard = PullGuard(self.built.measure_disk, self._pruner.free_for_pull)
         self.manage_logs = self._pruner.manage_logs
         self.list_unrecorded = self._pruner.list_unrecorded
         self.keeping = Keeping(
             self.built, identity, peers, self.offer_on, (self._hold_on, self.pull_on)
         )
-        self.held = HeldImages(ports.engine, self._locate, partial(needed, pack([])))
+        self.held = HeldImages(ports.engine, self._locate, partial(ask_needed, pack([])))
         #: For each service id and tag, the spec version for which a manager sent a copy, and the id
         #: of that copy.
         self._copied_tags: dict[tuple[str, str], tuple[SpecKey, str]] = {}
@@ -156,15 +156,18 @@ class Images:
             return await self._locate(make_copy_request(pull))
         if pull.is_shared and pull.is_pinned:
             return await self.copies.find(pull.image)
-        version, image_id = self._copied_tags.get((pull.version[0], pull.image), (None, ""))
-        is_here = version == pull.version and await self._engine.inspect_image(image_id)
-        return image_id if is_here else ""
+        service_id, _ = pull.version
+        version, image_id = self._copied_tags.get((service_id, pull.image), (None, ""))
+        if version == pull.version and await self._engine.inspect_image(image_id):
+            return image_id
+        return ""
 
     async def _fetch(self, pull: Pull, answered: Callable[[], None]) -> Pulled:
         if pull.image.startswith(BUILT):
             problems: list[str] = []
             # A stack's images take turns, so that a layer which they share travels once.
-            async with self._locks.setdefault(pull.image.rpartition("/")[0], asyncio.Lock()):
+            stack_prefix = pull.image.rpartition("/")[0]
+            async with self._locks.setdefault(stack_prefix, asyncio.Lock()):
                 image_id = await self._copy_from_any_node(pull, problems)
             if not (image_id or await self._restore_from_backups(pull, problems)):
                 raise EngineError(404, "; ".join([_NOT_KEPT, *dict.fromkeys(problems)]))
@@ -174,21 +177,24 @@ class Images:
             return Pulled(image_id=image_id)
         if is_mutable(pull.image):  # The task runs the present image if the pull fails.
             await self._pruner.keep(pull.image)
-        before = await self._engine.list_images()
+        ids_before = await self._engine.list_images()
         get_image = partial(self._pull_or_copy, pull, answered)
         try:
-            pulled = await self._guard.run(get_image)
+            pulled = await self._pull_guard.run(get_image)
         except NoRoomError:
             if is_mutable(pull.image) or not await self._engine.inspect_image(pull.image):
                 raise
-            pulled = await get_image()  # it takes no more room
+            pulled = (
+                await get_image()
+            )  # The engine already has the image, so it takes no more room.
         image = await self._engine.inspect_image(pulled.image_id or pull.image)
-        if image and image.id not in before:
+        if image and image.id not in ids_before:
             await self._pruner.record(image, pull, is_expected=True)
         return pulled
 
     async def _pull_or_copy(self, pull: Pull, answered: Callable[[], None]) -> Pulled:
-        if pull.is_shared and pull.image == pinned_digest(pull.image):
+        is_bare_id = pull.image == pinned_digest(pull.image)
+        if pull.is_shared and is_bare_id:
             return Pulled(image_id=await self._copy(pull, EngineError(404, _ID_NOT_FOUND)))
         try:
             digest = await self._pull_if_allowed(pull, answered)
@@ -212,11 +218,11 @@ class Images:
         try:
             return await self._engine.pull_image(image, auth, answered)
         except EngineError as error:
-            if not (is_refused_login(error.message, image) and (own := fallback_in(auth))):
+            if not (is_refused_login(error.message, image) and (service_auth := fallback_in(auth))):
                 raise
             extra = {"image": image, "reason": error.message}
             log.warning("the swarm's login is refused, trying the service's own", extra=extra)
-        return await self._engine.pull_image(image, own, answered)
+        return await self._engine.pull_image(image, service_auth, answered)
 
     async def _name_by_digest(self, pull: Pull, digest: str) -> None:
         """Pull the image again by its digest, so that the engine still finds it after the tag moves.
@@ -226,14 +232,18 @@ class Images:
         """
         image = f"{pull.image}@{digest}"
         try:
-            found = await self._engine.inspect_image(image)
-            if found is not None and found.id == digest:
+            local_image = await self._engine.inspect_image(image)
+            if local_image is not None and local_image.id == digest:
                 await self._pull(image, pull.registry_auth, lambda: None)
         except EngineError as error:
             extra = {"image": image, "reason": error.message}
             log.warning("a rollback to this image will need its registry", extra=extra)
 
     async def _copy(self, pull: Pull, refusal: EngineError) -> str:
+        """Copy the image from another node, and return its id.
+
+        If no node sends it, `refusal` is raised, with the reasons why the copies failed.
+        """
         problems: list[str] = []
         image_id = await self._copy_from_managers(pull, problems)
         if pull.is_pinned and image_id:
@@ -241,7 +251,8 @@ class Images:
         elif pull.is_pinned:
             image_id = await self._copy_from_any_node(pull, problems)
         elif image_id:
-            self._copied_tags[pull.version[0], pull.image] = pull.version, image_id
+            service_id, _ = pull.version
+            self._copied_tags[service_id, pull.image] = pull.version, image_id
         if image_id:
             return image_id
         raise EngineError(refusal.status, "; ".join([refusal.message, *dict.fromkeys(problems)]))
@@ -251,6 +262,7 @@ class Images:
             try:
                 with contextlib.suppress(NotPermittedError):
                     return await self._copy_from(manager.address, pull)
+                # The manager refused. It may be a follower that has not seen the task yet.
                 await asyncio.sleep(_FOLLOWER_LAG_S)
                 return await self._copy_from(manager.address, pull)
             except NotFoundError:
@@ -340,12 +352,12 @@ class Images:
 
     async def offer_on(self, node: Node, offer: Offer) -> Source | None:
         """Ask a node to offer an image. See `sources.OfferOn`."""
-        own = self._identity()
+        identity = self._identity()
         try:
-            if node.id == own.node_id:
+            if node.id == identity.node_id:
                 has_it = await self.copies.offer(offer)
             else:
-                link = await self._peers.to_node(node, own.advertise_address)
+                link = await self._peers.to_node(node, identity.advertise_address)
                 answer = await link.call(
                     methods.OFFER_IMAGE, pack(offer), timeout_s=_OFFER_TIMEOUT_S
                 )
@@ -354,7 +366,7 @@ class Images:
             extra = {"node": node.id, "reason": str(error)[:_PROBLEM_CHARS]}
             log.info("skipping a node as a source of an image", extra=extra)
             return None
-        address = address_of(node, own.advertise_address)
+        address = address_of(node, identity.advertise_address)
         return Source(node_id=node.id, hostname=node.hostname, address=address) if has_it else None
 
     async def list_pre_pulling(self, key: SpecKey) -> list[str]:
@@ -364,22 +376,22 @@ class Images:
 
     async def pull_on(self, node: Node, pull: Pull) -> str:
         """Make a node pull an image. See `sources.PullOn`."""
-        own = self._identity()
-        if node.id == own.node_id:
+        identity = self._identity()
+        if node.id == identity.node_id:
             return await self.pre_pull(pull)
-        link = await self._peers.to_node(node, own.advertise_address)
+        link = await self._peers.to_node(node, identity.advertise_address)
         return unpack(await link.call(methods.PRE_PULL, pack(pull), timeout_s=None), str)
 
     async def _hold_on(self, node: Node, pulls: Sequence[Pull]) -> list[bool]:
         """Make a node hold those of the images that it has. See `survey.HoldOn`."""
-        own = self._identity()
-        if node.id == own.node_id:
+        identity = self._identity()
+        if node.id == identity.node_id:
             return await self.held.hold_for_leader(pulls)
         # An older node can only say which images it has.
         if node.feature_level < HELD_IMAGES_LEVEL:
             questions = (msgspec.structs.replace(pull, policy=PullPolicy.NEVER) for pull in pulls)
             return [bool((await self._ask_to_ensure(node, pull)).image_id) for pull in questions]
-        link = await self._peers.to_node(node, own.advertise_address)
+        link = await self._peers.to_node(node, identity.advertise_address)
         return unpack(await link.call(methods.HOLD_IMAGES, pack(pulls), timeout_s=None), list[bool])
 
     async def answer(self, _peer: Peer, payload: bytes) -> bytes:
@@ -398,22 +410,21 @@ class Images:
 
     async def ensure_on(self, node: Node, pull: Pull) -> NodeImage:
         """Have a node pull an image as its policy says, and return what it has then."""
+        timeout_s = _OFFER_TIMEOUT_S if pull.policy is PullPolicy.NEVER else _PULL_TIMEOUT_S
         try:
-            async with asyncio.timeout(
-                _OFFER_TIMEOUT_S if pull.policy is PullPolicy.NEVER else _PULL_TIMEOUT_S
-            ):
-                found = await self._ask_to_ensure(node, pull)
+            async with asyncio.timeout(timeout_s):
+                node_image = await self._ask_to_ensure(node, pull)
         except (SwarmError, TimeoutError) as error:
-            found = NodeImage(error=str(error) or "no answer in time", is_silent=True)
-        return msgspec.structs.replace(found, hostname=node.hostname or node.id)
+            node_image = NodeImage(error=str(error) or "no answer in time", is_silent=True)
+        return msgspec.structs.replace(node_image, hostname=node.hostname or node.id)
 
     async def _ask_to_ensure(self, node: Node, pull: Pull) -> NodeImage:
-        own = self._identity()
-        if node.id == own.node_id:
+        identity = self._identity()
+        if node.id == identity.node_id:
             return await self._ensure(pull)
         if node.feature_level < ROLLOUT_LEVEL:
             raise PreconditionError("its swarmd is too old, and needs an upgrade")
-        link = await self._peers.to_node(node, own.advertise_address)
+        link = await self._peers.to_node(node, identity.advertise_address)
         return unpack(await link.call(methods.ENSURE_IMAGE, pack(pull), timeout_s=None), NodeImage)
 
     async def _answer_ensure(self, _peer: Peer, payload: bytes) -> bytes:

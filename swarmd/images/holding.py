@@ -1,4 +1,4 @@
-"""Protects the images that this node needs for a fail-over from prunes, and releases the others.
+"""Keeps `docker image prune` from removing the images that this node needs for a fail-over.
 
 A prune spares an image that a container uses, so each held image gets a container, its holder.
 """
@@ -20,7 +20,7 @@ _CHECK_INTERVAL_S: Seconds = 30.0
 #: How long the leader's request to hold images lasts. It has to expire, because a new leader does
 #: not know which nodes its predecessor has asked.
 LEASE_S: Seconds = 300.0
-#: Held images belong to a mirror, or to one of these two owners. No mirror has such an id.
+#: The owner of a held image is a mirror's id, or one of these two texts, which are no valid ids.
 _LEADER = "the leader"
 _FORMER_PROCESS = "a former process"
 
@@ -55,9 +55,9 @@ class HeldImages:
     async def hold(self, owner: str, pulls: Sequence[Pull]) -> list[bool]:
         """Replace the owner's images, and return which of them are here.  Raises EngineError."""
         references = [await self._locate(pull) for pull in pulls]
-        wanted = frozenset(filter(None, references))
-        if wanted != self._references.get(owner, frozenset()):
-            self._references[owner] = wanted
+        present = frozenset(filter(None, references))
+        if present != self._references.get(owner, frozenset()):
+            self._references[owner] = present
             self._bell.ring()
         return list(map(bool, references))
 
@@ -87,7 +87,7 @@ class HeldImages:
             self._bell.ring()
 
     async def run(self) -> None:
-        """Keep the holders as they are wanted, until cancelled."""
+        """Create and remove holders as the owners ask, until cancelled."""
         while True:
             await self.restore_holders()
             await self._expire()
@@ -99,11 +99,11 @@ class HeldImages:
         try:
             async with self._lock:
                 await self._adopt()
-                wanted = frozenset[str]().union(*self._references.values())
-                if wanted or self._may_have_holders:
+                references = frozenset[str]().union(*self._references.values())
+                if references or self._may_have_holders:
                     self._may_have_holders = True
-                    await self._hold(wanted)
-                    self._may_have_holders = bool(wanted)
+                    await self._hold(references)
+                    self._may_have_holders = bool(references)
         except EngineError as error:
             if not error.is_unreachable and error.message != self._last_error:
                 extra = {"reason": error.message}
@@ -132,6 +132,7 @@ class HeldImages:
     async def _expire(self) -> None:
         """Release expired leases, but only while there is a leader that could have renewed them."""
         for owner in list(self._expires_at):
+            # The lease is checked twice, because it may be renewed while the leader is being asked.
             if self._is_expired(owner) and await self._has_leader() and self._is_expired(owner):
                 self.release(owner)
 

@@ -70,8 +70,8 @@ class Kept(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
 class Keeping:
     """Makes a manager's calls about kept images, and answers those calls on each node.
 
-    `calls` protect an image on a node from pruning, and make a node pull one.  Without them, only
-    built images are copied, and none is protected.
+    `calls` is a pair of functions: the first protects images on a node from prunes, and the second
+    makes a node pull an image. Without them, only built images are copied, and none is protected.
     """
 
     def __init__(
@@ -96,7 +96,7 @@ class Keeping:
                 group.create_task(self._keep_shared_images(store, *self._calls))
 
     async def _keep_shared_images(self, store: Store, hold_on: HoldOn, pull_on: PullOn) -> None:
-        """Copy images to the nodes found to lack them.  Surveys continue, since a copy may be slow."""
+        """Copy images to the nodes that lack them. The survey runs alongside, since a copy is slow."""
         survey = ImageSurvey(store, hold_on)
         logged_problems: dict[SpecKey, list[str]] = {}
         async with asyncio.TaskGroup() as group:
@@ -129,60 +129,70 @@ class Keeping:
             await asyncio.sleep(PERIOD_S)
             view = store.view()
             images = list_spared_builds(view)
-            new = set(images).difference(logged_problems)
-            if new and delay_s < _MAX_DELAY_S and is_fetching(view, new):
+            new_images = set(images).difference(logged_problems)
+            if new_images and delay_s < _MAX_DELAY_S and is_fetching(view, new_images):
+                # Leave out the new images for now. `logged_problems` has a key for each older one.
                 images = [image for image in images if image in logged_problems]
-                delay_s = delay_s + PERIOD_S
+                delay_s += PERIOD_S
             else:
                 delay_s = 0.0
-            found = await self.spread(view, images)
-            for image, kept in found.items():
-                if kept.problems and kept.problems != logged_problems.get(image):
-                    extra = {"image": image, "reason": "; ".join(kept.problems)}
+            copies_by_image = await self.spread(view, images)
+            for image, copies in copies_by_image.items():
+                if copies.problems and copies.problems != logged_problems.get(image):
+                    extra = {"image": image, "reason": "; ".join(copies.problems)}
                     log.warning("a built image has too few copies", extra=extra)
-            logged_problems = {image: kept.problems for image, kept in found.items()}
+            logged_problems = {image: copies.problems for image, copies in copies_by_image.items()}
 
     async def spread(self, view: View, images: Sequence[str]) -> dict[str, Kept]:
         """Bring each image to the nodes that keep it."""
         if not images:
             return {}
         nodes = keepers(view)
-        held = await self._find_images_by_node(view, images)
-        found = {}
+        images_by_node = await self._find_images_by_node(view, images)
+        copies_by_image = {}
         for image in images:
-            answers = {NodeID(node_id): image in names for node_id, names in held.items()}
-            found[image] = await self._spread(nodes, answers, partial(self._copy_build, image))
-        return found
+            answers = {NodeID(node_id): image in names for node_id, names in images_by_node.items()}
+            copies_by_image[image] = await self._spread(
+                nodes, answers, partial(self._copy_build, image)
+            )
+        return copies_by_image
 
     async def holders(self, view: View, image: str) -> list[str]:
         """The host names of nodes that have the image."""
-        held = await self._find_images_by_node(view, [image])
-        return sorted(node.hostname for node in keepers(view) if image in held.get(node.id, ()))
+        images_by_node = await self._find_images_by_node(view, [image])
+        return sorted(
+            node.hostname for node in keepers(view) if image in images_by_node.get(node.id, ())
+        )
 
     async def copy_here(self, view: View, image: str) -> None:
         """Bring the image to this manager, which may be none of its keepers.  Raises SwarmError."""
         if await self._built.has(image):
             return
-        own = view.node(self._identity().node_id)
+        this_node = view.node(self._identity().node_id)
         problem = "no node that answers has it"
-        if own is None:
+        if this_node is None:
             raise PreconditionError("this node was removed from the swarm")
-        held = await self._find_images_by_node(view, [image])
-        for sender in (node for node in keepers(view) if image in held.get(node.id, ())):
-            if not (problem := await self._copy(image, sender, own)):
+        images_by_node = await self._find_images_by_node(view, [image])
+        for sender in (node for node in keepers(view) if image in images_by_node.get(node.id, ())):
+            if not (problem := await self._copy(image, sender, this_node)):
                 return
         raise PreconditionError(problem)
 
     async def _find_images_by_node(
         self, view: View, images: Sequence[str]
     ) -> dict[str, frozenset[str]]:
-        """Return the built images of each node. Ask beyond the keepers only if one lacks an image."""
+        """Return the built images of each node, by its id.
+
+        The other nodes are asked only if one of the keepers lacks an image.
+        """
         nodes = keepers(view)
-        only = images[0] if len(images) == 1 else ""
-        held = await self._list_on_nodes(view, nodes[:COPIES], only)
-        if not all(held.get(node.id, frozenset()).issuperset(images) for node in nodes[:COPIES]):
-            held |= await self._list_on_nodes(view, nodes[COPIES:], only)
-        return held
+        only_image = images[0] if len(images) == 1 else ""
+        images_by_node = await self._list_on_nodes(view, nodes[:COPIES], only_image)
+        if not all(
+            images_by_node.get(node.id, frozenset()).issuperset(images) for node in nodes[:COPIES]
+        ):
+            images_by_node |= await self._list_on_nodes(view, nodes[COPIES:], only_image)
+        return images_by_node
 
     async def _spread(
         self, nodes: Sequence[Node], answers: Mapping[NodeID, bool], copy: _Copy
@@ -218,25 +228,25 @@ class Keeping:
         )
 
     async def _list_on_nodes(
-        self, view: View, nodes: Collection[Node], only: str
+        self, view: View, nodes: Collection[Node], only_image: str
     ) -> dict[str, frozenset[str]]:
         """The built images of each of the nodes that answers, by its id."""
-        own = self._identity()
-        asked = {node.id for node in nodes}
-        found: dict[str, frozenset[str]] = {}
+        identity = self._identity()
+        node_ids = {node.id for node in nodes}
+        images_by_node: dict[str, frozenset[str]] = {}
 
         async def ask(node: Node) -> None:
-            if node.id not in asked:
+            if node.id not in node_ids:
                 return
-            if node.id == own.node_id:
-                found[node.id] = frozenset(await self._list_here(only))
+            if node.id == identity.node_id:
+                images_by_node[node.id] = frozenset(await self._list_here(only_image))
             else:
-                link = await self._peers.to_node(node, own.advertise_address)
-                answer = await link.call(methods.LIST_BUILT, only.encode(), timeout_s=None)
-                found[node.id] = unpack(answer, frozenset[str])
+                link = await self._peers.to_node(node, identity.advertise_address)
+                answer = await link.call(methods.LIST_BUILT, only_image.encode(), timeout_s=None)
+                images_by_node[node.id] = unpack(answer, frozenset[str])
 
         await for_ready_nodes(view, ask, each_s=_LIST_TIMEOUT_S, all_s=_ALL_LISTS_TIMEOUT_S)
-        return found
+        return images_by_node
 
     async def _copy_build(self, image: str, senders: Sequence[Node], receiver: Node) -> str:
         problem = ""
@@ -247,15 +257,15 @@ class Keeping:
 
     async def _copy(self, image: str, sender: Node, receiver: Node) -> str:
         """Copy a built image between two nodes. Return why the receiver still lacks it, or ""."""
-        own = self._identity()
+        identity = self._identity()
         source = await self._offer_on(sender, Offer(image=image, node_id=receiver.id))
         if source is None:
             return f"{sender.hostname} does not offer the image"
         try:
-            if receiver.id == own.node_id:
+            if receiver.id == identity.node_id:
                 await self._built.copy(image, source)
             else:
-                link = await self._peers.to_node(receiver, own.advertise_address)
+                link = await self._peers.to_node(receiver, identity.advertise_address)
                 request = pack(_KeepRequest(image=image, source=source))
                 await link.call(methods.KEEP_BUILT, request, timeout_s=_COPY_TIMEOUT_S)
         except SwarmError as error:
@@ -270,10 +280,10 @@ class Keeping:
         # The argument keeps its released name.
         return pack(await self._list_here(_payload.decode(errors="replace")))
 
-    async def _list_here(self, only: str) -> Sequence[str]:
-        if not only:
+    async def _list_here(self, only_image: str) -> Sequence[str]:
+        if not only_image:
             return await self._built.names()
-        return [only] if await self._built.has(only) else []
+        return [only_image] if await self._built.has(only_image) else []
 
     async def answer_keep(self, _peer: Peer, payload: bytes) -> bytes:
         """Copy an image for a manager's `spread`."""

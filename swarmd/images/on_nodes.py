@@ -51,13 +51,16 @@ def select_nodes(view: View, service: Service | None, request: PullRequest) -> l
     ]
     eligible.sort(key=lambda node: (node.member is None, node.hostname))
     tasks = view.tasks_of(service.id).values() if service else ()
-    used = {task.node_id for task in tasks if task.is_active}
-    if running := [node for node in eligible if node.id in used]:
+    used_node_ids = {task.node_id for task in tasks if task.is_active}
+    if running := [node for node in eligible if node.id in used_node_ids]:
         return running[:_MAX_NODES]
-    return eligible[: _MAX_NODES if request.policy is PullPolicy.NEVER else _MAX_GUESSED_PULLS]
+    limit = _MAX_NODES if request.policy is PullPolicy.NEVER else _MAX_GUESSED_PULLS
+    return eligible[:limit]
 
 
 def list_digests(image: EngineImage, reference: str) -> tuple[str, ...]:
     """The digests that the image has in the repository of `reference`."""
-    own = (name for name in image.repo_digests if repository_of(name) == repository_of(reference))
-    return tuple(filter(_DIGEST.fullmatch, (name.partition("@")[2] for name in own)))
+    repository = repository_of(reference)
+    names = (name for name in image.repo_digests if repository_of(name) == repository)
+    digests = (name.partition("@")[2] for name in names)
+    return tuple(filter(_DIGEST.fullmatch, digests))

@@ -70,13 +70,13 @@ class PrePulls:
 
     def _on_change(self, touched: Sequence[Touched] | None) -> None:
         view = self._store.glance()
-        changed = (
+        changed_services = (
             view.service(change.service_id)
             for change in touched or ()
             if change.kind is Kind.SERVICE
         )
         if touched is None or any(
-            self._running or (service and is_pre_pulling(service)) for service in changed
+            self._running or (service and is_pre_pulling(service)) for service in changed_services
         ):
             self._bell.ring()
 
@@ -104,6 +104,7 @@ class PrePulls:
         errors: list[str] = []
 
         async def work() -> None:
+            # The workers share the generator, so each node is taken by one of them.
             for node in nodes:
                 try:
                     if error := await convert_bugs(

@@ -12,6 +12,7 @@ import contextlib
 import itertools
 import logging
 from collections.abc import Awaitable, Callable, Collection, Container, Mapping
+from typing import NamedTuple
 
 import msgspec
 
@@ -61,6 +62,14 @@ class _PulledImage(msgspec.Struct, frozen=True, kw_only=True):
         return 0 if self.is_disposable else self.prune_at
 
 
+class _Candidate(NamedTuple):
+    """An image that the pruner may remove if no spec needs it."""
+
+    reference: str
+    #: The disk usage in percent above which it may be removed.
+    prune_at: int
+
+
 class Pruner:
     """Keeps the list of pulled images, and prunes.  `ask_leader` calls `sources.answer_needed`."""
 
@@ -82,7 +91,7 @@ class Pruner:
         self._may_have_built = True
         #: Until when each new image is spared while it waits for its spec, by image id or built
         #: name.
-        self._expected: dict[str, Seconds] = {}
+        self._spared_until: dict[str, Seconds] = {}
         #: The lowest threshold in the leader's last answer.
         self._lowest_threshold = DEFAULT_PRUNE_AT
         self._bell = Bell()
@@ -109,7 +118,7 @@ class Pruner:
 
     def _expect(self, key: str) -> None:
         """Spare an image for a while, or until a spec has named it."""
-        self._expected[key] = asyncio.get_running_loop().time() + GRACE_S
+        self._spared_until[key] = asyncio.get_running_loop().time() + GRACE_S
 
     async def record(self, image: EngineImage, pull: Pull, *, is_expected: bool = False) -> None:
         """Note that a pull added this image.  If `is_expected`, its spec may be yet to come."""
@@ -136,30 +145,32 @@ class Pruner:
                 self._pulled = unpack(data, dict[str, _PulledImage]) | self._pulled
         except WireError as error:
             log.warning("ignoring the damaged list of pulled images", extra={"reason": str(error)})
-        for count in itertools.count():
-            is_rung = await self._bell.wait(PERIOD_S)
-            if not (self._pulled or self._expected or self._may_have_built):
+        for round_number in itertools.count():
+            was_woken = await self._bell.wait(PERIOD_S)
+            if not (self._pulled or self._spared_until or self._may_have_built):
                 continue
             try:
-                if count % _REVIEW_PERIODS == 0:
+                # Asking the leader also updates the thresholds, and ends the grace of new images
+                # that a spec now names. Only those effects are needed here.
+                if round_number % _REVIEW_PERIODS == 0:
                     await self._forget_removed()
-                    await self._list_disposable(0)  # a threshold may have changed
-                elif is_rung or self._expected:
-                    await self._list_disposable(0)  # a spec may have named an expected image
+                    await self._list_disposable(0)
+                elif was_woken or self._spared_until:
+                    await self._list_disposable(0)
                 await self.prune()
             except (SwarmError, OSError) as error:
                 log.warning("could not prune images, trying again", extra={"reason": str(error)})
 
     async def prune(self) -> None:
         """Remove images, the least useful first, until the disk is below their thresholds."""
-        root = (await self._engine.info()).image_dir
+        image_dir = (await self._engine.info()).image_dir
         while True:
-            space = await self._meters.disk(root)
+            space = await self._meters.disk(image_dir)
             percent = 100 * space.used_bytes / (space.total_bytes or 1)
-            lowest = min(
+            lowest_threshold = min(
                 [self._lowest_threshold, *(entry.threshold for entry in self._pulled.values())]
             )
-            if percent <= lowest or not await self._remove_one(percent):
+            if percent <= lowest_threshold or not await self._remove_one(percent):
                 return
 
     async def _prune_briefly(self) -> None:
@@ -185,38 +196,44 @@ class Pruner:
         if not (self._logs and self._built):
             return False
         space = await self._built.measure_disk()
-        return (is_exhausted(space) or not is_pull) and await self._logs.drop_oldest(space)
+        if is_pull and not is_exhausted(space):
+            return False
+        return await self._logs.drop_oldest(space)
 
     async def list_unrecorded(self) -> list[EngineImage]:
         """Return the services' former registry images that are not in the list, the largest first.
 
         Raises SwarmError.
         """
-        listed = [
+        unrecorded_ids = [
             listed_id
             for listed_id in await self._engine.list_images()
             if listed_id not in self._pulled
         ]
-        found = [await self._engine.inspect_image(image_id) for image_id in listed]
+        inspected = [await self._engine.inspect_image(image_id) for image_id in unrecorded_ids]
         images = {
             image.id: image
-            for image in found
+            for image in inspected
             if image and image.repo_digests and not any(map(built_parts, image.tags))
         }
-        held = {key: (image.repo_digests[0], DEFAULT_PRUNE_AT) for key, image in images.items()}
-        if not held:
+        candidates = {
+            key: _Candidate(image.repo_digests[0], DEFAULT_PRUNE_AT)
+            for key, image in images.items()
+        }
+        if not candidates:
             return []
-        needs = await self._fetch_needs(held)
-        keys = held.keys() - await self._find_spared(needs.spared, held)
+        needs = await self._fetch_needs(candidates)
+        unneeded_ids = candidates.keys() - await self._find_spared(needs.spared, candidates)
         repositories = set(map(_get_repository, needs.spared))
         former = [
             images[key]
-            for key in keys
-            if needs.is_pruned(held[key][0]) and _get_repository(held[key][0]) in repositories
+            for key in unneeded_ids
+            if needs.is_pruned(candidates[key].reference)
+            and _get_repository(candidates[key].reference) in repositories
         ]
         return sorted(former, key=lambda image: (-image.size_bytes, image.id))
 
-    async def _remove_one(self, percent: float, loading: str = "") -> bool:
+    async def _remove_one(self, percent: float, loading_prefix: str = "") -> bool:
         """Remove the least useful image, and return whether there was one.
 
         The leader is asked before each removal, because a rollback may have begun.
@@ -224,7 +241,9 @@ class Pruner:
         async with self._removal_lock:
             for key in await self._list_disposable(percent):
                 entry = self._pulled.get(key)
-                if key in self._expected or not await self._is_free(key, entry, loading):
+                if key in self._spared_until or not await self._may_remove(
+                    key, entry, loading_prefix
+                ):
                     continue
                 is_gone = await self._engine.inspect_image(key) is None
                 if not (is_gone or await self._remove(key, percent)):
@@ -244,51 +263,57 @@ class Pruner:
         if self._logs is None or percent <= DEFAULT_PRUNE_AT:
             return False
         for local in list(self._logs.tasks()):
-            found = local.container
-            is_over = local.state.is_terminal and not local.is_wanted
-            if found and is_over and key in (found.image, found.image_id):
-                await self._logs.before_removal(found.id)
-                await self._engine.remove_container(found.id, keeps_volumes=True)
+            container = local.container
+            has_ended = local.state.is_terminal and not local.is_wanted
+            if container and has_ended and key in (container.image, container.image_id):
+                await self._logs.before_removal(container.id)
+                await self._engine.remove_container(container.id, keeps_volumes=True)
         return await self._engine.remove_image(key)
 
-    async def _is_free(self, key: str, entry: _PulledImage | None, loading: str) -> bool:
+    async def _may_remove(self, key: str, entry: _PulledImage | None, loading_prefix: str) -> bool:
         """Whether no load relies on the image, and nobody has given it another tag."""
         if entry is None:
             return bool(
-                self._built and built_parts(key) and not self._built.is_loading(key, loading)
+                self._built and built_parts(key) and not self._built.is_loading(key, loading_prefix)
             )
         image = await self._engine.inspect_image(key)
-        return image is None or not entry.prune_at or set(image.tags) <= set(entry.tags)
+        is_kept_name = not entry.prune_at
+        return image is None or is_kept_name or set(image.tags) <= set(entry.tags)
 
     async def _list_disposable(self, percent: float) -> list[str]:
         """Ask the leader which images may be removed at this disk usage, the least useful first."""
         now = asyncio.get_running_loop().time()
-        self._expected = {key: until for key, until in self._expected.items() if until > now}
-        held = {key: (entry.reference, entry.prune_at) for key, entry in self._pulled.items()}
+        self._spared_until = {
+            key: until for key, until in self._spared_until.items() if until > now
+        }
+        candidates = {
+            key: _Candidate(entry.reference, entry.prune_at) for key, entry in self._pulled.items()
+        }
         names = await self._built.names() if self._built else ()
         self._may_have_built = bool(names)
-        held |= {name: (name, DEFAULT_PRUNE_AT) for name in names}
-        if not held:
+        candidates |= {name: _Candidate(name, DEFAULT_PRUNE_AT) for name in names}
+        if not candidates:
             return []
-        needs = await self._fetch_needs(held)
+        needs = await self._fetch_needs(candidates)
         self._lowest_threshold = min([DEFAULT_PRUNE_AT, *needs.thresholds.values()])
-        lasting = await self._find_spared(set(needs.spared).difference(needs.expiring), held)
-        expiring = await self._find_spared(needs.expiring, held) if needs.expiring else set()
+        # An image is expiring if a stack with a TTL needs it, and lasting if another spec does.
+        lasting = await self._find_spared(set(needs.spared).difference(needs.expiring), candidates)
+        expiring = await self._find_spared(needs.expiring, candidates) if needs.expiring else set()
         await self._mark_disposable(expiring, lasting)
-        held |= {
-            key: (pulled.reference, pulled.threshold)
+        candidates |= {
+            key: _Candidate(pulled.reference, pulled.threshold)
             for key, pulled in self._pulled.items()
-            if key in held
+            if key in candidates
         }
         for key in lasting | expiring:
-            self._expected.pop(key, None)
-            held.pop(key, None)
-        return needs.list_disposable(held, percent)
+            self._spared_until.pop(key, None)
+            candidates.pop(key, None)
+        return needs.list_disposable(candidates, percent)
 
-    async def _fetch_needs(self, held: Mapping[str, tuple[str, int]]) -> ImageNeeds:
+    async def _fetch_needs(self, candidates: Mapping[str, _Candidate]) -> ImageNeeds:
         """Ask the leader which of these images are needed. A leader before 0.5 does not rank them."""
-        asked = sorted({RANKED, *(short_name(reference) for reference, _ in held.values())})
-        answer = await self._ask(pack(asked))
+        names = {short_name(candidate.reference) for candidate in candidates.values()}
+        answer = await self._ask(pack(sorted({RANKED, *names})))
         if isinstance(unpack(answer, object), list):
             return ImageNeeds(spared=unpack(answer, list[str]))
         return unpack(answer, ImageNeeds)
@@ -297,7 +322,7 @@ class Pruner:
         """Mark the images that came for a stack with a TTL, and unmark those that others now use."""
         changed = {}
         for key, entry in self._pulled.items():
-            is_new = key in self._expected and key in expiring
+            is_new = key in self._spared_until and key in expiring
             is_disposable = (entry.is_disposable or is_new) and key not in lasting
             if is_disposable != entry.is_disposable:
                 changed[key] = msgspec.structs.replace(entry, is_disposable=is_disposable)
@@ -306,17 +331,23 @@ class Pruner:
             await self._save()
 
     async def _find_spared(
-        self, references: Collection[str], held: Mapping[str, tuple[str, int]]
+        self, references: Collection[str], candidates: Mapping[str, _Candidate]
     ) -> set[str]:
-        """The keys of the images that these references name on this node."""
+        """Return the keys of the images that these references name on this node."""
         spared = set(filter(built_parts, references))
         for reference in sorted(set(references) - spared):
-            if found := await self._engine.inspect_image(reference):
-                spared.add(found.id)
+            if image := await self._engine.inspect_image(reference):
+                spared.add(image.id)
             else:  # a copy from another node has no name in the engine
-                spared.update(key for key, (own, _) in held.items() if _is_same(reference, own))
-        for name in [name for name, (_, prune_at) in held.items() if not prune_at]:
-            if (kept := await self._engine.inspect_image(name)) and kept.id in spared:
+                spared.update(
+                    key
+                    for key, candidate in candidates.items()
+                    if _is_same_image(reference, candidate.reference)
+                )
+        # A name from `Engine.keep_image` is spared together with the image that it names.
+        kept_names = [name for name, candidate in candidates.items() if not candidate.prune_at]
+        for name in kept_names:
+            if (image := await self._engine.inspect_image(name)) and image.id in spared:
                 spared.add(name)
         return spared
 
@@ -336,9 +367,10 @@ class Pruner:
 
 
 def _get_repository(reference: str) -> str:
+    """Return the reference without its tag and digest. A registry's port stays."""
     folder, slash, name = familiar_image(reference).partition("@")[0].rpartition("/")
     return folder + slash + name.partition(":")[0]
 
 
-def _is_same(first: str, other: str) -> bool:
+def _is_same_image(first: str, other: str) -> bool:
     return (pinned_digest(first) or first) == (pinned_digest(other) or other)

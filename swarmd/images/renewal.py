@@ -95,6 +95,6 @@ class Renewal:
             return replace(old, problem=problem)
         if account == account_of(ports.crypto, old):
             return replace(old, problem="")
-        identity = id_of(ports.random.token(16))
+        login_id = id_of(ports.random.token(16))
         key = ports.random.token(KEY_BYTES)
-        return sealed(ports.crypto, replace(old, id=identity, key=key, problem=""), account)
+        return sealed(ports.crypto, replace(old, id=login_id, key=key, problem=""), account)

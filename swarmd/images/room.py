@@ -18,9 +18,9 @@ _T = TypeVar("_T")
 
 #: Old images are removed to keep this much of a disk free. For a small disk, it is a tenth.
 _RESERVE_BYTES = 2 << 30
-#: A pull may use the reserve, because a fail-over may depend on it. It must leave free the reserve
-#: divided by this number.
-_FLOOR_SHARE = 8
+#: A pull may use the reserve, because a fail-over may depend on the pull. It is aborted when less
+#: than 1/8 of the reserve is free.
+_FLOOR_DIVISOR = 8
 _WATCH_INTERVAL_S: Seconds = 0.25
 #: If too little could be freed, the leader is asked again only after this many intervals.
 _RETRY_INTERVALS = 40
@@ -46,7 +46,7 @@ def count_room(space: DiskSpace) -> int:
 
 def is_exhausted(space: DiskSpace) -> bool:
     """Whether the disk is so full that a pull must leave the rest for the node's data."""
-    return space.total_bytes - space.used_bytes < _count_reserve(space) // _FLOOR_SHARE
+    return space.total_bytes - space.used_bytes < _count_reserve(space) // _FLOOR_DIVISOR
 
 
 class PullGuard:
@@ -61,37 +61,38 @@ class PullGuard:
     async def run(self, pull: Callable[[], Coroutine[None, None, _T]]) -> _T:
         """Run `pull`, and return its result. Raises EngineError, also if the image does not fit."""
         try:
-            before = await self._make_room()
+            space_before = await self._make_room()
         except OSError:  # such as the folder of an engine in another mount namespace
             return await pull()
-        if is_exhausted(before):
-            raise _make_refusal(before)
+        if is_exhausted(space_before):
+            raise _make_refusal(space_before)
         try:
-            async with asyncio.timeout(None) as limit, asyncio.TaskGroup() as group:
-                watching = group.create_task(self._watch(limit))
+            # The timeout has no deadline. The watcher aborts the pull by making it expire.
+            async with asyncio.timeout(None) as pull_timeout, asyncio.TaskGroup() as group:
+                watcher = group.create_task(self._watch(pull_timeout))
                 try:
                     return await pull()
                 except Exception as error:
-                    failure = error
+                    failure = error  # It is raised below, or the group would wrap it.
                 finally:
-                    watching.cancel()
+                    watcher.cancel()
         except TimeoutError:
-            raise _make_refusal(before) from None
-        raise _make_refusal(before) if _NO_SPACE in str(failure) else failure
+            raise _make_refusal(space_before) from None
+        raise _make_refusal(space_before) if _NO_SPACE in str(failure) else failure
 
-    async def _watch(self, limit: asyncio.Timeout) -> None:
+    async def _watch(self, pull_timeout: asyncio.Timeout) -> None:
         """End the pull when the disk is exhausted."""
-        pause = 0
+        intervals_until_retry = 0
         while True:
             await asyncio.sleep(_WATCH_INTERVAL_S)
-            pause -= 1
+            intervals_until_retry -= 1
             with contextlib.suppress(EngineError, OSError):
                 space = await self._measure()
-                if count_room(space) < 0 and (pause <= 0 or is_exhausted(space)):
+                if count_room(space) < 0 and (intervals_until_retry <= 0 or is_exhausted(space)):
                     space = await self._make_room()
-                    pause = _RETRY_INTERVALS if count_room(space) < 0 else 0
+                    intervals_until_retry = _RETRY_INTERVALS if count_room(space) < 0 else 0
                 if is_exhausted(space):
-                    limit.reschedule(0)
+                    pull_timeout.reschedule(0)
                     return
 
     async def _make_room(self) -> DiskSpace:

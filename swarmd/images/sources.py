@@ -40,8 +40,8 @@ from swarmd.wire.packed import pack, unpack
 
 #: The most nodes that are asked for an image at the same time.
 _MAX_CONCURRENT_OFFERS = 16
-#: A node adds this name to its request to get a ranked answer. No image has it, so a leader before
-#: 0.5 ignores it.
+#: A node adds this name to its request to get a ranked answer. No image has this name, so a leader
+#: before 0.5 ignores it.
 RANKED = "?ranked"
 
 #: Makes a node pull an image, and returns why it still lacks it, or "". Raises SwarmError if the
@@ -96,15 +96,15 @@ async def send_image(
     """Answer a `Pull` with the id of its spec's image, and then the archive in chunks."""
     pull = unpack(payload, Pull)
     stored = await permitted_spec(view, planned, peer.node_id, pull.version)
-    wanted = list(references(stored))
+    candidates = list(references(stored))
     if stored.shared_image and pull.image == stored.shared_image:
-        wanted = [stored.shared_image]
+        candidates = [stored.shared_image]
         # A copy from another kind of image store has another id.
         if find_copy and (copy_id := await find_copy(stored.shared_image)):
-            wanted.append(copy_id)
+            candidates.append(copy_id)
     elif stored.shared_image and not shares_image(stored.spec.labels):
         raise NotPermittedError("the service shares only the image that it has run")
-    for reference in wanted:
+    for reference in candidates:
         if image := await engine.inspect_image(reference):
             await _check_architecture(engine, image, view.node(peer.node_id))
             yield image.id.encode()
@@ -136,22 +136,23 @@ async def find_source(
         return None
     offer = Offer(image=image, node_id=node_id)
     skipped = {node_id, *search.tried}
-    likely = {task.node_id for task in view.tasks_of(stored.service_id).values()}
+    nodes_with_tasks = {task.node_id for task in view.tasks_of(stored.service_id).values()}
     ready_nodes = (node for node in view.nodes().values() if node.status.state is NodeState.READY)
     nodes = random.shuffled([node for node in ready_nodes if node.id not in skipped])
-    nodes.sort(key=lambda node: node.id not in likely)
+    nodes.sort(key=lambda node: node.id not in nodes_with_tasks)
     for start in range(0, len(nodes), _MAX_CONCURRENT_OFFERS):
         async with asyncio.TaskGroup() as group:
             batch = nodes[start : start + _MAX_CONCURRENT_OFFERS]
-            asked = [group.create_task(offer_on(node, offer)) for node in batch]
-        if source := next(filter(None, (task.result() for task in asked)), None):
+            offers = [group.create_task(offer_on(node, offer)) for node in batch]
+        if source := next(filter(None, (task.result() for task in offers)), None):
             return source
     return None
 
 
 async def permitted_spec(view: View, planned: Planned, node_id: str, key: SpecKey) -> StoredSpec:
     """Return the spec whose image a node asks for. Raises NotPermittedError if it may not have it."""
-    service = view.service(key[0])
+    service_id, _ = key
+    service = view.service(service_id)
     stored = view.stored_spec(*key)
     if service and stored and (is_copied(stored) or shares_image(view.spec(service).labels)):
         if node_id in nodes_of(view, stored):
@@ -162,8 +163,8 @@ async def permitted_spec(view: View, planned: Planned, node_id: str, key: SpecKe
         for mirror in view.mirrors().values():
             if stored in list_mirrored_versions(view, mirror, node_id):
                 return stored
-        is_next = is_pre_pulling(service) and stored.version == service.spec_version
-        if is_next and node_id in await planned(key):
+        is_being_pre_pulled = is_pre_pulling(service) and stored.version == service.spec_version
+        if is_being_pre_pulled and node_id in await planned(key):
             return stored
         if _is_keeper(view, stored, node_id):
             return stored

@@ -55,23 +55,24 @@ class ImageSurvey:
         self._sightings: Sightings = {}
         self._bell = Bell()
         #: the nodes that may hold something for this leader
-        self._holding: set[NodeID] = set()
+        self._nodes_with_leases: set[NodeID] = set()
         self._first_seen_at: dict[SpecKey, Seconds] = {}
 
     async def run(self) -> None:
         """Run until cancelled."""
         loop = asyncio.get_running_loop()
-        last_subjects: object = None
+        last_inputs: object = None
         due_at = 0.0
         while True:
             await asyncio.sleep(_SHORT_INTERVAL_S)
             specs = _list_held_specs(self._store.glance())
-            if not (specs or self._holding):
+            if not (specs or self._nodes_with_leases):
                 continue
             nodes = keepers(self._store.glance())
-            subjects = list(map(_get_key, specs)), [node.id for node in nodes[:COPIES]]
-            if subjects != last_subjects or loop.time() >= due_at:
-                last_subjects = subjects
+            # A survey starts early if the images or their keepers have changed.
+            inputs = list(map(_get_key, specs)), [node.id for node in nodes[:COPIES]]
+            if inputs != last_inputs or loop.time() >= due_at:
+                last_inputs = inputs
                 started_at = loop.time()
                 awaits_copy = await self._survey()
                 due_at = 0.0 if awaits_copy and len(nodes) > 1 else started_at + _LONG_INTERVAL_S
@@ -88,65 +89,70 @@ class ImageSurvey:
         specs = list_local_specs(view)
         answers = await self._ask_nodes(view, _list_held_specs(view))
         sightings = {key: answers[key] for key in map(_get_key, specs)}
-        found = {
+        nodes_by_spec = {
             _get_key(stored): _list_nodes(view, stored, sightings[_get_key(stored)])
             for stored in specs
         }
         now = asyncio.get_running_loop().time()
-        self._first_seen_at = {key: self._first_seen_at.get(key, now) for key in found}
+        self._first_seen_at = {key: self._first_seen_at.get(key, now) for key in nodes_by_spec}
         for stored in specs:
             key = _get_key(stored)
             is_new = stored.image_nodes is None and now - self._first_seen_at[key] < _FIRST_COPIES_S
-            if is_new and len(found[key]) < 2:
-                del found[key]
-        await self._record(found)
+            if is_new and len(nodes_by_spec[key]) < 2:
+                del nodes_by_spec[key]
+        await self._record(nodes_by_spec)
         self._sightings = sightings
         self._bell.ring()
-        copied = (sightings[_get_key(stored)] for stored in specs if is_copied(stored))
-        return len(found) < len(specs) or any(sum(by_node.values()) < 2 for by_node in copied)
+        awaits_first_record = len(nodes_by_spec) < len(specs)
+        copy_counts = (
+            sum(sightings[_get_key(stored)].values()) for stored in specs if is_copied(stored)
+        )
+        return awaits_first_record or any(count < 2 for count in copy_counts)
 
     async def _ask_nodes(self, view: View, specs: Sequence[StoredSpec]) -> Sightings:
         """Ask the keepers about all images, and the other nodes about those that the keepers lack."""
         sightings: dict[SpecKey, dict[NodeID, bool]] = {_get_key(stored): {} for stored in specs}
 
-        async def ask(node_ids: set[NodeID], asked: Sequence[StoredSpec]) -> None:
-            pulls = [make_pre_pull(stored, stored.spec.image, "") for stored in asked]
+        async def ask(node_ids: set[NodeID], asked_specs: Sequence[StoredSpec]) -> None:
+            pulls = [make_pre_pull(stored, stored.spec.image, "") for stored in asked_specs]
 
             async def ask_node(node: Node) -> None:
-                self._holding.add(node.id)
+                self._nodes_with_leases.add(node.id)
                 answers = await self._hold_on(node, pulls)
                 for pull, has_image in zip(pulls, answers, strict=False):
                     sightings[pull.version][node.id] = has_image
                 if not any(answers):
-                    self._holding.discard(node.id)
+                    self._nodes_with_leases.discard(node.id)
 
             await for_ready_nodes(
                 view, ask_node, each_s=_NODE_TIMEOUT_S, all_s=_SURVEY_TIMEOUT_S, among=node_ids
             )
 
         nodes = keepers(view)
-        # The leases of the others expire by themselves.
-        self._holding &= {node.id for node in nodes}
-        first = {node.id for node in nodes[:COPIES]}
-        await ask(first, specs)
-        lacking = [
+        # Nodes that can no longer keep images are forgotten. Their leases expire by themselves.
+        self._nodes_with_leases &= {node.id for node in nodes}
+        keeper_ids = {node.id for node in nodes[:COPIES]}
+        await ask(keeper_ids, specs)
+        scarce_specs = [
             stored
             for stored in specs
             if len(_list_useful(view, stored, sightings[_get_key(stored)])) < COPIES
         ]
-        others = {
-            other.id for other in nodes if any(is_useful_on(stored, other) for stored in lacking)
+        other_ids = {
+            other.id
+            for other in nodes
+            if any(is_useful_on(stored, other) for stored in scarce_specs)
         }
-        await ask((others | self._holding) - first, lacking)
+        await ask((other_ids | self._nodes_with_leases) - keeper_ids, scarce_specs)
         return sightings
 
-    async def _record(self, found: Mapping[SpecKey, tuple[NodeID, ...]]) -> None:
-        if not plan_records(self._store.glance(), found):
+    async def _record(self, nodes_by_spec: Mapping[SpecKey, tuple[NodeID, ...]]) -> None:
+        if not plan_records(self._store.glance(), nodes_by_spec):
             return
         write = Write(
             request_id=RequestID(""),
             principal="image copies",
-            decide=lambda view, _: plan_records(view, found),
+            decide=lambda view, _: plan_records(view, nodes_by_spec),
         )
         try:
             await self._store.write(write)
