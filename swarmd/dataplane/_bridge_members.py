@@ -40,8 +40,8 @@ def list_virtual_ips(plane: DataPlane) -> dict[str, Owner]:
         address: Owner(network.id, service.name)
         for network in list_extensions(plane)
         for service in plane.services
-        if (part := service.in_network(network.id))
-        for address in part.virtual_ips
+        if (service_network := service.in_network(network.id))
+        for address in service_network.virtual_ips
     }
 
 
@@ -62,18 +62,18 @@ def add_bridges(
     plane: DataPlane, task: Task, networks: TaskNetworks, present: Collection[str]
 ) -> TaskNetworks:
     """Add an endpoint in each of the `present` bridges that one of the task's overlays extends."""
-    added = []
+    bridge_endpoints = []
     for network in list_extensions(plane):
         if network.bridge in present and any(a.network_id == network.id for a in task.attachments):
             aliases = tuple(dict.fromkeys(_list_task_names(plane, task, network.id)))
-            added.append(
+            bridge_endpoints.append(
                 TaskEndpoint(
                     network=network.bridge, gateway_priority=GATEWAY_PRIORITY, aliases=aliases
                 )
             )
-    if not added:
+    if not bridge_endpoints:
         return networks
-    endpoints = (*networks.endpoints, *added)
+    endpoints = (*networks.endpoints, *bridge_endpoints)
     return replace(
         networks, endpoints=tuple(replace(e, swarm_names=networks.names) for e in endpoints)
     )
@@ -81,8 +81,8 @@ def add_bridges(
 
 def _list_task_names(plane: DataPlane, task: Task, network_id: NetworkID) -> Iterator[str]:
     for service in plane.services:
-        if service.id == task.service_id and (part := service.in_network(network_id)):
-            yield from (service.name, *part.aliases)
+        if service.id == task.service_id and (service_network := service.in_network(network_id)):
+            yield from (service.name, *service_network.aliases)
             if service.stack and task.slot:
                 short_name = service.name.removeprefix(f"{service.stack}_")
                 yield f"{service.stack}-{short_name}-{task.slot}"
@@ -91,7 +91,11 @@ def _list_task_names(plane: DataPlane, task: Task, network_id: NetworkID) -> Ite
 def track_owners(
     plane: DataPlane, containers: Sequence[Container], known: Mapping[str, Owner], now: Timestamp
 ) -> dict[str, Owner]:
-    """Return the owners of addresses in use, and of vacant ones that a container may remember."""
+    """Return the owners of addresses in use, and of vacant ones that a container may remember.
+
+    `known` is the previous result.  A container may have cached an address that a service has given
+    up since, so the former owner is kept while any running container is older than that moment.
+    """
     running = [container for container in containers if container.pid]
     networks = list_extensions(plane)
     in_use = {}
@@ -103,17 +107,18 @@ def track_owners(
             for container in running:
                 if address := container.addresses.get(name):
                     in_use[address] = Owner(network.id, _name_service(container))
-    first_start = min((container.started_at for container in running), default=now)
+    oldest_started_at = min((container.started_at for container in running), default=now)
     vacant = {
         address: owner._replace(left_at=owner.left_at or now)
         for address, owner in known.items()
-        if address not in in_use and owner.service and (owner.left_at or now) > first_start
+        if address not in in_use and owner.service and (owner.left_at or now) > oldest_started_at
         if any(network.id == owner.network_id for network in networks)
     }
     return vacant | in_use | list_virtual_ips(plane)
 
 
 def _name_service(container: Container) -> str:
+    """Return the container's `Owner.service`, or "" if its address must never be forwarded."""
     labels = container.labels
     # These proxies use an address as soon as it has a new owner, before its forwarding has ended.
     if any(label.startswith(("traefik.", "caddy")) for label in labels):
@@ -131,14 +136,16 @@ def adapt_tasks(
 ) -> Iterator[LocalTask]:
     """Yield the tasks, adding a resolver and forwarded addresses to those in an extended bridge."""
     extensions = list_extensions(plane)
-    by_id = {c.id: c for c in containers}
+    containers_by_id = {c.id: c for c in containers}
     addresses_by_owner = {owner: address for address, owner in owners.items() if not owner.left_at}
     addresses_by_owner |= {owner: address for address, owner in list_virtual_ips(plane).items()}
     for task in tasks:
         task_networks = [network for network in extensions if network.id in task.addresses]
-        if not task_networks or (container := by_id.get(task.container_id)) is None:
+        if not task_networks or (container := containers_by_id.get(task.container_id)) is None:
             yield task
             continue
+        # An address that a service has given up since the container started is forwarded to the
+        # service's current address.
         forwards = tuple(
             (address, target)
             for address, owner in sorted(owners.items())

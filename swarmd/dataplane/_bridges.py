@@ -6,6 +6,7 @@ the bridge may come and go.
 
 import logging
 from collections.abc import Awaitable, Callable, Collection, Sequence
+from typing import NamedTuple
 
 import msgspec
 
@@ -28,6 +29,14 @@ _FILE = "agent/bridge-addresses"
 _RETRY_INTERVAL_S: Seconds = 2.0
 
 
+class _Inspection(NamedTuple):
+    """The cached result of inspecting a container."""
+
+    #: The container's marker in the engine's list.  If it changes, the result is out of date.
+    marker: str
+    container: Container | None
+
+
 class ExtendedBridges:
     """The bridges of one engine that overlays extend."""
 
@@ -35,8 +44,8 @@ class ExtendedBridges:
         self._ports = ports
         self._on_change = on_change
         self._plane = DataPlane()
-        #: For each container's id, its marker in the engine's list and the result of inspecting it.
-        self._inspected: dict[str, tuple[str, Container | None]] = {}
+        #: The last inspection of each container, by its id.
+        self._inspected: dict[str, _Inspection] = {}
         #: The containers in the bridges and overlays, and their neighbours in other networks.
         self._containers: Sequence[Container] = ()
         self._missing: Sequence[tuple[PlaneNetwork, Container]] = ()
@@ -50,12 +59,12 @@ class ExtendedBridges:
     def follow(self, plane: DataPlane, tasks: Sequence[LocalTask]) -> bool:
         """Switch to the newest data plane, and return whether `refresh` is due."""
         self._plane = plane
-        before = self._last_inputs
+        previous_inputs = self._last_inputs
         extensions = members.list_extensions(plane)
         self._last_inputs = (
             (extensions, members.list_virtual_ips(plane), tasks) if extensions else None
         )
-        return self._last_inputs != before
+        return self._last_inputs != previous_inputs
 
     def adapt(self, tasks: Sequence[LocalTask]) -> Sequence[LocalTask]:
         """Return the tasks with the resolvers and forwarded addresses that the bridges require."""
@@ -76,33 +85,37 @@ class ExtendedBridges:
         extensions = members.list_extensions(self._plane)
         if not (extensions or self._containers):
             return
-        known = await self._load() if self._owners is None else self._owners
-        present = await self._find_present()
-        found = await self._list_containers(
-            {*present, *(engine_name(network.id) for network in extensions)}
+        previous_owners = await self._load() if self._owners is None else self._owners
+        present_bridges = await self._find_present()
+        member_containers = await self._list_containers(
+            {*present_bridges, *(engine_name(network.id) for network in extensions)}
         )
         self._containers = await self._list_containers(
-            {name for member in found for name in member.ends}
+            {name for member in member_containers for name in member.ends}
         )
         self._inspected = {c.id: self._inspected[c.id] for c in self._containers}
         self._missing = members.list_missing(
-            [network for network in extensions if network.bridge in present], self._containers
+            [network for network in extensions if network.bridge in present_bridges],
+            self._containers,
         )
         now = self._ports.clock.wall()
-        self._owners = members.track_owners(self._plane, self._containers, known, now)
+        self._owners = members.track_owners(self._plane, self._containers, previous_owners, now)
         self._on_change()
         if self._missing and not self.warnings:
             self._bell.ring()
-        if self._owners != known:
+        if self._owners != previous_owners:
             await self._save()
 
     async def _list_containers(self, networks: Collection[str]) -> list[Container]:
         engine = self._ports.engine
         markers = await engine.list_members(sorted(networks), "") if networks else {}
-        for key, marker in markers.items():
-            if key not in self._inspected or self._inspected[key][0] != marker:
-                self._inspected[key] = marker, await engine.inspect_container(key)
-        return [container for key in markers if (container := self._inspected[key][1])]
+        for container_id, marker in markers.items():
+            cached = self._inspected.get(container_id)
+            if cached is None or cached.marker != marker:
+                container = await engine.inspect_container(container_id)
+                self._inspected[container_id] = _Inspection(marker, container)
+        containers = (self._inspected[container_id].container for container_id in markers)
+        return [container for container in containers if container]
 
     async def _load(self) -> dict[str, members.Owner]:
         disk = self._ports.disk
@@ -126,7 +139,7 @@ class ExtendedBridges:
         failures: dict[str, str] = {}
         while True:
             await self._bell.wait(_RETRY_INTERVAL_S if failures else None)
-            before = failures
+            previous_failures = failures
             failures = {}
             for network, container in self._missing:
                 endpoint = {
@@ -138,4 +151,4 @@ class ExtendedBridges:
                 except (SwarmError, OSError) as error:
                     text = f"container {container.name} cannot join network {network.name}"
                     failures[text] = f"WARNING: {text}, so other nodes do not reach it: {error}"
-            self.warnings = tuple(failures[text] for text in failures if text in before)
+            self.warnings = tuple(failures[text] for text in failures if text in previous_failures)

@@ -27,8 +27,8 @@ log = logging.getLogger(__name__)
 _PAUSE_FACTOR = 20
 _MAX_PAUSE_S = 2.0
 #: The longest wait for the load balancers to drop a task before its connections are reset.
-_SETTLE_S: Seconds = 1.0
-_RETRY_S: Seconds = 5.0
+_SETTLE_TIMEOUT_S: Seconds = 1.0
+_RETRY_INTERVAL_S: Seconds = 5.0
 _COMPONENT = "connections to lost tasks"
 
 
@@ -42,12 +42,13 @@ class DeadPeers:
 
     def take(self, plane: DataPlane) -> None:
         """Note the leader's newest plane.  An address that has a new holder is left alone."""
-        before = {network.id: network.endpoints for network in self.plane.networks}
+        old_endpoints = {network.id: network.endpoints for network in self.plane.networks}
         self.plane = plane
         for network in plane.networks:
-            removed, added = differing(before.get(network.id, ()), network.endpoints)
+            removed, added = differing(old_endpoints.get(network.id, ()), network.endpoints)
             ended = (endpoint for endpoint in removed if endpoint.task_id)
-            for endpoint in (*ended, *(endpoint for endpoint in added if endpoint.is_abandoned)):
+            abandoned = (endpoint for endpoint in added if endpoint.is_abandoned)
+            for endpoint in (*ended, *abandoned):
                 self.due.update(dict.fromkeys(endpoint.addresses, network.id))
             if self.due:
                 for endpoint in added:
@@ -67,7 +68,7 @@ class ResetLoop:
     ) -> None:
         self._kernel = kernel
         self._repairs = repairs
-        self._settled = settled
+        self._wait_until_settled = settled
         self._peers = DeadPeers()
         self._bell = Bell()
         #: This node's containers, or None until the agent has listed them.
@@ -90,15 +91,15 @@ class ResetLoop:
         """Run until cancelled."""
         clock = asyncio.get_running_loop().time
         while True:
-            await self._bell.wait(_RETRY_S if self._failure else None)
+            await self._bell.wait(_RETRY_INTERVAL_S if self._failure else None)
             if self._tasks is None or not (self._peers.due or self._failure):
                 continue
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(_SETTLE_S):
-                    await self._settled()
-            began = clock()
+                async with asyncio.timeout(_SETTLE_TIMEOUT_S):
+                    await self._wait_until_settled()
+            started_at = clock()
             self._note_result(await self._reset(self._tasks))
-            await asyncio.sleep(min(_PAUSE_FACTOR * (clock() - began), _MAX_PAUSE_S))
+            await asyncio.sleep(min(_PAUSE_FACTOR * (clock() - started_at), _MAX_PAUSE_S))
 
     async def _reset(self, tasks: Sequence[LocalTask]) -> str:
         """Reset the connections to the due addresses, and return the error text or "".
@@ -140,9 +141,9 @@ class ResetLoop:
         vips = [
             vip
             for service in plane.services
-            for part in service.networks
-            if part.network_id in networks
-            for vip in networks[part.network_id].virtual_ips(part)
+            for service_network in service.networks
+            if service_network.network_id in networks
+            for vip in networks[service_network.network_id].virtual_ips(service_network)
         ]
         for task in tasks:
             task_addresses = [

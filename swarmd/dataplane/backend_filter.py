@@ -5,10 +5,12 @@ exit.  Only the leader adds backends.  So if a message is late or lost, the lead
 corrects the result.
 
 Backends on nodes that are unreachable over the overlay are skipped only if others exist.  A service
-never loses all its backends that way, because a probe may be wrong.  The leader's fallback backends
-are treated alike.  So are those on a node whose daemon has announced its stop: its containers keep
-running, but it cannot withdraw one that exits.  Backends on a node that gossip reports dead are the
-last choice, but are still a choice, because only the leader checks whether the host has died too.
+never loses all its backends that way, because a probe may be wrong.  The same rule applies to the
+leader's fallback backends, and to the backends on a node whose daemon has announced its stop.  Such
+a node's containers keep running, but it cannot withdraw a container that exits.
+
+Backends on a node that gossip reports dead are used only as a last resort.  They are not removed
+altogether, because only the leader checks whether the host has died together with its daemon.
 """
 
 from collections.abc import Collection, Iterable, Set
@@ -32,7 +34,7 @@ class BackendFilter:
         self.told: DataPlane | None = None
         self._dead: set[NodeID] = set()
         #: The nodes whose daemon has announced its stop.
-        self._left: set[NodeID] = set()
+        self._stopped_nodes: set[NodeID] = set()
         #: The nodes that `overlay.reachability` finds unreachable, over encrypted networks (key
         #: True) and over the others (key False).
         self._unreached: dict[bool, Set[NodeID]] = {False: Members(), True: Members()}
@@ -90,34 +92,40 @@ class BackendFilter:
 
     def withdraw(self, node_id: NodeID, task_ids: Collection[TaskID]) -> None:
         """Record that these tasks no longer serve.  A node can withdraw only its own tasks."""
-        known = self._endpoints
-        own = {task_id for task_id in task_ids if (node_id, task_id) in known}
-        unknown_count = sum(key[0] == node_id and key not in known for key in self._withdrawn)
+        accepted = {task_id for task_id in task_ids if (node_id, task_id) in self._endpoints}
+        # A task that no plane has named yet is accepted too, but only up to the node's limit.
+        unknown_count = sum(
+            sender_id == node_id and (sender_id, task_id) not in self._endpoints
+            for sender_id, task_id in self._withdrawn
+        )
         room = _MAX_UNKNOWN_WITHDRAWALS - unknown_count
         unknown = [
-            task_id for task_id in task_ids if task_id not in own and len(task_id) <= ID_LENGTH
+            task_id for task_id in task_ids if task_id not in accepted and len(task_id) <= ID_LENGTH
         ]
-        own.update(unknown[:room])
-        self._withdrawn.update((node_id, task_id) for task_id in own)
-        self._filtered_plane.judge(own)
+        accepted.update(unknown[:room])
+        self._withdrawn.update((node_id, task_id) for task_id in accepted)
+        self._filtered_plane.judge(accepted)
 
     def live(self, node_id: NodeID, *, is_alive: bool) -> None:
         """Record gossip's report that a node is alive or dead."""
-        if is_alive is (node_id in self._dead):
+        was_alive = node_id not in self._dead
+        if is_alive != was_alive:
             self._dead ^= {node_id}
             self._filtered_plane.judge_nodes([node_id])
 
     def leave(self, node_id: NodeID, *, has_left: bool) -> None:
         """Record whether gossip reports that a node's daemon announced its stop."""
-        if has_left is not (node_id in self._left):
-            self._left ^= {node_id}
+        had_left = node_id in self._stopped_nodes
+        if has_left != had_left:
+            self._stopped_nodes ^= {node_id}
             self._filtered_plane.judge_nodes([node_id])
 
     def reach_all_but(self, node_ids: Set[NodeID], *, is_encrypted: bool = False) -> None:
         """Set the nodes with which this node cannot exchange traffic in networks of this kind."""
         before = self._unreached[is_encrypted]
         self._unreached[is_encrypted] = node_ids
-        self._filtered_plane.judge_nodes(sorted((*(before - node_ids), *(node_ids - before))))
+        changed = (*(before - node_ids), *(node_ids - before))
+        self._filtered_plane.judge_nodes(sorted(changed))
 
     def plane(self) -> DataPlane | None:
         """Return the data plane without dead backends, or None before the first one arrives.
@@ -148,14 +156,17 @@ class BackendFilter:
     def _find_fault(self, network_id: NetworkID, backend: Backend) -> Fault | None:
         if self._is_gone(backend):
             return Fault.GONE
-        has_left = backend.node_id in self._left
+        has_left = backend.node_id in self._stopped_nodes
         if backend.node_id in self._dead and not has_left:
             return Fault.SILENT
-        is_unreached = backend.node_id in self._unreached[network_id in self._encrypted]
+        is_encrypted = network_id in self._encrypted
+        is_unreached = backend.node_id in self._unreached[is_encrypted]
         return Fault.UNREACHED if is_unreached or has_left or backend.is_fallback else None
 
     def _is_gone(self, backend: Backend) -> bool:
         if backend.node_id == self._node_id and not backend.is_plain:
-            is_over = self._serving_here is not None and backend.task_id not in self._serving_here
-            return is_over or backend.task_id in self._unready
+            has_stopped = (
+                self._serving_here is not None and backend.task_id not in self._serving_here
+            )
+            return has_stopped or backend.task_id in self._unready
         return (backend.node_id, backend.task_id) in self._withdrawn

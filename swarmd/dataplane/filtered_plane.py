@@ -17,8 +17,9 @@ from swarmd.model.networking.dataplane_diff import changed_memberships, differin
 
 _ID = attrgetter("id")
 _TASK_ID = attrgetter("task_id")
-#: An estimate of how many backends can be read in the time of a search for one.
+#: A search for one backend takes about as long as reading this many backends in a row.
 _SEARCH_COST = 50
+#: A service in one of its networks.
 _MembershipKey = tuple[ServiceID, NetworkID]
 
 
@@ -56,7 +57,8 @@ class FilteredPlane:
             del self._services[service.id]
         self._services.update((service.id, service) for service in added)
         for key, old, new in changed_memberships(self._leader_plane, plane):
-            self._stale_services.add(key[0])
+            service_id, _ = key
+            self._stale_services.add(service_id)
             old_backends = old[1].backends if old else ()
             new_backends = new[1].backends if new else ()
             self._update_backends(key, *differing(old_backends, new_backends))
@@ -67,7 +69,8 @@ class FilteredPlane:
         affected = self._backends if task_ids is None else task_ids
         for task_id in affected:
             for key, backend in self._backends.get(task_id, {}).items():
-                self._set_fault(key, backend, self._fault_of(key[1], backend))
+                _, network_id = key
+                self._set_fault(key, backend, self._fault_of(network_id, backend))
 
     def judge_nodes(self, node_ids: Iterable[NodeID]) -> None:
         """Determine the faults of these nodes' tasks again."""
@@ -100,6 +103,7 @@ class FilteredPlane:
     def _update_backends(
         self, key: _MembershipKey, removed: Iterable[Backend], added: Iterable[Backend]
     ) -> None:
+        _, network_id = key
         for backend in removed:
             self._set_fault(key, backend, None)
             del self._backends[backend.task_id][key]
@@ -112,13 +116,15 @@ class FilteredPlane:
         for backend in added:
             self._backends.setdefault(backend.task_id, {})[key] = backend
             self._tasks_by_node.setdefault(backend.node_id, {})[backend.task_id] = None
-            self._set_fault(key, backend, self._fault_of(key[1], backend))
+            self._set_fault(key, backend, self._fault_of(network_id, backend))
 
     def _set_fault(self, key: _MembershipKey, backend: Backend, fault: Fault | None) -> None:
         faults = self._faults.get(key)
-        if fault is (faults.get(backend) if faults else None):
+        old_fault = faults.get(backend) if faults else None
+        if fault is old_fault:
             return
-        self._stale_services.add(key[0])
+        service_id, _ = key
+        self._stale_services.add(service_id)
         if fault:
             self._faults.setdefault(key, {})[backend] = fault
         elif faults:
@@ -134,6 +140,7 @@ def _keep_best_backends(part: ServiceNetwork, faults: Mapping[Backend, Fault]) -
     """
     tolerable = (Fault.UNREACHED,) if part.has_lease else (Fault.UNREACHED, Fault.SILENT)
     kept_fault = None
+    # If every backend is faulty, those with the mildest tolerable fault stay.
     if len(faults) == len(part.backends):
         kept_fault = next((fault for fault in tolerable if fault in faults.values()), None)
     unwanted = [backend for backend, fault in faults.items() if fault is not kept_fault]
@@ -150,5 +157,7 @@ def _remove_backends(part: ServiceNetwork, unwanted: Collection[Backend]) -> Ser
         return replace(part, backends=tuple(b for b in part.backends if b.task_id not in ids))
     backends = list(part.backends)
     for backend in unwanted:
-        del backends[backends.index(backend, bisect_left(backends, backend.task_id, key=_TASK_ID))]
+        # The backends are sorted by task id.
+        start = bisect_left(backends, backend.task_id, key=_TASK_ID)
+        del backends[backends.index(backend, start)]
     return replace(part, backends=tuple(backends))

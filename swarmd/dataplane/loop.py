@@ -336,7 +336,8 @@ class DataPlanes:
     def networks(self) -> Sequence[PlaneNetwork]:
         """The networks that the leader sent this node, and its node-local networks."""
         plane = self._backends.plane()
-        return (*(() if plane is None else plane.networks), *self.local.networks)
+        cluster_networks = () if plane is None else plane.networks
+        return (*cluster_networks, *self.local.networks)
 
     def node(self, node_id: NodeID) -> PlaneNode | None:
         """Return a node as the leader described it, or None if the plane lacks it."""
@@ -359,8 +360,8 @@ class DataPlanes:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(TOLD_S):
                 await self._has_plane.wait()
-        told = self._backends.told
-        return VXLAN_PORT if told is None else told.vxlan_port
+        plane = self._backends.told
+        return VXLAN_PORT if plane is None else plane.vxlan_port
 
     @property
     def host_subnets(self) -> tuple[str, ...]:
@@ -379,15 +380,15 @@ class DataPlanes:
 
     def list_warnings(self, down: Collection[str]) -> tuple[str, ...]:
         """Return `warnings`, except for those about the paths to the nodes in `down`."""
-        known = [*self._mesh.warnings, *self._overlay.warnings]
-        known += [*self._prober.list_warnings(down), *self._tunnel_prober.list_warnings(down)]
-        known += [*self._resolver.warnings, *self._ipv6_nat.warnings, *self._bridges.warnings]
-        return (*self._repairs.warnings(known), *self.proxy.warnings)
+        warnings = [*self._mesh.warnings, *self._overlay.warnings]
+        warnings += [*self._prober.list_warnings(down), *self._tunnel_prober.list_warnings(down)]
+        warnings += [*self._resolver.warnings, *self._ipv6_nat.warnings, *self._bridges.warnings]
+        return (*self._repairs.warnings(warnings), *self.proxy.warnings)
 
     def list_network_faults(self) -> tuple[str, ...]:
         """Return the warnings that make up the fault of the kind `NETWORK`."""
-        known = (*self._mesh.port_warnings, *self._resolver.warnings, *self._bridges.warnings)
-        return self._repairs.warnings(known)
+        warnings = (*self._mesh.port_warnings, *self._resolver.warnings, *self._bridges.warnings)
+        return self._repairs.warnings(warnings)
 
     def list_faults(self) -> Iterator[Fault]:
         """Yield the faults of networks and ports that can make clients fail."""
@@ -425,14 +426,14 @@ class DataPlanes:
         self._service_ids.update(
             (container.task.id, container.task.service_id) for container in containers
         )
-        ended = self._backends.serve(
+        stopped_task_ids = self._backends.serve(
             [container.task.id for container in containers if container.is_serving]
         )
         self._backends.suspend(
             [container.task.id for container in containers if container.is_unready]
         )
         if self._backends.told is not None:
-            self._withdrawals.announce(ended, self._backends.told)
+            self._withdrawals.announce(stopped_task_ids, self._backends.told)
         self._tasks = attached_tasks(containers)
         self._with_host_ports = with_host_ports(containers)
         self.open_requests.retain([task.task_id for task in self._tasks])
@@ -456,6 +457,7 @@ class DataPlanes:
         self._pids = pids
 
     def _route_directly(self, *starting: TaskID) -> None:
+        """Pass the tasks with host ports and the standalone containers to `MeshLoop`."""
         standalone = (task.task_id for task in self.standalone.tasks)
         self._mesh.route_directly({*self._with_host_ports, *standalone, *starting})
 

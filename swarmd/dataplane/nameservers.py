@@ -6,7 +6,8 @@ from pathlib import Path
 from swarmd.dataplane.dns.upstreams import ENGINE_CONFIG, Upstreams, upstreams
 
 RESOLV_CONF = Path("/etc/resolv.conf")
-#: Where systemd-resolved and NetworkManager keep the servers that they ask, if resolv.conf names them.
+#: Where systemd-resolved and NetworkManager list their upstream servers, when resolv.conf names only
+#: their local stub resolver.
 BEHIND = (
     Path("/run/systemd/resolve/resolv.conf"),
     Path("/run/NetworkManager/no-stub-resolv.conf"),

@@ -48,7 +48,8 @@ class OpenRequests:
 
     async def wait(self, task: Task) -> None:
         """Wait until no proxy has an open request to a withdrawn task.  The caller sets the limit."""
-        while await self._find_busy(task.node_id, [task.id]):  # noqa: ASYNC110 - nothing announces it
+        # Nothing announces the end of a request, so both loops have to poll.
+        while await self._find_busy(task.node_id, [task.id]):  # noqa: ASYNC110
             await asyncio.sleep(_POLL_INTERVAL_S)
         for node in self._busy_peers.pop(task.id, {}).values():
             while await self._may_be_busy(node, task.id):  # noqa: ASYNC110

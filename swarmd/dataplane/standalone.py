@@ -118,10 +118,10 @@ class StandaloneLoop:
         #: The endpoints that the engine is about to create.
         self._reserved: dict[Reserved, None] = {}
         #: The node-local networks of each container that is being created.
-        self._joining: dict[TaskID, list[NodeLocal]] = {}
-        #: For each container being created, and by network, the container whose address it asks
-        #: for.
-        self._sharing: dict[TaskID, dict[NetworkID, TaskID]] = {}
+        self._local_networks: dict[TaskID, list[NodeLocal]] = {}
+        #: A new container may ask for the address of an existing one, its holder.  This has the
+        #: holders for each container that is being created, by network.
+        self._address_holders: dict[TaskID, dict[NetworkID, TaskID]] = {}
         #: Held during each call to the leader, so that no report is older than a reservation.
         self._report_lock = asyncio.Lock()
         self._bell = Bell()
@@ -209,10 +209,10 @@ class StandaloneLoop:
             session = self._session
             # Copy the reservations first, because the listing may miss what is created meanwhile.
             reserved = tuple(self._reserved)
-            found = await self._list_containers(plane)
+            containers = await self._list_containers(plane)
             if self._ports.refresh_bridges:
                 await self._ports.refresh_bridges()
-            self._containers = found
+            self._containers = containers
             self._update_tasks()
             await self._write_mac_rules(plane)
             if session is None or not attachable(plane):
@@ -242,13 +242,13 @@ class StandaloneLoop:
         if not names:
             return ()
         engine = self._ports.engine
-        before = self._inspected
+        previous = self._inspected
         self._inspected = {}
         for container_id, marker in (await engine.list_members(names, TASK_ID_LABEL)).items():
-            known = before.get(container_id)
-            if known is None or known[0] != marker:
-                known = marker, await engine.inspect_container(container_id)
-            self._inspected[container_id] = known
+            old_marker, container = previous.get(container_id, (None, None))
+            if old_marker != marker:
+                container = await engine.inspect_container(container_id)
+            self._inspected[container_id] = marker, container
         return [container for _, container in self._inspected.values() if container is not None]
 
     def _update_tasks(self) -> None:
@@ -353,52 +353,61 @@ class StandaloneLoop:
             if attached.node_local is not None:
                 network = NodeLocal(id=attached.network_id, spec=attached.node_local)
                 self._ports.local.hold([network])
-                self._joining.setdefault(attached.id, []).append(network)
+                self._local_networks.setdefault(attached.id, []).append(network)
                 return attached
             if attached.holder:
-                self._sharing.setdefault(attached.id, {})[attached.network_id] = attached.holder
+                self._address_holders.setdefault(attached.id, {})[attached.network_id] = (
+                    attached.holder
+                )
             else:
                 self._reserved[Reserved(id=attached.id, network_id=attached.network_id)] = None
             return attached
 
     async def endpoints(self, identity: TaskID, network_ids: Sequence[NetworkID]) -> TaskNetworks:
         """Wait for the container's networks here and return its endpoints.  Raises SwarmError."""
-        local = self._joining.get(identity, [])
-        shared = self._sharing.get(identity, {})
-        skipped = {*shared, *(network.id for network in local)}
+        local_networks = self._local_networks.get(identity, [])
+        holders = self._address_holders.get(identity, {})
+        skipped = {*holders, *(network.id for network in local_networks)}
         overlays = [network_id for network_id in network_ids if network_id not in skipped]
         try:
             async with asyncio.timeout(ATTACH_S):
-                await self._ports.local.make(local)
-                found = await self._ports.attach(identity, overlays) if overlays else TaskNetworks()
-                for network_id, holder in shared.items():
+                await self._ports.local.make(local_networks)
+                task_settings = (
+                    await self._ports.attach(identity, overlays) if overlays else TaskNetworks()
+                )
+                for network_id, holder in holders.items():
                     shared_networks = await self._endpoint_of(holder, network_id)
-                    combined = (*found.endpoints, *shared_networks.endpoints)
-                    found = msgspec.structs.replace(
-                        found if found.resolver else shared_networks, endpoints=combined
+                    combined = (*task_settings.endpoints, *shared_networks.endpoints)
+                    task_settings = msgspec.structs.replace(
+                        task_settings if task_settings.resolver else shared_networks,
+                        endpoints=combined,
                     )
         except TimeoutError:
             raise UnavailableError(
                 f"{_FAILED}: the network could not be set up on this node; run `swarmd doctor`"
             ) from None
-        local_endpoints = tuple(TaskEndpoint(network=network.name) for network in local)
-        return msgspec.structs.replace(found, endpoints=(*found.endpoints, *local_endpoints))
+        local_endpoints = tuple(TaskEndpoint(network=network.name) for network in local_networks)
+        return msgspec.structs.replace(
+            task_settings, endpoints=(*task_settings.endpoints, *local_endpoints)
+        )
 
     async def _endpoint_of(self, holder: TaskID, network_id: NetworkID) -> TaskNetworks:
         """Return the settings for a container that has the holder's address in this one network."""
-        found = await self._ports.attach(holder, [network_id])
+        holder_settings = await self._ports.attach(holder, [network_id])
         networks = tuple(network for network in self._plane.networks if network.id == network_id)
-        alone = task_networks(
+        in_this_network = task_networks(
             split(msgspec.structs.replace(self._plane, networks=networks)), holder
         )
-        return msgspec.structs.replace(found, endpoints=alone.endpoints, resolver=alone.resolver)
+        return msgspec.structs.replace(
+            holder_settings, endpoints=in_this_network.endpoints, resolver=in_this_network.resolver
+        )
 
     def release(self, identity: TaskID) -> None:
         """End the reservation from `attach`.  From now on the engine's endpoints count."""
         for reserved in [entry for entry in self._reserved if entry.id == identity]:
             del self._reserved[reserved]
-        self._sharing.pop(identity, None)
-        self._ports.local.release(self._joining.pop(identity, []))
+        self._address_holders.pop(identity, None)
+        self._ports.local.release(self._local_networks.pop(identity, []))
         self._bell.ring()
 
     @property

@@ -113,6 +113,7 @@ class PlaneStream:
 
     async def _build_request(self, session_id: str) -> tuple[str, bytes]:
         """Return the method and payload that subscribe.  Reset the mirror unless it is resumed."""
+        # `is_right` is None until a digest has been compared.
         if self._resumes and self._mirror.is_right is not False:
             if self._shards is None:
                 self._shards = await _compute_shards(self._mirror)

@@ -33,7 +33,8 @@ POLL_S: Seconds = 5.0
 AGAIN_S: Seconds = 1.0
 #: A sender waits this long for the leader before it tries the direct path.
 POST_S: Seconds = 3.0
-#: The limit on notices in one answer.  With the next limit, it keeps the answer within one frame.
+#: The limit on notices in one answer.  Together with `MOST_NOTICE_BYTES`, it keeps the answer within
+#: one frame.
 MOST_NOTICES = 64
 #: The limit on a notice's size, which is enough for over a thousand tasks.
 MOST_NOTICE_BYTES = 32 << 10
@@ -79,7 +80,8 @@ class Mailboxes:
         for confirmed, notice in self._unconfirmed(peer).items():
             if notice in applied:
                 confirmed.set()
-        bell = self._bells[peer.node_id] = Bell()
+        bell = Bell()
+        self._bells[peer.node_id] = bell
         try:
             if not self._unconfirmed(peer):
                 await bell.wait(POLL_S)
@@ -132,7 +134,8 @@ class Delivery(msgspec.Struct, frozen=True, kw_only=True):
             # If the leader is down or too old, try the direct path: the router may forward the
             # port.
             with contextlib.suppress(SwarmError, ConnectionError):
-                # A node confirms by returning the notice, and an older one drops other fields.
+                # A node confirms by returning an equal notice.  An older node would drop the fields
+                # that it does not know, so only the task ids are sent.
                 notice = Notice(node_id=node.id, withdrawn=Withdrawn(task_ids=withdrawn.task_ids))
                 await self._call_leader(methods.POST_MAILBOX, pack(notice), POST_S)
                 return b""

@@ -54,14 +54,14 @@ class Withdrawals:
         self._tell = tell
         self._get_service = get_service
         #: The tasks to announce in the next batch, each with its peers.
-        self._gathered: dict[TaskID, tuple[PlaneNode, ...]] = {}
+        self._next_batch: dict[TaskID, tuple[PlaneNode, ...]] = {}
         #: The tasks being announced, each with an event that is set once all peers are done.
         self._pending: dict[TaskID, asyncio.Event] = {}
         self._bell = Bell()
         #: When gossip reported each dead node, on the loop's clock.
         self._dead_since: dict[NodeID, Seconds] = {}
         #: The timeouts of the announcements in progress to each node, oldest first.
-        self._waits: dict[NodeID, dict[asyncio.Timeout, None]] = {}
+        self._timeouts: dict[NodeID, dict[asyncio.Timeout, None]] = {}
 
     def live(self, node_id: NodeID, *, is_alive: bool) -> None:
         """Record gossip's report that a node is alive or dead."""
@@ -70,8 +70,8 @@ class Withdrawals:
             return
         now = asyncio.get_running_loop().time()
         self._dead_since.setdefault(node_id, now)
-        for wait in self._waits.get(node_id, ()):
-            expire(wait, after_s=DEAD_S)
+        for peer_timeout in self._timeouts.get(node_id, ()):
+            expire(peer_timeout, after_s=DEAD_S)
 
     def announce(self, task_ids: Collection[TaskID], plane: DataPlane) -> None:
         """Queue the announcement that these tasks have stopped serving for good."""
@@ -79,7 +79,7 @@ class Withdrawals:
             peers = peers_of(plane, task_id)
             # Announcing a pending task again would replace the event that callers are waiting for.
             if peers and task_id not in self._pending:
-                self._gathered[task_id] = peers
+                self._next_batch[task_id] = peers
                 self._pending[task_id] = asyncio.Event()
                 self._bell.ring()
 
@@ -93,8 +93,8 @@ class Withdrawals:
         async with asyncio.TaskGroup() as group:
             while True:
                 await self._bell.wait()
-                gathered = self._gathered
-                self._gathered = {}
+                gathered = self._next_batch
+                self._next_batch = {}
                 group.create_task(self._announce_batch(gathered))
                 await asyncio.sleep(_GATHER_S)
 
@@ -102,7 +102,8 @@ class Withdrawals:
         tasks_by_peer: dict[NodeID, tuple[PlaneNode, list[TaskID]]] = {}
         for task_id, peers in gathered.items():
             for peer in peers:
-                tasks_by_peer.setdefault(peer.id, (peer, []))[1].append(task_id)
+                _, peer_task_ids = tasks_by_peer.setdefault(peer.id, (peer, []))
+                peer_task_ids.append(task_id)
         try:
             async with asyncio.TaskGroup() as group:
                 for peer, task_ids in tasks_by_peer.values():
@@ -117,31 +118,39 @@ class Withdrawals:
         return Withdrawn(task_ids=tuple(task_ids), service_ids=service_ids)
 
     async def _notify_peer(self, peer: PlaneNode, withdrawn: Withdrawn) -> None:
-        waits = self._waits.setdefault(peer.id, {})
+        timeouts = self._timeouts.setdefault(peer.id, {})
         reason = "too late"
-        began = asyncio.get_running_loop().time()
+        started_at = asyncio.get_running_loop().time()
         try:
-            async with asyncio.timeout(DEAD_S if peer.id in self._dead_since else TOLD_S) as wait:
-                waits[wait] = None
+            async with asyncio.timeout(
+                DEAD_S if peer.id in self._dead_since else TOLD_S
+            ) as peer_timeout:
+                timeouts[peer_timeout] = None
                 while reason:
-                    reason = await self._try_to_notify(peer, withdrawn, wait, began)
+                    reason = await self._try_to_notify(peer, withdrawn, peer_timeout, started_at)
         except TimeoutError:
             log.info(
                 "a node did not confirm that a task stops",
                 extra={"node": peer.id, "reason": reason},
             )
         finally:
-            del waits[wait]
+            del timeouts[peer_timeout]
 
     async def _try_to_notify(
-        self, peer: PlaneNode, withdrawn: Withdrawn, wait: asyncio.Timeout, began: Seconds
+        self,
+        peer: PlaneNode,
+        withdrawn: Withdrawn,
+        peer_timeout: asyncio.Timeout,
+        started_at: Seconds,
     ) -> str:
         """Notify the peer once, and return "".  After a failure, pause and return the reason."""
         try:
             await self._tell(peer, withdrawn)
         except (SwarmError, ConnectionError) as error:
+            # A refusal shows that the host is up and only its daemon is down.  Its kernel still
+            # sends to the task, so it gets the full time, even if gossip reports it dead.
             if ConnectionRefusedError in (type(error), type(error.__cause__)):
-                wait.reschedule(self._dead_since.get(peer.id, began) + TOLD_S)
+                peer_timeout.reschedule(self._dead_since.get(peer.id, started_at) + TOLD_S)
             await asyncio.sleep(AGAIN_S)
             return str(error) or type(error).__name__
         return ""

@@ -29,7 +29,7 @@ async def forward(
     After SERVFAIL or REFUSED the next server is tried.  If none does better, the first such
     response is returned.
     """
-    failure = None
+    first_failure = None
     for server in servers:
         try:
             async with asyncio.timeout(FORWARD_S / len(servers)):
@@ -39,12 +39,15 @@ async def forward(
             continue
         if not _is_failure(answer):
             return answer
-        failure = failure or answer
-    return failure
+        first_failure = first_failure or answer
+    return first_failure
 
 
 def _is_failure(answer: bytes) -> bool:
-    return len(answer) > _RCODE_OFFSET and answer[_RCODE_OFFSET] & 0x0F in (SERVFAIL, REFUSED)
+    if len(answer) <= _RCODE_OFFSET:
+        return False
+    rcode = answer[_RCODE_OFFSET] & 0x0F
+    return rcode in (SERVFAIL, REFUSED)
 
 
 async def _ask_by_tcp(packet: bytes, server: str, port: int) -> bytes:

@@ -30,16 +30,17 @@ class _Index(dict[str, _Owners]):
         """Add the one owner in `entry` under each key, or remove it unless `is_there`."""
         (owner,) = entry
         for key in keys:
-            known = self.get(key, {})
-            if len(known) <= 1:
+            owners = self.get(key, {})
+            if len(owners) <= 1:
+                # Other keys may share this dict, so it is replaced, and never changed.
                 if is_there:
-                    self[key] = known | entry if known else entry
-                elif owner in known:
+                    self[key] = owners | entry if owners else entry
+                elif owner in owners:
                     del self[key]
             elif is_there:
-                known.update(entry)
+                owners.update(entry)
             else:
-                known.pop(owner, None)
+                owners.pop(owner, None)
 
 
 class NetworkNames:
@@ -58,25 +59,31 @@ class NetworkNames:
     def set(self, service_id: ServiceID, now: Membership | None) -> None:
         """Replace a service's records; None removes them."""
         before = self._members.pop(service_id, None)
-        removed, added = differing(*(pair[1].backends if pair else () for pair in (before, now)))
+        old_service, old_part = before or (None, None)
+        new_service, new_part = now or (None, None)
+        old_backends = old_part.backends if old_part else ()
+        new_backends = new_part.backends if new_part else ()
+        removed, added = differing(old_backends, new_backends)
         if before:
             self._note_service(before, is_there=False)
-            self._note_tasks(service_id, before[1].avoided, is_there=False)
+        if old_part:
+            self._note_tasks(service_id, old_part.avoided, is_there=False)
         self._note_tasks(service_id, removed, is_there=False)
         if now:
             self._members[service_id] = now
             self._note_service(now, is_there=True)
-            self._note_tasks(service_id, now[1].avoided, is_there=True)
+        if new_part:
+            self._note_tasks(service_id, new_part.avoided, is_there=True)
         self._note_tasks(service_id, added, is_there=True)
-        if before and now and before[0].stack != now[0].stack:
+        if old_service and new_service and old_service.stack != new_service.stack:
             self._answers.clear()
 
     def addresses(self, name: str, stack: str = "") -> tuple[str, ...] | None:
         """Return a name's addresses in one stack or in all, or None if the name is unknown."""
-        found = self._answers.get(name, {}).get(stack)
-        if found is None and (found := self._collect(name, stack)) is not None:
-            self._answers.setdefault(name, {})[stack] = found
-        return found
+        addresses = self._answers.get(name, {}).get(stack)
+        if addresses is None and (addresses := self._collect(name, stack)) is not None:
+            self._answers.setdefault(name, {})[stack] = addresses
+        return addresses
 
     def find_servers(
         self, name: str, stack: str, port_name: str, protocol: str
@@ -85,14 +92,17 @@ class NetworkNames:
 
         Return None if no service of that name has such a port.
         """
-        found = [
-            self._list_servers(service_id, protocol, port, is_virtual=bool(vips))
-            for (service_id, _), (vips, _) in sorted(self._service_names.get(name, {}).items())
-            if stack in ("", self._members[service_id][0].stack)
-            for own_name, own_protocol, port in self._members[service_id][1].named_ports
-            if (own_name, own_protocol) == (port_name, protocol)
-        ]
-        return tuple(dict.fromkeys(chain.from_iterable(found))) if found else None
+        groups: list[list[tuple[str, int]]] = []
+        for (service_id, _), (vips, _) in sorted(self._service_names.get(name, {}).items()):
+            service, part = self._members[service_id]
+            if stack not in ("", service.stack):
+                continue
+            groups += [
+                self._list_servers(service_id, protocol, port, is_virtual=bool(vips))
+                for offered_name, offered_protocol, port in part.named_ports
+                if (offered_name, offered_protocol) == (port_name, protocol)
+            ]
+        return tuple(dict.fromkeys(chain.from_iterable(groups))) if groups else None
 
     def _list_servers(
         self, service_id: ServiceID, protocol: str, port: int, *, is_virtual: bool
@@ -108,36 +118,44 @@ class NetworkNames:
 
     def is_short_name(self, name: str, stack: str) -> bool:
         """Whether `name` is like `db` or `tasks.db`, and the stack has `STACK_db` in this network."""
-        for short in (name, name.removeprefix(_TASKS)):
-            full = f"{stack.lower()}_{short}"
+        for short_name in (name, name.removeprefix(_TASKS)):
+            full_name = f"{stack.lower()}_{short_name}"
             services = (
-                self._members[service_id][0] for service_id, _ in self._service_names.get(full, ())
+                self._members[service_id][0]
+                for service_id, _ in self._service_names.get(full_name, ())
             )
-            if any(service.stack == stack and service.name.lower() == full for service in services):
+            if any(
+                service.stack == stack and service.name.lower() == full_name for service in services
+            ):
                 return True
         return False
 
     def pointer(self, address: str) -> str | None:
         """Return the name for a reverse lookup: a VIP's service, or the first name of a task."""
         owners = self._pointers.get(address)
-        return f"{owners[max(owners)][1]}.{self.network.name}" if owners else None
+        if not owners:
+            return None
+        _, name = owners[max(owners)]
+        return f"{name}.{self.network.name}"
 
     def _collect(self, name: str, stack: str) -> tuple[str, ...] | None:
         for index in (self._service_names, self._task_names):
-            found = [
-                addresses if owner[1] or addresses else self._task_addresses(owner[0])
-                for owner, (addresses, _) in sorted(index.get(name, {}).items())
-                if stack in ("", self._members[owner[0]][0].stack)
-            ]
-            if found:
-                return tuple(dict.fromkeys(address for group in found for address in group))
+            groups: list[Iterable[str]] = []
+            for (service_id, task_id), (addresses, _) in sorted(index.get(name, {}).items()):
+                service, _ = self._members[service_id]
+                if stack not in ("", service.stack):
+                    continue
+                resolves_to_tasks = task_id == NO_TASK and not addresses
+                groups.append(self._task_addresses(service_id) if resolves_to_tasks else addresses)
+            if groups:
+                return tuple(dict.fromkeys(chain.from_iterable(groups)))
         return None
 
     def _task_addresses(self, service_id: ServiceID) -> Iterator[str]:
-        backends = self._members[service_id][1].backends
+        _, part = self._members[service_id]
         return (
             address
-            for backend in backends
+            for backend in part.backends
             if backend.canary_share != 0
             for address in backend.addresses
         )

@@ -91,19 +91,19 @@ def read(packet: bytes) -> Query | None:
     """Parse a query.  Return None for responses and for packets too short to answer."""
     if len(packet) < _HEADER.size:
         return None
-    query_id, flags, questions, *records = _HEADER.unpack_from(packet)
+    query_id, flags, question_count, *record_counts = _HEADER.unpack_from(packet)
     if flags & _RESPONSE:
         return None
     query = Query(id=query_id, flags=flags & (_OPCODE | _RECURSION_DESIRED))
     if flags & _OPCODE:
         return msgspec.structs.replace(query, rcode=NOTIMP)
-    broken = msgspec.structs.replace(query, rcode=FORMERR)
-    if questions != 1 or sum(records) > _MAX_RECORDS:
-        return broken
+    malformed = msgspec.structs.replace(query, rcode=FORMERR)
+    if question_count != 1 or sum(record_counts) > _MAX_RECORDS:
+        return malformed
     try:
-        return _read_body(query, packet, sum(records))
+        return _read_body(query, packet, sum(record_counts))
     except (ValueError, IndexError, struct.error):
-        return broken
+        return malformed
 
 
 def write(query: Query, rcode: int, answer: "Answer", *, ttl_s: int, longest: int) -> bytes:
@@ -119,18 +119,18 @@ def write(query: Query, rcode: int, answer: "Answer", *, ttl_s: int, longest: in
     ]
     edns = b"\0" + _RECORD.pack(_OPT, LONGEST_UDP_BYTES, 0, 0) if query.has_edns else b""
     room = longest - _HEADER.size - len(query.question) - len(edns)
-    kept: list[bytes] = []
+    included: list[bytes] = []
     for record in records:
         room -= len(record)
         if room < 0:
             break
-        kept.append(record)
+        included.append(record)
     flags = query.flags | rcode | _RESPONSE | _AUTHORITATIVE | _RECURSION
-    if len(kept) < len(records):
+    if len(included) < len(records):
         flags |= _TRUNCATED
-    questions = 1 if query.question else 0
-    header = _HEADER.pack(query.id, flags, questions, len(kept), 0, 1 if edns else 0)
-    return header + query.question + b"".join(kept) + edns
+    question_count = 1 if query.question else 0
+    header = _HEADER.pack(query.id, flags, question_count, len(included), 0, 1 if edns else 0)
+    return header + query.question + b"".join(included) + edns
 
 
 def _encode_record_data(answer: "Answer") -> Iterator[tuple[int, bytes]]:
@@ -161,7 +161,7 @@ def _read_body(query: Query, packet: bytes, count: int) -> Query:
     name, end = _read_name(packet, _HEADER.size)
     kind, dns_class = _TYPE_AND_CLASS.unpack_from(packet, end)
     end += _TYPE_AND_CLASS.size
-    found = msgspec.structs.replace(
+    parsed = msgspec.structs.replace(
         query,
         name=name,
         kind=kind,
@@ -174,10 +174,10 @@ def _read_body(query: Query, packet: bytes, count: int) -> Query:
         end += _RECORD.size + length
         if kind == _OPT:
             longest = min(max(size, PLAIN_BYTES), LONGEST_UDP_BYTES)
-            found = msgspec.structs.replace(found, has_edns=True, longest=longest)
+            parsed = msgspec.structs.replace(parsed, has_edns=True, longest=longest)
     if end > len(packet):
         raise ValueError("a record is cut off")
-    return found
+    return parsed
 
 
 def _read_name(packet: bytes, start: int) -> tuple[str, int]:

@@ -29,8 +29,10 @@ class SavedNames:
         self.note_change = self._bell.ring
         saved = standby.take() if standby else b""
         with contextlib.suppress(SwarmError):
-            if saved and (known := unpack(saved, Known)).plane.node_id == node_id:
-                resolver.resume(known)
+            if saved:
+                known = unpack(saved, Known)
+                if known.plane.node_id == node_id:
+                    resolver.resume(known)
 
     async def run(self) -> None:
         """Save the names after each change, in case of a crash."""

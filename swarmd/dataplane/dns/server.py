@@ -94,7 +94,7 @@ class Resolver:
         servers: Callable[[], Sequence[str]] = tuple,
     ) -> None:
         #: Waits until a task's VIP table is written.
-        self._written = written
+        self._wait_until_written = written
         self._listen = listen
         self._forward = forward
         #: Returns the host's name servers, which are asked for names outside the swarm.
@@ -191,19 +191,19 @@ class Resolver:
         query = read(packet)
         if query is None:
             return
+        question = _Question(packet, query, source, is_tcp)
         asker = self._zone.askers.get(source)
         is_first = asker is not None and asker.task_id not in self._answered_tasks
-        if asker is None or not is_first or self._group is None or self._held_count >= _MAX_HELD:
-            self._send(_Question(packet, query, source, is_tcp), send)
-            return
-        self._held_count += 1
-        question = _Question(packet, query, source, is_tcp)
-        self._group.create_task(self._hold(asker.task_id, question, send))
+        if asker and is_first and self._group and self._held_count < _MAX_HELD:
+            self._held_count += 1
+            self._group.create_task(self._hold(asker.task_id, question, send))
+        else:
+            self._send(question, send)
 
     async def _hold(self, task_id: TaskID, question: _Question, send: Send) -> None:
         try:
             async with asyncio.timeout(HOLD_S):
-                await self._written(task_id)
+                await self._wait_until_written(task_id)
         except TimeoutError:
             log.debug(
                 "answered a container before its virtual addresses were ready",

@@ -15,13 +15,14 @@ from swarmd.ports.resolver import Answer, Listening
 #: linux/in.h; Python's socket module does not name it.
 _IP_FREEBIND = 15
 #: A connection that sends nothing for this long is closed.
-_IDLE_S = 10.0
+_IDLE_TIMEOUT_S = 10.0
 #: The limit on TCP connections that are open at once.
 _MAX_CONNECTIONS = 128
 #: A connection is closed if its client leaves more than this unread.
 _MAX_PENDING_BYTES = 256 * 1024
 _LENGTH = struct.Struct("!H")
 
+#: A TCP socket and a UDP socket that are bound to the same address.
 Pair = tuple[socket.socket, socket.socket]
 
 
@@ -57,8 +58,9 @@ async def serve(pair: Pair, answer: Answer) -> Listening:
     """Serve queries on sockets that are bound."""
     loop = asyncio.get_running_loop()
     connections: set[_Stream] = set()
-    streams = await loop.create_server(lambda: _Stream(answer, connections), sock=pair[0])
-    datagrams, _ = await loop.create_datagram_endpoint(lambda: _Datagrams(answer), sock=pair[1])
+    tcp_socket, udp_socket = pair
+    streams = await loop.create_server(lambda: _Stream(answer, connections), sock=tcp_socket)
+    datagrams, _ = await loop.create_datagram_endpoint(lambda: _Datagrams(answer), sock=udp_socket)
     return _Listening(datagrams, streams)
 
 
@@ -118,7 +120,7 @@ class _Stream(asyncio.Protocol):
         self._transport: asyncio.Transport | None = None
         self._source = ""
         self._buffer = bytearray()
-        self._idle: asyncio.TimerHandle | None = None
+        self._idle_timer: asyncio.TimerHandle | None = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
@@ -131,8 +133,8 @@ class _Stream(asyncio.Protocol):
 
     def connection_lost(self, _: Exception | None) -> None:
         self._connections.discard(self)
-        if self._idle is not None:
-            self._idle.cancel()
+        if self._idle_timer is not None:
+            self._idle_timer.cancel()
 
     def data_received(self, data: bytes) -> None:
         self._buffer += data
@@ -149,9 +151,9 @@ class _Stream(asyncio.Protocol):
             transport.abort()
 
     def _restart_idle_timer(self) -> None:
-        """Close the connection unless more data arrives within `_IDLE_S`."""
+        """Close the connection unless more data arrives within `_IDLE_TIMEOUT_S`."""
         assert self._transport is not None
-        if self._idle is not None:
-            self._idle.cancel()
+        if self._idle_timer is not None:
+            self._idle_timer.cancel()
         loop = asyncio.get_running_loop()
-        self._idle = loop.call_later(_IDLE_S, self._transport.abort)
+        self._idle_timer = loop.call_later(_IDLE_TIMEOUT_S, self._transport.abort)

@@ -1,8 +1,8 @@
 """A process that answers containers' queries while swarmd restarts or waits for its unlock key.
 
 The daemon keeps what its resolver knows in a file in memory, and starts this process when it stops.
-After a crash, systemd does.  The next daemon begins with the same file, so it needs no leader to
-take over.  Both can listen at once.
+After a crash, systemd starts it instead.  The next daemon begins with the same file, so it needs no
+leader to take over.  The standby and the daemon can listen at the same time.
 
 The process ends soon after another daemon has opened gossip's port, which every version does.  An
 older daemon cannot share the resolver's port, and binds it once this process has ended.  The
@@ -70,16 +70,16 @@ class Standby:
 
 def start(path: Path, *, is_after_crash: bool = False) -> None:
     """Listen, and go into the background.  Raises OSError."""
-    before = _list_gossip_sockets()
-    if before and is_after_crash:
+    gossip_sockets = _list_gossip_sockets()
+    if gossip_sockets and is_after_crash:
         return  # The next daemon is already running.
     known = unpack(path.read_bytes(), Known)
     pairs = {address: bound_pair(address, RESOLVER_PORT) for address in own_addresses(known.plane)}
     detach()
-    uvloop.run(_serve(known, pairs, before))
+    uvloop.run(_serve(known, pairs, gossip_sockets))
 
 
-async def _serve(known: Known, pairs: dict[str, Pair], before: set[str]) -> None:
+async def _serve(known: Known, pairs: dict[str, Pair], old_gossip_sockets: set[str]) -> None:
     async def listen(address: str, _port: int, answer: Answer) -> Listening:
         return await serve(pairs[address], answer)
 
@@ -89,7 +89,8 @@ async def _serve(known: Known, pairs: dict[str, Pair], before: set[str]) -> None
         running = group.create_task(resolver.run())
         is_needed = True
         while is_needed:
-            is_needed = _list_gossip_sockets() <= before and _has_bridges()
+            has_new_daemon = not _list_gossip_sockets() <= old_gossip_sockets
+            is_needed = not has_new_daemon and _has_bridges()
             await asyncio.sleep(_CHECK_INTERVAL_S)
         running.cancel()
 
@@ -98,6 +99,7 @@ def _list_gossip_sockets() -> set[str]:
     """Return the inodes of the UDP sockets that are bound to gossip's port."""
     tables = (path for name in ("udp", "udp6") if (path := Path("/proc/net", name)).exists())
     rows = (line.split() for path in tables for line in path.read_text().splitlines())
+    # Column 1 is the local address, with the port in hexadecimal.  Column 9 is the inode.
     return {row[9] for row in rows if row[1].endswith(f":{GOSSIP_PORT:04X}")}
 
 

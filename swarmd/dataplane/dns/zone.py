@@ -78,61 +78,69 @@ class Zones:
 
     def of(self, plane: DataPlane) -> Zone:
         """Return the zone for a node's newest plane."""
-        before = self._plane
+        old_plane = self._plane
         askers = self._zone.askers
         networks = self._zone.networks
         # The records are changed in place, so after an exception the next call must start anew.
         self._plane = DataPlane()
         self._zone = NO_ZONE
-        is_same_networks = has_same_networks(before, plane)
+        is_same_networks = has_same_networks(old_plane, plane)
         if not is_same_networks:
             networks = _index_networks(plane, networks)
-        for (service_id, network_id), _, membership in changed_memberships(before, plane):
+        for (service_id, network_id), _, membership in changed_memberships(old_plane, plane):
             if network_id in networks:
                 networks[network_id].set(service_id, membership)
-        here = tasks_here(self._here, before, plane)
-        if not is_same_networks or here is not self._here:
-            askers = _index_askers(plane, here)
+        local_endpoints = tasks_here(self._here, old_plane, plane)
+        if not is_same_networks or local_endpoints is not self._here:
+            askers = _index_askers(plane, local_endpoints)
         self._plane = plane
-        self._here = here
+        self._here = local_endpoints
         self._zone = Zone(askers, networks)
         return self._zone
 
 
 def _index_networks(
-    plane: DataPlane, known: Mapping[NetworkID, NetworkNames]
+    plane: DataPlane, previous: Mapping[NetworkID, NetworkNames]
 ) -> dict[NetworkID, NetworkNames]:
     """Return the names of each network.  New or changed networks begin without records."""
     networks = {}
     for network in plane.networks:
         if network.is_ingress:
             continue
-        bare = msgspec.structs.replace(network, endpoints=())
-        is_unchanged = bare.id in known and known[bare.id].network == bare
-        networks[bare.id] = known[bare.id] if is_unchanged else NetworkNames(bare)
+        without_endpoints = msgspec.structs.replace(network, endpoints=())
+        is_unchanged = (
+            without_endpoints.id in previous
+            and previous[without_endpoints.id].network == without_endpoints
+        )
+        networks[without_endpoints.id] = (
+            previous[without_endpoints.id] if is_unchanged else NetworkNames(without_endpoints)
+        )
     return networks
 
 
 def _index_askers(plane: DataPlane, here: TasksHere) -> dict[str, Asker]:
     """Return the tasks of this node, by address."""
-    scopes: dict[TaskID, list[NetworkID]] = {}
-    outward: set[TaskID] = set()
-    addresses: dict[str, TaskID] = {}
+    networks_by_task: dict[TaskID, list[NetworkID]] = {}
+    outward_tasks: set[TaskID] = set()
+    tasks_by_address: dict[str, TaskID] = {}
     stacks: dict[TaskID, str] = {}
     for network in plane.networks:
         for endpoint in here[network.id]:
-            scope = scopes.setdefault(endpoint.task_id, [])
+            task_networks = networks_by_task.setdefault(endpoint.task_id, [])
             if not network.is_ingress:
-                scope.append(network.id)
+                task_networks.append(network.id)
             if not (network.is_internal or endpoint.is_confined):
-                outward.add(endpoint.task_id)
-            addresses.update(dict.fromkeys(endpoint.addresses, endpoint.task_id))
+                outward_tasks.add(endpoint.task_id)
+            tasks_by_address.update(dict.fromkeys(endpoint.addresses, endpoint.task_id))
             stacks[endpoint.task_id] = endpoint.stack
     return {
         address: Asker(
-            task_id, tuple(scopes[task_id]), stacks[task_id], is_outward=task_id in outward
+            task_id,
+            tuple(networks_by_task[task_id]),
+            stacks[task_id],
+            is_outward=task_id in outward_tasks,
         )
-        for address, task_id in addresses.items()
+        for address, task_id in tasks_by_address.items()
     }
 
 
@@ -191,7 +199,11 @@ def _reversed_address(name: str) -> str:
     if name.endswith(_REVERSE):
         return ".".join(reversed(name.removesuffix(_REVERSE).split(".")))
     nibbles = _REVERSE6.fullmatch(name)
-    return str(ipaddress.IPv6Address(int(nibbles[1][-2::-2], 16))) if nibbles else ""
+    if nibbles is None:
+        return ""
+    # The name has the address's hexadecimal digits in reverse order, each followed by a dot.
+    digits = nibbles[1].replace(".", "")[::-1]
+    return str(ipaddress.IPv6Address(int(digits, 16)))
 
 
 def turned(addresses: tuple[str, ...], turn: int) -> tuple[str, ...]:

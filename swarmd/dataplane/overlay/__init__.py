@@ -6,7 +6,7 @@ that snapshot, and `apply` carries them out.  The next round therefore completes
 interrupted, and undoes what other programs have changed.  Nothing is removed before the first plane
 has arrived.
 
-observed          what a node has of its networks (pure)
+observed          a snapshot of the node's networks in the engine and the kernel (pure)
 entries           forwarding and neighbour entries of a VXLAN port (pure)
 subnet_conflicts  detects subnets that conflict with the host's (pure)
 host_ranges       the host's own subnets, routes and name servers (pure)
@@ -15,12 +15,12 @@ quirks            differences between engines (pure)
 veths             reattaches containers whose bridge was deleted (pure)
 plan              the changes from the observed to the desired state (pure)
 attach            network settings for a task's container (pure)
-standalone        standalone containers (pure)
+standalone        describes the containers that belong to no service (pure)
 tunnel            the WireGuard link for encrypted networks
 tunnel_peers      changes to that link's peers, which may be behind NAT (pure)
 routing           rules and routes between the segments of an overlay
-apply             observes the node and applies a plan; `leave`
+apply             observes the node, applies a plan, and removes all overlays when the node leaves
 loop              reconciles the node's networks with the newest data plane
 reachability      tracks which nodes are unreachable over the overlay (pure)
-prober            sends the probes
+prober            sends the probes that `reachability` asks for
 """

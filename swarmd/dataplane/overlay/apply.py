@@ -90,9 +90,9 @@ async def carry_out(engine: Engine, kernel: Kernel, work: Work) -> Outcome:
     Raises OSError if the kernel refuses, EngineError if the engine is unreachable.
     """
     remaining = await _remove_unwanted(engine, kernel, work)
-    is_blocked = any(removal.is_replaced for removal in remaining)
+    awaits_removal = any(removal.is_replaced for removal in remaining)
     refused: dict[NetworkID, EngineError] = {}
-    standing = []
+    ready_networks = []
     for network in work.networks:
         try:
             await _ensure_network(engine, network)
@@ -103,7 +103,7 @@ async def carry_out(engine: Engine, kernel: Kernel, work: Work) -> Outcome:
         except EngineError as error:
             if error.is_unreachable:
                 raise
-            if network.refusal or not is_blocked:
+            if network.refusal or not awaits_removal:
                 refused[network.id] = error
             else:
                 # A network that is being removed may still hold this bridge's name or subnet,
@@ -113,15 +113,15 @@ async def carry_out(engine: Engine, kernel: Kernel, work: Work) -> Outcome:
                     extra={"network": network.id, "reason": str(error)},
                 )
         else:
-            standing.append(network)
+            ready_networks.append(network)
     # Where IPv6 is off by default, a port accepts no IPv6 neighbours until its sysctls are set.
-    for name, value in chain.from_iterable(network.sysctls for network in standing):
+    for name, value in chain.from_iterable(network.sysctls for network in ready_networks):
         await kernel.sysctl(name, value)
-    await kernel.ip(_flatten(network.neighbours for network in standing))
-    if any(network.cut_off for network in standing):
-        await _attach_again(kernel, standing)
-    await kernel.bridge(_flatten(network.forwarding for network in standing))
-    return Outcome(frozenset(network.id for network in standing), refused, not remaining)
+    await kernel.ip(_flatten(network.neighbours for network in ready_networks))
+    if any(network.cut_off for network in ready_networks):
+        await _attach_again(kernel, ready_networks)
+    await kernel.bridge(_flatten(network.forwarding for network in ready_networks))
+    return Outcome(frozenset(network.id for network in ready_networks), refused, not remaining)
 
 
 async def leave(engine: Engine, kernel: Kernel) -> None:
@@ -215,11 +215,11 @@ async def _create(engine: Engine, body: bytes) -> None:
     except EngineError as error:
         if _NO_CHAIN.search(str(error)):
             raise EngineError(error.status, f"{_CHAINS_MISSING_ADVICE} ({error})") from error
-        other = conflict(str(error))
-        if other is None:
+        conflicting = conflict(str(error))
+        if conflicting is None:
             raise
-        is_listed = await engine.inspect_network(other.engine_id) is not None
-        message = other.words if is_listed else unlisted_words(other.engine_id)
+        is_listed = await engine.inspect_network(conflicting.engine_id) is not None
+        message = conflicting.words if is_listed else unlisted_words(conflicting.engine_id)
         raise EngineError(error.status, message) from error
 
 
@@ -230,12 +230,12 @@ async def _attach_again(kernel: Kernel, networks: Sequence[NetworkWork]) -> None
     for network in networks:
         for task in network.cut_off:
             try:
-                inner = await kernel.list_links(pid=task.pid)
+                container_links = await kernel.list_links(pid=task.pid)
             except OSError as error:
                 extra = {"task": task.task_id, "reason": str(error)}
                 log.debug("could not list a container's interfaces", extra=extra)
                 continue
-            lines += attach_lines(network.id, network.bridge, task, inner, links)
+            lines += attach_lines(network.id, network.bridge, task, container_links, links)
     if lines:
         log.warning("containers attached again", extra={"lines": len(lines)})
         await kernel.ip(lines)

@@ -30,6 +30,7 @@ def task_networks(plane: DataPlane, task_id: TaskID) -> TaskNetworks:
     if not attachments:
         return TaskNetworks()
     count = len(attachments)
+    first_network, _ = attachments[0]
     return TaskNetworks(
         endpoints=tuple(
             TaskEndpoint(
@@ -42,7 +43,7 @@ def task_networks(plane: DataPlane, task_id: TaskID) -> TaskNetworks:
         ),
         has_ingress=any(network.is_ingress for network, _ in attachments),
         own_gateway=_find_own_gateway([network for network, _ in attachments]),
-        resolver=attachments[0][0].node_addresses(plane.node_id)[0],
+        resolver=first_network.node_addresses(plane.node_id)[0],
         names=_service_names(
             plane,
             {
@@ -71,11 +72,11 @@ def _service_names(plane: DataPlane, network_ids: Container[NetworkID]) -> tuple
     names = (
         name
         for service in plane.services
-        for part in service.networks
-        if part.network_id in network_ids
+        for service_network in service.networks
+        if service_network.network_id in network_ids
         # Standalone containers are skipped, because their engines resolve their names.
         if service.name != service.id
-        for name in (service.name, *part.aliases)
+        for name in (service.name, *service_network.aliases)
     )
     return tuple(islice(dict.fromkeys(names), _MAX_NAMES))
 

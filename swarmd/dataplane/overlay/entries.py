@@ -62,7 +62,7 @@ def moved(before: DataPlane, wanted: DataPlane) -> Moved | None:
     planes = narrowed(before, wanted)
     if planes is None or _needs_tunnel(*planes):
         return None
-    (old_plane, new_plane) = planes
+    old_plane, new_plane = planes
     neighbours = list[str]()
     forwarding = list[str]()
     for old, new in zip(old_plane.networks, new_plane.networks, strict=True):

@@ -32,9 +32,9 @@ class Host(msgspec.Struct, frozen=True, kw_only=True):
 
 def host_subnets(host: Host) -> tuple[str, ...]:
     """Return the subnets of the host's own links, routes and name servers."""
-    found = {network for link in host.links for network in link_networks(link)}
-    found |= set(_summarize(set(routed(host)) - found))
-    usable = (n for n in found if not n.is_loopback and not n.is_link_local)
+    subnets = {network for link in host.links for network in link_networks(link)}
+    subnets |= set(_summarize(set(routed(host)) - subnets))
+    usable = (n for n in subnets if not n.is_loopback and not n.is_link_local)
     return tuple(map(str, sorted(usable, key=lambda network: (network.version, network))))
 
 
@@ -49,8 +49,10 @@ def host_addresses(host: Host) -> tuple[str, ...]:
         for link in host.links
         if not (CONTAINER_BRIDGE.fullmatch(link.name) or link.name == TUNNEL)
     )
-    found = {ipaddress.ip_interface(subnet).ip for link in links for subnet in link.subnets}
-    usable = (address for address in found if not (address.is_loopback or address.is_link_local))
+    addresses = {ipaddress.ip_interface(subnet).ip for link in links for subnet in link.subnets}
+    usable = (
+        address for address in addresses if not (address.is_loopback or address.is_link_local)
+    )
     return tuple(map(str, sorted(usable, key=int)[:MOST_OTHER_ADDRESSES]))
 
 
@@ -69,12 +71,16 @@ def routed(host: Host) -> Iterator[ipaddress.IPv4Network]:
 
 def hidden(name: str, subnets: Iterable[str], host: Host) -> str:
     """Return a warning if the network hides a route or name server from its containers, or ""."""
-    own = {network for link in host.links for network in link_networks(link)}
+    link_subnets = {network for link in host.links for network in link_networks(link)}
     for subnet in map(ipaddress.ip_network, subnets):
-        for other in routed(host):
-            if other not in own and subnet.version == 4 and other.overlaps(subnet):
+        for destination in routed(host):
+            if (
+                destination not in link_subnets
+                and subnet.version == 4
+                and destination.overlaps(subnet)
+            ):
                 return (
-                    f"WARNING: a container in network {name} does not reach all of {other}: the "
+                    f"WARNING: a container in network {name} does not reach all of {destination}: the "
                     f"network has {subnet}; choose another --subnet, or init the swarm with another "
                     "--default-addr-pool"
                 )
@@ -82,14 +88,15 @@ def hidden(name: str, subnets: Iterable[str], host: Host) -> str:
 
 
 def _summarize(networks: Iterable[ipaddress.IPv4Network]) -> Sequence[ipaddress.IPv4Network]:
-    # A subnet inside another is reported too.  If the larger one covers the whole address pool, the
-    # allocator can still avoid the smaller one.
-    found = list(networks)
-    if len(found) > _MAX_ROUTES:
-        found = list(ipaddress.collapse_addresses(found))
+    """Return at most `_MAX_ROUTES` subnets that cover these networks."""
+    # While there are few enough, a subnet inside another is reported too.  If the larger one covers
+    # the whole address pool, the allocator can still avoid the smaller one.
+    summary = list(networks)
+    if len(summary) > _MAX_ROUTES:
+        summary = list(ipaddress.collapse_addresses(summary))
     for length in _SUMMARY_PREFIX_LENGTHS:
-        if len(found) <= _MAX_ROUTES:
+        if len(summary) <= _MAX_ROUTES:
             break
-        wider = {n.supernet(new_prefix=length) if n.prefixlen > length else n for n in found}
-        found = list(ipaddress.collapse_addresses(wider))
-    return found
+        wider = {n.supernet(new_prefix=length) if n.prefixlen > length else n for n in summary}
+        summary = list(ipaddress.collapse_addresses(wider))
+    return summary

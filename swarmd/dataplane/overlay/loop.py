@@ -73,7 +73,7 @@ class OverlayLoop:
         self._name_servers = name_servers
         #: Returns the VXLAN ids of the networks whose firewall rules are written.  See
         #: `MeshLoop.guarded`.
-        self._guarded = guarded
+        self._list_guarded_vnis = guarded
         self.tunnel = Tunnel(kernel, on_host)
         #: the ranges that the host uses, as of the last check
         self.host_subnets: tuple[str, ...] = ()
@@ -86,10 +86,11 @@ class OverlayLoop:
         #: Whether the next wake-up must run a full round, whatever caused it.
         self._is_round_due = True
         #: The networks that were set up at the end of the last full round.
-        self._standing: frozenset[NetworkID] = frozenset()
+        self._ready_networks: frozenset[NetworkID] = frozenset()
         #: The networks that could not be set up, with the reasons.
         self._refused: dict[NetworkID, EngineError] = {}
-        #: The open networks that exist without their firewall rules, as after a reboot.
+        #: The networks that the engine does not isolate, and whose firewall rules are missing, as
+        #: after a reboot.
         self._exposed: frozenset[NetworkID] = frozenset()
         #: The plane that was last applied, or None after a round that failed.
         self._applied_plane: DataPlane | None = None
@@ -132,7 +133,7 @@ class OverlayLoop:
         Wait without a limit for a plane that includes the task, and for the firewall rules of open
         networks.  Raises EngineError when the engine refuses one of the networks.
         """
-        if not self._standing.issuperset(network_ids):
+        if not self._ready_networks.issuperset(network_ids):
             self._request_round()
         while not self._is_attachable(task_id, network_ids):
             await self._round_ended.wait()
@@ -145,8 +146,8 @@ class OverlayLoop:
     async def run(self) -> None:
         """Keep the networks up to date until cancelled; they stay afterwards."""
         pause_s = None if self._plane is None else 0.0
-        # This comes first, because the node describes itself to the leader once the tunnel has
-        # begun.
+        # The host is read first, because the node describes itself to the leader as soon as
+        # `tunnel.begin` has ended.
         await self._look_at_host()
         await self.tunnel.begin()
         now = asyncio.get_running_loop().time
@@ -182,7 +183,7 @@ class OverlayLoop:
         hiding = (
             hidden(network.name, network.subnets, self._host)
             for network in networks
-            if network.id in self._standing
+            if network.id in self._ready_networks
         )
         candidates = (*missing, *exposed, *hiding, self.tunnel.warning, self.tunnel.problem)
         return tuple(filter(None, candidates))
@@ -199,24 +200,25 @@ class OverlayLoop:
         plane = self._plane
         if plane is None:
             return False
-        parts = [
+        segments = [
             network for network in plane.networks if without_segment(network.id) in network_ids
         ]
-        joined = {
+        joined_ids = {
             without_segment(network.id)
-            for network in parts
+            for network in segments
             if task_endpoint(plane, network, task_id)
         }
         is_ready = all(
-            network.id in self._standing and network.id not in self._exposed for network in parts
+            network.id in self._ready_networks and network.id not in self._exposed
+            for network in segments
         )
-        return is_ready and joined.issuperset(network_ids)
+        return is_ready and joined_ids.issuperset(network_ids)
 
     async def _follow_endpoints(self, plane: DataPlane) -> bool:
         """Write only the entries of changed endpoints.  Return False if a full round is needed."""
-        lines = (
-            moved(self._applied_plane, plane) if self._applied_plane and not self._refused else None
-        )
+        if not self._applied_plane or self._refused:
+            return False
+        lines = moved(self._applied_plane, plane)
         if lines is None:
             return False
         try:
@@ -252,21 +254,21 @@ class OverlayLoop:
         raise failure
 
     async def _write_entries_until(self, answered: asyncio.Event) -> None:
-        written = self._applied_plane
+        written_plane = self._applied_plane
         while not answered.is_set():
             try:
                 async with asyncio.timeout(ENGINE_PATIENCE_S):
                     await answered.wait()
             except TimeoutError:
-                if self._plane is not written:
-                    written = await self._write_entries()
+                if self._plane is not written_plane:
+                    written_plane = await self._write_entries()
 
     async def _write_entries(self) -> DataPlane | None:
         """Update the entries of the standing networks; return the plane that they now follow."""
         plane = self._plane
         assert plane is not None
         try:
-            lines = plan_entries(plane, await observe_kernel(self._kernel), self._standing)
+            lines = plan_entries(plane, await observe_kernel(self._kernel), self._ready_networks)
             await self._kernel.entries(lines.neighbours, lines.forwarding)
         except OSError as error:
             log.debug(_ENTRIES_FAILED, extra={"reason": str(error)})
@@ -276,22 +278,22 @@ class OverlayLoop:
     async def _run_round(self, plane: DataPlane) -> Seconds:
         """Observe, plan and apply once, and return the pause before the next round."""
         pause_s = AGAIN_S
-        began = asyncio.get_running_loop().time()
+        started_at = asyncio.get_running_loop().time()
         try:
             quirks, networks = await self._await_engine()
             plane = self._plane or plane
-            started = {task.pid for task in self._tasks}
+            known_pids = {task.pid for task in self._tasks}
             observed = await observe_kernel(self._kernel, networks)
             if await self.tunnel.follow(plane, observed.links):
                 observed = await observe(self._engine, self._kernel)
             observed = msgspec.structs.replace(observed, tunnel_problem=self.tunnel.problem)
             await write_rules(self._kernel, plane, observed)
             await self._read_host()
-            guarded = await self._guarded() if self._guarded else ()
+            guarded_vnis = await self._list_guarded_vnis() if self._list_guarded_vnis else ()
             # A container that has started since the listing has no port in it, and would appear to
             # be cut off.
-            tasks = [task for task in by_segment(plane, self._tasks) if task.pid in started]
-            work = plan(plane, observed, tasks, engine=quirks, guarded=guarded)
+            tasks = [task for task in by_segment(plane, self._tasks) if task.pid in known_pids]
+            work = plan(plane, observed, tasks, engine=quirks, guarded=guarded_vnis)
             outcome = await carry_out(self._engine, self._kernel, work)
         except (EngineError, OSError) as error:
             self._applied_plane = None
@@ -308,12 +310,14 @@ class OverlayLoop:
             )
             self._applied_plane = plane
             self._refused = outcome.refused
-            self._standing = outcome.standing
+            self._ready_networks = outcome.standing
             self._is_tidy = outcome.is_tidy
-            self._exposed = frozenset(n.id for n in work.networks if n.is_exposed and self._guarded)
+            self._exposed = frozenset(
+                n.id for n in work.networks if n.is_exposed and self._list_guarded_vnis
+            )
             # A refused network is not retried until a caller asks for it or the period is over.
             is_complete = outcome.is_tidy and not (self.tunnel.problem or self._exposed)
-            pause_s = self._pace.pause_after(now - began) if is_complete else AGAIN_S
+            pause_s = self._pace.pause_after(now - started_at) if is_complete else AGAIN_S
             if any(network.links or network.cut_off for network in work.networks):
                 self._on_made()
         self._notify_waiters()
@@ -324,12 +328,12 @@ class OverlayLoop:
 
     def _list_repairs(self, plane: DataPlane, work: Work, outcome: Outcome) -> list[str]:
         """Describe the work that was needed although the plane was unchanged: those are repairs."""
-        if self._applied_plane is None or _overlay_inputs(self._applied_plane) != _overlay_inputs(
-            plane
-        ):
+        if self._applied_plane is None:
+            return []
+        if _overlay_inputs(self._applied_plane) != _overlay_inputs(plane):
             return []
         names = {network.id: network.name for network in plane.networks}
-        existing = self._standing & outcome.standing
+        existing = self._ready_networks & outcome.standing
         return [
             f"{repair} of network {names[network.id]}"
             for network in work.networks

@@ -1,4 +1,4 @@
-"""What a node has of its networks, in the engine and in the kernel."""
+"""A snapshot of the node's networks, in the engine and in the kernel."""
 
 from collections.abc import Iterable, Mapping, Sequence
 
@@ -57,8 +57,8 @@ def way_mtu(address: str, links: Mapping[str, Link]) -> int:
 
 def _by_device(entries: Iterable[tuple[str, str, str]]) -> dict[str, dict[str, str]]:
     """Group the (device, key, value) entries of swarmd's VXLAN devices by device and key."""
-    found: dict[str, dict[str, str]] = {}
+    grouped: dict[str, dict[str, str]] = {}
     for device, key, value in entries:
         if device.startswith(VXLAN_PREFIX):
-            found.setdefault(device, {})[key] = value
-    return found
+            grouped.setdefault(device, {})[key] = value
+    return grouped

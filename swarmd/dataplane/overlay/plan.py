@@ -128,11 +128,11 @@ def plan(
     networks = [n for n in wanted.networks if n.node_addresses(wanted.node_id)]
     vnis = {network.id: network.vni for network in networks}
     removals = tuple(_plan_removals(networks, observed))
-    leaving = {line for removal in removals for line in removal.links}
+    removal_lines = {line for removal in removals for line in removal.links}
     return Work(
         removals=removals,
         orphans=tuple(
-            line for line in _plan_orphan_removals(vnis, observed) if line not in leaving
+            line for line in _plan_orphan_removals(vnis, observed) if line not in removal_lines
         ),
         networks=tuple(
             _plan_network(
@@ -204,16 +204,18 @@ def _plan_network(
     request = _build_request(network, own_addresses, mtu, engine)
     existing = [n for n in observed.networks if n.labels.get(NETWORK_LABEL) == network.id]
     detached = cut_off(network, tasks, observed.links)
-    is_lost = bridge not in observed.links
+    is_bridge_missing = bridge not in observed.links
     is_used = any(network.id in task.addresses for task in tasks)
     # The engine can recreate a lost bridge only for a network without containers.
     usable = [
         candidate
         for candidate in existing
-        if _matches_request(candidate, request, is_used=is_used) and (detached or not is_lost)
+        if _matches_request(candidate, request, is_used=is_used)
+        and (detached or not is_bridge_missing)
     ]
-    kept = usable[:1]
-    refusal = clash(wanted, network, observed) if is_lost or not kept else ""
+    # At most one of the engine's networks is reused.  The others are removed.
+    reused = usable[:1]
+    refusal = clash(wanted, network, observed) if is_bridge_missing or not reused else ""
     if network.is_encrypted and wanted.node_id not in wanted.paths(network):
         refusal = CANNOT_ENCRYPT
     elif network.is_encrypted and observed.tunnel_problem:
@@ -225,34 +227,38 @@ def _plan_network(
         )
     if refusal:
         return NetworkWork(id=network.id, bridge=bridge, refusal=refusal)
-    is_open = kept[0].options.get(GATEWAY_MODE) == OPEN if kept else request.is_open
-    if kept:
+    is_open = reused[0].options.get(GATEWAY_MODE) == OPEN if reused else request.is_open
+    if reused:
         # Its containers send packets of this size.  If the path allows less, the VXLAN port tells
         # them by ICMP.  A bridge whose port had a smaller MTU would drop the packets silently.
-        mtu = int(kept[0].options.get(MTU_OPTION, mtu))
+        mtu = int(reused[0].options.get(MTU_OPTION, mtu))
     elif is_guarded and network.is_guarded and engine.has_endpoint_rules:
         # An open network is merely faster, so an existing closed one is not recreated for it.
         request = msgspec.structs.replace(request, is_open=True, announces_once=True)
     device = _VxlanPort(wanted, network, mtu, observed)
-    found = device.find(observed)
+    existing_port = device.find(observed)
     return NetworkWork(
         id=network.id,
         bridge=bridge,
-        removed=tuple(candidate.id for candidate in existing if candidate not in kept),
-        body=b"" if kept else bridge_request(request),
+        removed=tuple(candidate.id for candidate in existing if candidate not in reused),
+        body=b"" if reused else bridge_request(request),
         links=(
-            *(rebuilt(network, own_addresses, mtu) if kept and is_lost else ()),
-            *_bridge_lines(network, own_addresses, observed.links.get(bridge) if kept else None),
-            *device.lines(observed, bridge if kept and not is_lost else ""),
+            *(rebuilt(network, own_addresses, mtu) if reused and is_bridge_missing else ()),
+            *_bridge_lines(network, own_addresses, observed.links.get(bridge) if reused else None),
+            *device.lines(observed, bridge if reused and not is_bridge_missing else ""),
         ),
-        cut_off=detached if kept else (),
+        cut_off=detached if reused else (),
         is_exposed=is_open and network.is_guarded and not is_guarded,
         sysctls=tuple(_list_sysctls(network, bridge)),
         neighbours=tuple(
-            neighbour_lines(wanted, network, observed.neighbours.get(port, {}) if found else {})
+            neighbour_lines(
+                wanted, network, observed.neighbours.get(port, {}) if existing_port else {}
+            )
         ),
         forwarding=tuple(
-            forwarding_lines(wanted, network, observed.forwarding.get(port, {}) if found else {})
+            forwarding_lines(
+                wanted, network, observed.forwarding.get(port, {}) if existing_port else {}
+            )
         ),
     )
 
@@ -327,7 +333,7 @@ def _choose_source_address(wanted: DataPlane, observed: Observed) -> str:
 
 
 def _bridge_lines(
-    network: PlaneNetwork, own_addresses: Sequence[str], found: Link | None
+    network: PlaneNetwork, own_addresses: Sequence[str], existing: Link | None
 ) -> Iterator[str]:
     """Yield `ip` lines that give the bridge its MAC and IP addresses, and bring it up.
 
@@ -336,14 +342,16 @@ def _bridge_lines(
     """
     bridge = bridge_name(network.vni)
     mac = network.gateway_mac or mac_of(own_addresses)
-    if found is None or found.mac != mac:
+    if existing is None or existing.mac != mac:
         yield f"link set {bridge} address {mac}"
-    if found is None:
+    if existing is None:
         return
     for line in address_lines(network, own_addresses):
-        if line.split()[2].partition("/")[0] not in found.addresses:
+        # The line reads `addr add ADDRESS/LENGTH dev BRIDGE`.
+        address = line.split()[2].partition("/")[0]
+        if address not in existing.addresses:
             yield line
-    if not found.is_up:
+    if not existing.is_up:
         yield f"link set {bridge} up"
 
 
@@ -355,12 +363,14 @@ class _VxlanPort:
     ) -> None:
         self._name = vxlan_name(network.vni)
         self._bridge = bridge_name(network.vni)
-        self._choose_mtu = mtu
+        self._mtu = mtu
+        if network.is_encrypted:
+            source_address = tunnel_address(wanted.node_id)
+        else:
+            source_address = _choose_source_address(wanted, observed)
         self._vxlan = Vxlan(
             vni=network.vni,
-            local=tunnel_address(wanted.node_id)
-            if network.is_encrypted
-            else _choose_source_address(wanted, observed),
+            local=source_address,
             port=wanted.vxlan_port,
             learning=False,
             proxy=True,
@@ -377,21 +387,21 @@ class _VxlanPort:
 
         `bridge` names the existing bridge, and is empty if the bridge is created in this round.
         """
-        found = self.find(observed)
+        existing = self.find(observed)
         vxlan = self._vxlan
-        if found is None:
+        if existing is None:
             if self._name in observed.links:
                 yield f"link del {self._name}"
             local = f"local {vxlan.local} " if vxlan.local else ""
             device = f" dev {vxlan.link}" if vxlan.link else ""
             yield (
-                f"link add {self._name} mtu {self._choose_mtu} type vxlan id {vxlan.vni} "
+                f"link add {self._name} mtu {self._mtu} type vxlan id {vxlan.vni} "
                 f"{local}dstport {vxlan.port} "
                 f"srcport {_SOURCE_PORTS.start} {_SOURCE_PORTS.stop} nolearning proxy{device}"
             )
-        elif found.mtu != self._choose_mtu:
-            yield f"link set {self._name} mtu {self._choose_mtu}"
-        if found is None or not bridge or found.master != bridge or not found.is_up:
+        elif existing.mtu != self._mtu:
+            yield f"link set {self._name} mtu {self._mtu}"
+        if existing is None or not bridge or existing.master != bridge or not existing.is_up:
             yield f"link set {self._name} master {self._bridge} up"
 
 

@@ -103,11 +103,13 @@ class Prober:
         self._plane = plane
         if not is_same_but_tasks(before, plane):
             planes = narrowed(before, plane)
+            # If only tasks and new nodes differ, `narrowed` returns two planes with just those.
             self._follow(joined=planes[1] if planes else None)
 
     def live(self, node_id: NodeID, *, is_alive: bool) -> None:
         """Record gossip's view of a node.  One that comes back must answer a probe first."""
-        if is_alive is (node_id in self._dead):
+        was_alive = node_id not in self._dead
+        if is_alive != was_alive:
             self._dead ^= {node_id}
             self._follow()
 

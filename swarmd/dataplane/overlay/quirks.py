@@ -34,8 +34,8 @@ COMMON = Quirks()
 
 def quirks_of(info: EngineInfo) -> Quirks:
     """Return an engine's quirks, given the version and firewall backend that it reports."""
-    found = _VERSION.match(info.engine_version)
-    version = tuple(map(int, found.groups())) if found else ()
+    match = _VERSION.match(info.engine_version)
+    version = tuple(map(int, match.groups())) if match else ()
     return Quirks(
         has_nftables=info.has_nftables,
         is_silent=any(first <= version < end for first, end in _SILENT_VERSIONS),

@@ -5,10 +5,11 @@ So each node probes every other through the networks.  Encrypted networks take a
 probed separately.
 
 The cost per node is bounded: with more than `PERIOD_S` / `SPACING_S` peers, each is probed less
-often.  One failed probe (three queries, see `dataplane.dns.probe`) closes a path, and
-`_ANSWERS_TO_REOPEN` answers in a row reopen it.  Closed paths do not queue behind the open ones.  A
-node that appears later gets no traffic before its first answer.  Nodes known at the start are
-trusted until a probe fails.
+often.  A path is called open while it gets traffic, and closed while it is avoided.  One failed
+probe (three queries, see `dataplane.dns.probe`) closes a path, and `_ANSWERS_TO_REOPEN` answers in
+a row reopen it.  Closed paths are paced separately, so that many open ones do not delay their
+probes.  A node that appears later gets no traffic before its first answer.  Nodes known at the
+start are trusted until a probe fails.
 """
 
 import heapq
@@ -80,26 +81,28 @@ class Reachability:
             new = (node_id for node_id in addresses if node_id not in self._paths)
             self.closed = self.closed.edited((), new)
         # The delay lets both nodes write their forwarding entries first.
-        probe_at = now + max(SOON_S, 0 if self._has_begun else KNOWN_AFTER_S * len(addresses))
+        learning_delay_s = 0 if self._has_begun else KNOWN_AFTER_S * len(addresses)
+        probe_at = now + max(SOON_S, learning_delay_s)
+        answers_needed = 1 if self._has_begun else 0
         for node_id, address in addresses.items():
-            known = self._paths.get(node_id)
-            if known is None:
-                self._paths[node_id] = _Path(address, int(self._has_begun), next(self._numbers))
+            path = self._paths.get(node_id)
+            if path is None:
+                self._paths[node_id] = _Path(address, answers_needed, next(self._numbers))
                 self._schedule(node_id, probe_at)
                 probe_at += FIRST_SPACING_S
             else:
-                known.address = address
+                path.address = address
         self._has_begun = self._has_begun or bool(addresses)
 
     def due(self, now: Seconds) -> list[tuple[NodeID, str]]:
         """Return the nodes to probe now, with their addresses.  Report each result with `heard`."""
-        found: list[tuple[int, NodeID, str]] = []
+        probes: list[tuple[int, NodeID, str]] = []
         while self.next_at() <= now and self._scheduled:
             _, node_id = heapq.heappop(self._scheduled)
             path = self._paths[node_id]
             path.probe_at = math.inf
-            found.append((path.number, node_id, path.address))
-        return [(node_id, address) for _, node_id, address in sorted(found)]
+            probes.append((path.number, node_id, path.address))
+        return [(node_id, address) for _, node_id, address in sorted(probes)]
 
     def next_at(self) -> Seconds:
         """Return the time of the next probe, which is infinite if none is scheduled."""
@@ -143,7 +146,7 @@ def addresses_of(plane: DataPlane, *, is_encrypted: bool = False) -> Mapping[Nod
 
     The address in the ingress network is preferred.
     """
-    found: dict[NodeID, str] = {}
+    addresses: dict[NodeID, str] = {}
     for network in sorted(plane.networks, key=lambda network: not network.is_ingress):
         # Answers to a shared gateway address would stay on the other node.
         if (
@@ -153,5 +156,5 @@ def addresses_of(plane: DataPlane, *, is_encrypted: bool = False) -> Mapping[Nod
         ):
             for endpoint in network.endpoints:
                 if endpoint.task_id == NO_TASK and endpoint.node_id != plane.node_id:
-                    found.setdefault(endpoint.node_id, endpoint.addresses[0])
-    return found
+                    addresses.setdefault(endpoint.node_id, endpoint.addresses[0])
+    return addresses

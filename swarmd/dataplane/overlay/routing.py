@@ -41,11 +41,13 @@ def rules(plane: DataPlane, refused: Container[int] = ()) -> Table:
     if not networks:
         return table
     marking = tuple(rule for segments in networks for rule in _marking_rules(segments))
-    guards = tuple(rule for network in networks.values() for rule in _guard_rules(network, refused))
+    isolating = tuple(
+        rule for network in networks.values() for rule in _guard_rules(network, refused)
+    )
     return table.having(
         [
             Chain("routed", marking, hook("filter", "prerouting", -300)),
-            Chain("guard", guards, hook("filter", "forward", -10)),
+            Chain("guard", isolating, hook("filter", "forward", -10)),
         ]
     )
 
@@ -110,15 +112,18 @@ async def write_rules(kernel: Kernel, plane: DataPlane, observed: Observed) -> N
     writer.forget()
     await writer.write([table])
     # `ingress.firewall` has the same rule for IPv4.
-    is_wanted = any(network.segments and network.subnets[1:] for network in plane.networks)
+    has_ipv6_segments = any(
+        network.segments and len(network.subnets) > 1 for network in plane.networks
+    )
     # Without ip6tables, no such rules block the traffic.
     with contextlib.suppress(FileNotFoundError):
         for chain in (_USER_CHAIN, "FORWARD"):
             rule = ACCEPT_ROUTED.split()
-            is_there = not await kernel.run("ip6tables", "-w", "-C", chain, *rule)
-            if is_there and not is_wanted:
+            # `Kernel.run` returns the exit status, which is 0 if the rule exists.
+            rule_exists = await kernel.run("ip6tables", "-w", "-C", chain, *rule) == 0
+            if rule_exists and not has_ipv6_segments:
                 await kernel.run("ip6tables", "-w", "-D", chain, *rule)
-            elif is_wanted and not is_there:
+            elif has_ipv6_segments and not rule_exists:
                 with contextlib.suppress(OSError):  # the chain does not exist
                     listed = await kernel.output("ip6tables", "-w", "-S", chain)
                     number = str(_rule_number(chain, listed))
@@ -128,9 +133,15 @@ async def write_rules(kernel: Kernel, plane: DataPlane, observed: Observed) -> N
 def _rule_number(chain: str, listed: str) -> int:
     """Return the position after an administrator's rules in DOCKER-USER, and before the engine's."""
     existing = [line.removeprefix(f"-A {chain} ") for line in listed.splitlines()[1:]]
+    # iptables numbers its rules from 1.
     if chain == _USER_CHAIN:
-        return [*existing, "-j RETURN"].index("-j RETURN") + 1
-    return existing.index(f"-j {_USER_CHAIN}") + 2 if f"-j {_USER_CHAIN}" in existing else 1
+        if "-j RETURN" in existing:
+            return existing.index("-j RETURN") + 1
+        return len(existing) + 1
+    jump = f"-j {_USER_CHAIN}"
+    if jump in existing:
+        return existing.index(jump) + 2  # just after the jump
+    return 1
 
 
 class _DefaultRoute(NamedTuple):
@@ -168,10 +179,10 @@ def _segment_lines(plane: DataPlane, task: LocalTask) -> Iterator[str]:
     """
     for network in plane.networks:
         if network.segments and (addresses := task.addresses.get(network.id)):
-            home = segment_index(network.segments, addresses[0])
-            via = gateways(network, plane.node_id)[home]
-            for segment in (*network.segments[:home], *network.segments[home + 1 :]):
-                for subnet, gateway in zip(segment.subnets, via, strict=False):
+            own_index = segment_index(network.segments, addresses[0])
+            own_gateways = gateways(network, plane.node_id)[own_index]
+            for segment in (*network.segments[:own_index], *network.segments[own_index + 1 :]):
+                for subnet, gateway in zip(segment.subnets, own_gateways, strict=False):
                     source = "" if ":" in subnet else f" src {addresses[0]}"
                     yield f"route replace {subnet} via {gateway}{source}\n"
 
@@ -244,8 +255,10 @@ class RouteLoop:
     def follow_tasks(self, tasks: Sequence[LocalTask]) -> None:
         """Set all running containers of this node that are in cluster networks."""
         self._tasks = tasks
-        concerns_all = any(n.segments or n.is_internal or n.mtu for n in self._plane.networks)
-        routed_tasks = tasks if concerns_all else filter(_needs_ingress_route, tasks)
+        all_may_need_routes = any(
+            n.segments or n.is_internal or n.mtu for n in self._plane.networks
+        )
+        routed_tasks = tasks if all_may_need_routes else filter(_needs_ingress_route, tasks)
         self._wanted = {
             task.task_id: routes
             for task in routed_tasks
@@ -265,13 +278,13 @@ class RouteLoop:
         repair_at = now()
         pace = Pace(PERIOD_S)
         while True:
-            began = now()
+            started_at = now()
             wanted = self._wanted
             for task_id, routes in wanted.items():
-                if began >= repair_at or self._attempted.get(task_id) != routes:
+                if started_at >= repair_at or self._attempted.get(task_id) != routes:
                     await self._write(task_id, routes)
-            if began >= repair_at:
-                repair_at = now() + pace.pause_after(now() - began)
+            if started_at >= repair_at:
+                repair_at = now() + pace.pause_after(now() - started_at)
             self._attempted = wanted
             self._routes_written.notify()
             if wanted == self._wanted:

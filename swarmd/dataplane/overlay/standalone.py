@@ -32,8 +32,8 @@ def told(plane: DataPlane, containers: Iterable[Container]) -> tuple[StandaloneC
 
 
 def _build_record(plane: DataPlane, container: Container) -> StandaloneContainer | None:
-    ends = dict(_list_endpoints(plane, container))
-    if not ends:
+    endpoints = dict(_list_endpoints(plane, container))
+    if not endpoints:
         return None
     names = (container.name, container.id[:_SHORT_ID_LENGTH], container.hostname)
     return StandaloneContainer(
@@ -41,10 +41,14 @@ def _build_record(plane: DataPlane, container: Container) -> StandaloneContainer
         is_running=_is_running(container),
         names=tuple(dict.fromkeys(filter(None, names))),
         attachments=tuple(
-            Attachment(network_id=network_id, addresses=(end.address,))
-            for network_id, end in ends.items()
+            Attachment(network_id=network_id, addresses=(endpoint.address,))
+            for network_id, endpoint in endpoints.items()
         ),
-        aliases={network_id: end.aliases for network_id, end in ends.items() if end.aliases},
+        aliases={
+            network_id: endpoint.aliases
+            for network_id, endpoint in endpoints.items()
+            if endpoint.aliases
+        },
     )
 
 
@@ -68,7 +72,7 @@ def local_tasks(plane: DataPlane, containers: Sequence[Container]) -> tuple[Loca
     """Return the running standalone containers as `LocalTask`s, for the network loops."""
     if not containers:
         return ()
-    ids = {
+    task_ids = {
         (network.id, address): endpoint.task_id
         for network in plane.networks
         if network.is_attachable
@@ -76,16 +80,18 @@ def local_tasks(plane: DataPlane, containers: Sequence[Container]) -> tuple[Loca
         if endpoint.node_id == plane.node_id and endpoint.task_id != NO_TASK
         for address in endpoint.addresses
     }
-    return tuple(filter(None, (_local_task(plane, container, ids) for container in containers)))
+    return tuple(
+        filter(None, (_local_task(plane, container, task_ids) for container in containers))
+    )
 
 
 def _local_task(
-    plane: DataPlane, container: Container, ids: Mapping[tuple[NetworkID, str], TaskID]
+    plane: DataPlane, container: Container, task_ids: Mapping[tuple[NetworkID, str], TaskID]
 ) -> LocalTask | None:
     addresses = {
         network_id: (end.address,)
         for network_id, end in _list_endpoints(plane, container)
-        if (network_id, end.address) in ids
+        if (network_id, end.address) in task_ids
     }
     if not (addresses and _is_running(container)):
         return None
@@ -98,7 +104,7 @@ def _local_task(
         for server in container.name_servers
     )
     return LocalTask(
-        task_id=ids[first_network_id, addresses[first_network_id][0]],
+        task_id=task_ids[first_network_id, addresses[first_network_id][0]],
         service_id=ServiceID(""),
         container_id=container.id,
         pid=container.pid,

@@ -113,7 +113,7 @@ class Tunnel:
 
     async def _can_create_link(self) -> bool:
         """Test whether WireGuard works by creating a link, since a module may exist yet not load."""
-        if await self._kernel.run("test", "-d", "/proc/sys/net/ipv6"):
+        if await self._kernel.run("test", "-d", "/proc/sys/net/ipv6") != 0:
             log.info(
                 "this node cannot use encrypted networks",
                 extra={"reason": "IPv6 is switched off at boot"},
@@ -121,10 +121,11 @@ class Tunnel:
             return False
         probe = f"{TUNNEL}probe"
         await self._kernel.run("ip", "link", "add", probe, "type", "wireguard")
-        # The deletion decides, because a killed daemon may have left the link behind.
-        if not await self._kernel.run("ip", "link", "del", probe):
+        # The deletion is the real test.  The creation also fails if a killed daemon has left the
+        # link behind.
+        if await self._kernel.run("ip", "link", "del", probe) == 0:
             return True
-        return not await self._kernel.run("wireguard-go", "--version")
+        return await self._kernel.run("wireguard-go", "--version") == 0
 
     async def follow(self, plane: DataPlane, links: Mapping[str, Link]) -> bool:
         """Create, update or remove the link for `plane`.  Return True if `links` may be stale now.
@@ -164,7 +165,8 @@ class Tunnel:
         # Without ip6tables, no such rules block the traffic.
         with contextlib.suppress(FileNotFoundError):
             for rule in _ACCEPT_RULES:
-                if await self._kernel.run("ip6tables", "-w", "-C", *rule):
+                is_missing = await self._kernel.run("ip6tables", "-w", "-C", *rule) != 0
+                if is_missing:
                     await self._kernel.run("ip6tables", "-w", "-I", *rule)
         if self._may_have_old_table:
             await self._kernel.nft(removal(_OLD_TABLE))
@@ -183,10 +185,13 @@ class Tunnel:
             await self._kernel.output("wg", "set", TUNNEL, *changes)
 
     async def _create_link(self) -> None:
-        if not await self._kernel.run("ip", "link", "add", TUNNEL, "type", "wireguard"):
+        """Create the link in the kernel, or with wireguard-go if the kernel has no WireGuard."""
+        if await self._kernel.run("ip", "link", "add", TUNNEL, "type", "wireguard") == 0:
             return
-        unit = await apart(self._kernel, "Encrypted networks of the swarm", STOPS_LAST, "wireguard")
-        await self._kernel.output(*unit, *_WIREGUARD_GO)
+        unit_prefix = await apart(
+            self._kernel, "Encrypted networks of the swarm", STOPS_LAST, "wireguard"
+        )
+        await self._kernel.output(*unit_prefix, *_WIREGUARD_GO)
 
     async def remove(self) -> bool:
         """Remove the link, its route and its rules.  Return False if there was none.  Raises OSError."""
@@ -285,6 +290,7 @@ def rules(vnis: Iterable[int], port: int) -> Table:
         "forward": (f'iifname "{TUNNEL}" drop', f'oifname "{TUNNEL}" drop'),
     }
     chains = (
-        Chain(name, guards, hook("filter", name, -300)) for name, guards in rules_by_hook.items()
+        Chain(name, hook_rules, hook("filter", name, -300))
+        for name, hook_rules in rules_by_hook.items()
     )
     return Table(_TABLE).having([*chains, Chain("reassembly", ("ct state new accept",))])

@@ -31,17 +31,23 @@ class Peers:
 
     def __init__(self) -> None:
         #: The last activity of each peer, by public key.
-        self._seen: dict[str, _PeerActivity] = {}
+        self._activity: dict[str, _PeerActivity] = {}
 
     def changes(self, listed: Iterable[str], nodes: Iterable[PlaneNode], now: Seconds) -> list[str]:
         """Return the arguments of `wg set`.  `listed` has the peers' lines of `wg show … dump`."""
-        found = {row[0]: row for row in (line.split("\t") for line in listed)}
+        rows = (line.split("\t") for line in listed)
+        rows_by_key = {row[0]: row for row in rows}
         wanted = {node.tunnel_key: node for node in nodes}
-        self._seen = {key: seen for key, seen in self._seen.items() if key in wanted}
-        arguments = [word for key in found if key not in wanted for word in ("peer", key, "remove")]
+        self._activity = {
+            key: activity for key, activity in self._activity.items() if key in wanted
+        }
+        arguments: list[str] = []
+        for key in rows_by_key:
+            if key not in wanted:
+                arguments += "peer", key, "remove"
         for key, node in wanted.items():
             # A peer that is not listed yet has empty values in all 8 columns of the dump.
-            row = [*found.get(key, ()), *[""] * 8]
+            row = [*rows_by_key.get(key, ()), *[""] * 8]
             _, _, endpoint, allowed, _, received, _, keepalive = row[:8]
             tunnel_subnet = f"{tunnel_address(node.id)}/128"
             settings: list[str] = []
@@ -57,12 +63,14 @@ class Peers:
 
     def _keeps_endpoint(self, node: PlaneNode, received: str, now: Seconds) -> bool:
         """Whether packets arrive from the node, and it has not announced another endpoint."""
-        seen = _PeerActivity(_format_endpoint(node), received, now)
-        before = self._seen.setdefault(node.tunnel_key, seen)
-        has_moved = before.announced != seen.announced
-        if has_moved or before.received_bytes != received:
-            before = self._seen[node.tunnel_key] = seen
-        return received not in ("", "0") and not has_moved and now - before.since < STALE_S
+        current = _PeerActivity(_format_endpoint(node), received, now)
+        latest = self._activity.setdefault(node.tunnel_key, current)
+        has_moved = latest.announced != current.announced
+        if has_moved or latest.received_bytes != received:
+            latest = current
+            self._activity[node.tunnel_key] = current
+        has_received = received not in ("", "0")
+        return has_received and not has_moved and now - latest.since < STALE_S
 
 
 def _format_endpoint(node: PlaneNode) -> str:

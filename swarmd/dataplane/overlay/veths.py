@@ -49,7 +49,7 @@ def attach_lines(
 ) -> Iterator[str]:
     """Yield `ip` lines that reattach a task to the bridge.  `inner` has its container's links."""
     mac = mac_of(task.addresses[network_id])
-    peers = {link.peer for link in inner if link.mac == mac}
-    for end in links:
-        if end.index in peers and end.master != bridge:
-            yield f"link set {end.name} master {bridge} up"
+    peer_indexes = {link.peer for link in inner if link.mac == mac}
+    for host_link in links:
+        if host_link.index in peer_indexes and host_link.master != bridge:
+            yield f"link set {host_link.name} master {bridge} up"
