@@ -457,7 +457,7 @@ class DataPlanes:
         self._pids = pids
 
     def _route_directly(self, *starting: TaskID) -> None:
-        """Pass the tasks with host ports and the standalone containers to `MeshLoop`."""
+        """Let the host reach the tasks with host ports, and the standalone containers, directly."""
         standalone = (task.task_id for task in self.standalone.tasks)
         self._mesh.route_directly({*self._with_host_ports, *standalone, *starting})
 

@@ -96,7 +96,7 @@ class Keeping:
                 group.create_task(self._keep_shared_images(store, *self._calls))
 
     async def _keep_shared_images(self, store: Store, hold_on: HoldOn, pull_on: PullOn) -> None:
-        """Copy images to the nodes that lack them. The survey runs alongside, since a copy is slow."""
+        """Copy images to the nodes that lack them. Surveys continue during a slow copy."""
         survey = ImageSurvey(store, hold_on)
         logged_problems: dict[SpecKey, list[str]] = {}
         async with asyncio.TaskGroup() as group:

@@ -98,10 +98,8 @@ class NftSockets:
 
     def _keep(self, inode: int, kernel: socket.socket) -> bool:
         with self._lock:
-            if (
-                inode in self._recently_used
-                or len(self._recently_used) + len(self._expiring) >= _MAX_IDLE_SOCKETS
-            ):
+            idle_count = len(self._recently_used) + len(self._expiring)
+            if inode in self._recently_used or idle_count >= _MAX_IDLE_SOCKETS:
                 return False
             if not self._is_closer_running:
                 _in_background(self._close_unused)

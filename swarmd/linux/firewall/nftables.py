@@ -63,10 +63,8 @@ class Nftables:
         is_first = namespace is not None and text.startswith(_FIRST_TRANSACTION_PREFIX)
         is_ours = is_first or generation_before == self._generations.get(inode, generation_before)
         # If the count has risen by more than one, another program has written at the same time.
-        self._remember(
-            inode,
-            generation_after if is_ours and generation_after - generation_before <= 1 else None,
-        )
+        is_only_writer = is_ours and generation_after - generation_before <= 1
+        self._remember(inode, generation_after if is_only_writer else None)
 
     def run_each(self, text: str, pids: Iterable[int], table: str) -> dict[int, dict[str, int]]:
         """Implement `Kernel.nft_each`, but do nothing if the transaction needs the library.  Blocks."""

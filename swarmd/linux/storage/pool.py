@@ -181,11 +181,9 @@ def _differs(tree: Path, snapshot: Path) -> bool:
     snapshot_info = _read_ioctl(snapshot, _GET_SUBVOL_INFO, _SUBVOL_INFO_BYTES)
     tree_generation = int.from_bytes(tree_info[_GENERATION], sys.byteorder)
     snapshot_generation = int.from_bytes(snapshot_info[_OTRANSID], sys.byteorder)
-    is_same = (snapshot_info[_PARENT_UUID], snapshot_info[_CTRANSID]) == (
-        tree_info[_UUID],
-        tree_info[_CTRANSID],
-    )
-    return not is_same or tree_generation > snapshot_generation
+    has_other_origin = snapshot_info[_PARENT_UUID] != tree_info[_UUID]
+    has_other_transaction = snapshot_info[_CTRANSID] != tree_info[_CTRANSID]
+    return has_other_origin or has_other_transaction or tree_generation > snapshot_generation
 
 
 def _read_ioctl(directory: Path, request: int, size: int) -> bytes:
