@@ -77,7 +77,7 @@ def check_steps(body: bytes) -> None:
         costs = [step.loses_data for step in advice.steps]
         assert costs == sorted(costs), advice
         for step in (part for first in advice.steps for part in (first, *first.then)):
-            if step.args:
+            if step.args and step.args[0] != "docker":
                 try:
                     parse_command(step.args)
                 except SwarmError as error:

@@ -19,6 +19,7 @@ from click.core import ParameterSource
 
 from swarmd.errors import InvalidArgumentError, SwarmError
 from swarmd.lib.advice import NextStep
+from swarmd.lib.printable import quote_word
 from swarmd.old_errors import drop_rpc_prefix
 
 if TYPE_CHECKING:
@@ -182,6 +183,8 @@ class Command(click.Command):
                 if "project_directory" in ctx.params:
                     flags |= ctx.params
                 steps = [_add_project_flags(step, flags) for step in steps]
+            if steps:
+                steps = [_add_to_refused_command(step, ctx) for step in steps]
                 error.with_steps(*steps)
             text = drop_rpc_prefix(cause)
             if text == cause or ctx.find_root().invoked_subcommand in _DOCKER_GROUPS:
@@ -215,14 +218,35 @@ def _add_project_flags(step: NextStep, flags: Mapping[str, Any]) -> NextStep:
     step = step._replace(then=tuple(_add_project_flags(part, flags) for part in step.then))
     match step.args:
         case ("swarmd", "up" | "down" as verb, *rest):
-            words: list[str] = []
-            for name, flag in _PROJECT_FLAGS.items():
-                value = flags.get(name) or ()
-                texts = (value,) if isinstance(value, str) else value
-                if flag not in rest and (verb, name) != ("down", "profile"):
-                    for text in texts:
-                        words += (flag, text)
-            return step._replace(args=("swarmd", verb, *words, *rest))
+            skipped = (*rest, "--profile") if verb == "down" else rest
+            return step._replace(args=("swarmd", verb, *_format_flags(flags, skipped), *rest))
+    return step
+
+
+def _format_flags(flags: Mapping[str, Any], skipped: Sequence[str] = ()) -> list[str]:
+    """Return the words for the project's flags that have a value."""
+    words: list[str] = []
+    for name, flag in _PROJECT_FLAGS.items():
+        value = flags.get(name) or ()
+        if flag not in skipped:
+            for text in (value,) if isinstance(value, str) else value:
+                words += (flag, text)
+    return words
+
+
+def _add_to_refused_command(step: NextStep, ctx: click.Context) -> NextStep:
+    """Turn an advised `up --ignore-node` into the refused command with that flag.
+
+    A plain `up` would drop its other flags, such as --take-over or --dry-run.  The words of an app
+    or a repository may hold a password, so they are not printed.
+    """
+    match step.args:
+        case ("swarmd", "up", *_, "--ignore-node" as flag, node) if "ignore_node" in ctx.params:
+            if ctx.params.get("git") or "project_directory" not in ctx.params:
+                purpose = f"to {step.purpose}, add {flag} {quote_word(node)}"
+                return step._replace(purpose=purpose, args=())
+            verb = (*_format_flags(ctx.obj.project_flags), *ctx.command_path.split()[1:])
+            return step._replace(args=("swarmd", *verb, flag, node, *ctx.meta[TYPED]))
     return step
 
 

@@ -12,6 +12,7 @@ from swarmd.errors import (
     NotFoundError,
     PreconditionError,
 )
+from swarmd.lib.advice import Advice, NextStep
 from swarmd.lib.golang import moment_ns
 
 OPERATIONS = "/swarmd/operations"
@@ -48,9 +49,8 @@ def chosen_backup(backups: Sequence[Json], at: str, what: str) -> Json:
     own = [backup for backup in earlier if not backup.get("IsForeign")]
     if not own:
         raise PreconditionError(
-            f"only another swarm has made a backup of {what}{' until then' if at else ''}. "
-            f"{_advise_foreign(earlier[-1])}"
-        )
+            f"only another swarm has made a backup of {what}{' until then' if at else ''}"
+        ).with_steps(_advise_foreign(earlier[-1]))
     return own[-1]
 
 
@@ -63,17 +63,27 @@ def describe_foreign_backups(backups: Sequence[Json], chosen: Json, at: str) -> 
     last = _list_until(backups, at)[-1]
     if not last.get("IsForeign"):
         return ""
-    return (
+    cause = (
         f"another swarm has written a later backup of {chosen['Slot']} to this location, which is "
-        f"left out. {_advise_foreign(last)}"
+        "left out"
+    )
+    return str(Advice(cause, [_advise_foreign(last)]))
+
+
+def _advise_foreign(backup: Json) -> NextStep:
+    return NextStep(
+        f"restore it, only if you want that swarm's data of {local_time(backup['Time'])}",
+        ("swarmd", "volume", "restore", "--at", backup["ID"][:8], backup["Slot"]),
+        "it lacks this swarm's writes",
+        loses_data=True,
     )
 
 
-def _advise_foreign(backup: Json) -> str:
-    return (
-        f"Only if you want that swarm's data of {local_time(backup['Time'])}, run "
-        f"`swarmd volume restore --at {backup['ID'][:8]} {backup['Slot']}`"
-    )
+def advise_restoring_lost(purpose: str, at: str = "") -> NextStep:
+    """Return the step that restores the lost slots as of `at`, a result of `pin_time`."""
+    flags = ("--at", at) if at else ()
+    args = ("swarmd", "volume", "restore", "--lost", *flags)
+    return NextStep(purpose, args, "it loses the writes after the backups", loses_data=True)
 
 
 def _list_until(backups: Sequence[Json], at: str) -> Sequence[Json]:

@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from swarmd import compose
 from swarmd.client.http import ApiError, Client, filters, path
+from swarmd.client.nodes import refer_to_node
 from swarmd.client.polling import Deadline, poll, retry
 from swarmd.compose import api, model
 from swarmd.compose.containers import volume_name
@@ -28,16 +29,18 @@ from swarmd.deploy.project import Project
 from swarmd.deploy.remove import name_of
 from swarmd.deploy.up import relabel
 from swarmd.errors import ErrorCode, NotPermittedError, UnavailableError
+from swarmd.lib.advice import Advice, NextStep
 from swarmd.lib.printable import one_line, quote_word
 from swarmd.model.deployment.project import ONE_OFF_OF_LABEL
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.settings import home_service, is_one_off
 from swarmd.model.storage.data_labels import old_copy_label
 from swarmd.model.storage.folders import FILE_SUFFIX, is_store
+from swarmd.model.storage.handover import advise_handing_back
 from swarmd.model.storage.operation import KEPT_SUFFIX
 from swarmd.model.storage.volumes import REPLICA_SUFFIX, expand_slot, home_slot
 from swarmd.model.storage.volumes import volumes as volumes_of
-from swarmd.model.storage.writers import describe_holders
+from swarmd.model.storage.writers import advise_on_holders
 
 #: A node removes the containers of a removed service a little later.
 _RELEASE_TIMEOUT_S = 30.0
@@ -45,7 +48,7 @@ _POLL_INTERVAL_S = 0.5
 _SLOT = "{{.Task.Slot}}"
 _STALE_FOLDERS = (
     "The current files of these paths stay in the swarm, for the next `swarmd up`. Docker Compose "
-    "would start on older ones: `swarmd down --hand-back` returns them, and these export them:"
+    "would start on older ones"
 )
 
 
@@ -76,7 +79,10 @@ def describe_stale_folders(
                 shown = paths.get(volume.removesuffix(FILE_SUFFIX), f"{mount.target} of {name}")
                 words = map(quote_word, (stack, f"{name}:{mount.target}", f"{volume}.tar"))
                 lines[volume] = one_line(f"  {shown}: `swarmd volume export -p {' '.join(words)}`")
-    return [_STALE_FOLDERS, *sorted(lines.values())] if lines else []
+    if not lines:
+        return []
+    advice = Advice(_STALE_FOLDERS, [advise_handing_back(stack, "return them")])
+    return [f"{advice}. These commands export them:", *sorted(lines.values())]
 
 
 def external_objects(loaded: compose.Loaded | None) -> set[tuple[str, str]]:
@@ -433,13 +439,11 @@ def remove_volumes(
             kept.add(volume["NodeID"])
             continue
         if KEPT_SUFFIX.search(volume["Name"]):
-            command = one_line(
-                f"swarmd volume rm --force --node {volume['NodeID']} {volume['Name']}"
-            )
-            messages.progress(f"Keeping {subject}, which was set aside. To delete it: {command}")
+            deletion = _advise_deleting(client, volume)
+            messages.progress(str(Advice(f"Keeping {subject}, which was set aside", [deletion])))
             continue
         if containers := volume.get("ForeignContainers"):
-            reason = describe_holders(containers, volume["Hostname"])
+            reason = advise_on_holders(containers, volume["Hostname"])
             problems.append(one_line(f"{subject} stays, because {reason}"))
             kept.add(volume["NodeID"])
             continue
@@ -450,6 +454,13 @@ def remove_volumes(
             problems.append(f"failed to remove {subject}: {error}")
             kept.add(volume["NodeID"])
     return kept, problems
+
+
+def _advise_deleting(client: Client, volume: api.Volume) -> NextStep:
+    node = refer_to_node(client.list("/nodes"), volume["NodeID"])
+    args = ("swarmd", "volume", "rm", "--force", "--node", node, volume["Name"])
+    cost = "it may be the only copy of that data"
+    return NextStep("delete it", args, cost, loses_data=True, needs_administrator=True)
 
 
 def _remove_volume(client: Client, volume: api.Volume) -> None:

@@ -230,7 +230,10 @@ def _word_object(names: FileNames, difference: Json) -> Json:
         **difference,
         "Name": names.name_object(difference["Kind"], difference["Name"]),
         "Fields": fields,
-        "Tasks": [{**task, "Task": names.shorten(task["Task"])} for task in difference["Tasks"]],
+        "Tasks": [
+            {**task, "Task": names.shorten(task["Task"]), "FullName": task["Task"]}
+            for task in difference["Tasks"]
+        ],
         "Reason": names.reword(difference["Reason"]),
         **(
             {"Remedy": _RESERVATION_ADVICE}

@@ -208,17 +208,19 @@ def find_twin(view: View, now: Timestamp) -> Iterator[Problem]:
 
 
 def _describe_damage(prune: Operation, problem: Problem) -> Problem:
-    return replace(
+    problem = replace(
         problem,
         severity=Severity.CRITICAL,
         title=f"the backups of {prune.subject} are damaged",
         cause=f"{problem.cause}. New backups may share that data, and none is pruned. Check the "
         'storage, delete nothing, and see "A damaged repository" in the manual\'s page on backups',
-        command=f"swarmd volume restore --trial {prune.subject}"
-        if prune.service
-        else problem.command,
         follows="",  # no outage of the node that found it explains it
     )
+    if not prune.service:
+        return problem
+    args = ("swarmd", "volume", "restore", "--trial", prune.subject)
+    trial = NextStep("see whether its last backup can still be restored", args)
+    return replace(problem, command=trial.command, steps=(trial,))
 
 
 def _find_blocked_ports(view: View) -> Iterator[Problem]:

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator
 
 from swarmd.health.node_faults import is_working
 from swarmd.health.problem import CERTAIN, SLOW, Facts, Finding, Problem, Topic, Undecided, called
-from swarmd.lib.printable import quote_word
+from swarmd.lib.advice import chain_steps, join_commands
 from swarmd.model.faults import Fault, FaultKind
 from swarmd.model.features import WRITERS_LEVEL
 from swarmd.model.ids import NodeID
@@ -14,7 +14,7 @@ from swarmd.model.service import Service
 from swarmd.model.storage.writers import (
     SIDECAR_LABEL,
     Conflict,
-    build_stop_command,
+    advise_stopping_writer,
     describe_source,
     find_conflicts,
     needs_guard,
@@ -90,7 +90,10 @@ def find_foreign_writers(view: View, service: Service, facts: Facts) -> Iterator
         if not conflicts:
             continue
         names = ", ".join(conflict.foreign.name for conflict in conflicts)
-        commands = (build_stop_command(conflict.foreign, writers) for conflict in conflicts)
+        way = chain_steps(
+            advise_stopping_writer(conflict.foreign, writers, node.hostname)
+            for conflict in conflicts
+        )
         effect = (
             "Two writers damage a database: end the container, then check the data"
             if any(writer.task_id == task.id and writer.is_running for writer in writers)
@@ -103,7 +106,8 @@ def find_foreign_writers(view: View, service: Service, facts: Facts) -> Iterator
             title=f"another container writes to the data of {called(view, task)}",
             cause=f"{describe_source(conflicts[0].source)} is also mounted by {names}. {effect}. "
             f"A deliberate sidecar needs the label {SIDECAR_LABEL}=yes, or a read-only mount",
-            command=f"{' && '.join(commands)}  # on {quote_word(node.hostname)}",
+            command=join_commands(way),
+            steps=(way,),
             grace=CERTAIN,
             node_id=node.id,
         )

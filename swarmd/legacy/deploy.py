@@ -42,7 +42,13 @@ from swarmd.deploy.request import Logins
 from swarmd.deploy.revision import Deployment
 from swarmd.deploy.ship.copies import PendingCopies
 from swarmd.deploy.take_over.switch import Switch
+from swarmd.lib.advice import join_commands
 from swarmd.model.deployment.rollout import PullPolicy
+from swarmd.model.storage.writers import (
+    advise_freeing_network,
+    advise_on_holders,
+    advise_removing_containers,
+)
 
 _Warn = Callable[[str], None]
 _DryRun = Callable[[], PlannedClient]
@@ -138,6 +144,31 @@ def _get_facts(
 
 def find_labelled_nodes(self: Swarm, fits: Callable[[str], bool]) -> set[str]:
     return {key for key, node in self.nodes.items() if any(map(fits, node["Spec"]["Labels"]))}
+
+
+def advise_if_lost(self: Swarm, node_ids: Collection[str]) -> str:
+    missing = (node for node in self.volumes()["Missing"] if node["NodeID"] in node_ids)
+    return "".join(f"{node['Advice']}. " for node in missing if "Advice" in node)
+
+
+def explain_doubt(self: Swarm, volume: str, node_ids: Collection[str]) -> str:
+    return str(self.advise_on_doubt(volume, node_ids) or "")
+
+
+def explain_silence(self: Swarm, what: str, node_ids: Collection[str]) -> str:
+    return str(self.advise_on_silence(what, node_ids) or "")
+
+
+def build_remove_command(containers: Sequence[str], host: str) -> str:
+    return join_commands(advise_removing_containers(containers, host))
+
+
+def describe_holders(containers: Sequence[str], host: str) -> str:
+    return str(advise_on_holders(containers, host))
+
+
+def build_network_command(network: str, project: str) -> str:
+    return join_commands(advise_freeing_network(network, project, ""))
 
 
 def set_homes(self: DataPlan, client: Client) -> None:

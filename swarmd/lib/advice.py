@@ -82,6 +82,19 @@ def _format_sentence(words: str, step: NextStep) -> str:
     return f"{words}, run `{step._replace(host='').command}`{place}"
 
 
+def join_commands(step: NextStep) -> str:
+    """Return all commands of a step as one line for a shell.  They must run on one host."""
+    line = " && ".join(part._replace(host="").command for part in (step, *step.then) if part.args)
+    return f"{line}  # on {quote_word(step.host)}" if step.host else line
+
+
+def chain_steps(steps: Iterable[NextStep]) -> NextStep:
+    """Return the one way that takes all of these steps in their order.  There must be one."""
+    first, *later = (part._replace(then=()) for step in steps for part in (step, *step.then))
+    loses_data = any(part.loses_data for part in (first, *later))
+    return first._replace(loses_data=loses_data, then=tuple(later))
+
+
 def merge_steps(steps: Iterable[NextStep]) -> list[NextStep]:
     """The steps of several causes: each command once, and those that lose data last."""
     unique: dict[str, NextStep] = {}

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 from swarmd.errors import InvalidArgumentError
-from swarmd.lib.printable import quote_word
+from swarmd.lib.advice import Advice, NextStep
 from swarmd.model import features
 from swarmd.model.containers import container_settings
 from swarmd.model.deployment import project, rollout
@@ -541,11 +541,9 @@ OPERATOR_SETTINGS = (
 def describe_kept_settings(service: str, labels: Iterable[str]) -> str:
     """Say that a deployment keeps these labels, which were set by hand, and how to remove them."""
     names = sorted(labels)
-    flags = " ".join(f"--label-rm {quote_word(name)}" for name in names)
-    return (
-        f"{service} keeps {', '.join(names)}, set by hand. To end that, run "
-        f"`swarmd service update {flags} {service}`"
-    )
+    flags = (word for name in names for word in ("--label-rm", name))
+    removal = NextStep("end that", ("swarmd", "service", "update", *flags, service))
+    return str(Advice(f"{service} keeps {', '.join(names)}, set by hand", [removal]))
 
 
 def autoscaled_hint(name: str) -> str:

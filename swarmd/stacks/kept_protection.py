@@ -23,6 +23,7 @@ from swarmd.dispatcher.control.kept_settings import (
     put_at_home,
 )
 from swarmd.dispatcher.scheduler.constraints import matches
+from swarmd.lib.advice import Advice, NextStep
 from swarmd.model.deployment.project import ADOPTED_LABEL, is_compose, read_adopted_paths
 from swarmd.model.features import STACK_PROTECTION_LEVEL
 from swarmd.model.ids import NodeID
@@ -299,10 +300,11 @@ def _describe_protection(
     owner = spec.labels.get(SHARED_HOME, name)
     for home in homes_of(view, home_label(owner, 1)):
         if not matches(spec.constraints, home):
-            yield (
-                f"{name} stops, because its constraints exclude {home.hostname}, which has its data. "
-                f"Deploy the former constraints, or move the data with `swarmd volume move {owner}.1`"
+            cause = (
+                f"{name} stops, because its constraints exclude {home.hostname}, which has its data"
             )
+            move = NextStep("move the data instead", ("swarmd", "volume", "move", f"{owner}.1"))
+            yield str(Advice(cause, (NextStep("deploy the former constraints"), move)))
     if owner == name or is_owner(view, owner):
         return
     if _is_out_of_reach(view, owner):

@@ -9,6 +9,9 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 
 from swarmd.agent.folders.store import add_to_store
+from swarmd.dispatcher.scheduler.data_steps import (
+    advise_taking_backup,
+)
 from swarmd.errors import PreconditionError
 from swarmd.lib.golang import size_text
 from swarmd.model.spec import SECOND
@@ -52,9 +55,8 @@ class LocalVolumes:
             if volume is None or await self._files.has_files(volume.path) is None:
                 if volume and volume.link:
                     raise PreconditionError(describe_missing_files(volume))
-                raise PreconditionError(
-                    f"volume {name} is missing: restore it from a backup with "
-                    f"`swarmd volume restore {operation.subject}`"
+                raise PreconditionError(f"volume {name} is missing").with_steps(
+                    advise_taking_backup(operation.subject)
                 )
             await self._check_stamp(operation, volume)
             volumes.append(volume)

@@ -340,10 +340,9 @@ def describe_dump_refusal(view: View, service: Service) -> Advice | None:
     """Say why a restore of the service's dumps would be refused."""
     spec = view.spec(service)
     if not value(spec.labels, RESTORE_COMMAND):
-        return Advice(
-            "the backup is a dump, and nothing says how to load it: run "
-            f"`swarmd service update --restore-command COMMAND {service.name}`"
-        )
+        args = ("swarmd", "service", "update", "--restore-command", "COMMAND", service.name)
+        step = NextStep("name a COMMAND that loads it from standard input", args)
+        return Advice("the backup is a dump, and nothing says how to load it", [step])
     if reason := describe_unloadable_dump(spec):
         return Advice(reason)
     return advise_on_dump(view, service)

@@ -16,7 +16,11 @@ from collections.abc import (
 
 import msgspec
 
+from swarmd.dispatcher.scheduler.data_steps import (
+    advise_taking_backup,
+)
 from swarmd.errors import DamagedRepositoryError, NotInBackupError, PreconditionError, WireError
+from swarmd.lib.advice import NextStep
 from swarmd.model.cluster import HOUR
 from swarmd.model.storage.coverage import COVERS_NONE
 from swarmd.model.storage.dumped_parts import DumpedParts
@@ -327,10 +331,15 @@ class Step:
                     if volume.name not in filled
                     else "was created anew since"
                 )
-                raise PreconditionError(
-                    f"volume {volume.name} {problem} the last backup: run "
-                    f"`swarmd volume restore {backup.subject}`. Only if the former data is no longer "
-                    "wanted, back up with --allow-empty"
+                cause = f"volume {volume.name} {problem} the last backup"
+                accept = NextStep(
+                    "back it up as it is, only if the former data is no longer wanted",
+                    ("swarmd", "volume", "backup", "--allow-empty", backup.subject),
+                    "the newest backup then lacks that data",
+                    loses_data=True,
+                )
+                raise PreconditionError(cause).with_steps(
+                    advise_taking_backup(backup.subject), accept
                 )
         return tuple(volume.path for volume in volumes), filled
 

@@ -511,7 +511,7 @@ def _hand_back(
         if not is_accepted:
             problem = "the hand-back has the risks above"
             if alternative:
-                problem += f". For containers with the current images and settings, {alternative}"
+                problem += f". For containers with the current images and settings: {alternative}"
             confirm(one_line(problem), "hand it back as it is", "--yes")
 
     hand_back(client, stack, external, PRINTED, ask)

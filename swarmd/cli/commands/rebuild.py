@@ -12,7 +12,13 @@ from swarmd.cli.commands.swarm.manage import show_join_command
 from swarmd.cli.commands.volume._backup_keys import KEYS
 from swarmd.cli.commands.volume.operations import restore_lost
 from swarmd.client.http import Client
-from swarmd.client.operations import OPERATIONS, chosen_backup, is_backup_id, local_time
+from swarmd.client.operations import (
+    OPERATIONS,
+    advise_restoring_lost,
+    chosen_backup,
+    is_backup_id,
+    local_time,
+)
 from swarmd.client.polling import poll
 from swarmd.errors import (
     InvalidArgumentError,
@@ -21,6 +27,7 @@ from swarmd.errors import (
     SwarmError,
     UnreadableSnapshotError,
 )
+from swarmd.lib.advice import format_step
 from swarmd.lib.printable import one_line
 from swarmd.model.cluster import HOUR
 from swarmd.model.setting_types import LOCATION
@@ -220,14 +227,15 @@ def _is_refused(client: Client, location: str) -> bool:
 
 def format_restore_command(at: str) -> str:
     """Return the command that restores the lost slots as of `at`, a result of `pin_time`."""
-    return "swarmd volume restore --lost" + (f" --at {at}" if at else "")
+    return advise_restoring_lost("restore them", at).command
 
 
 def bring_back_volumes(client: Client, nodes: int, at: str) -> None:
     """Wait for `nodes` ready nodes and for the former nodes to answer, then restore the lost slots."""
     click.echo()
     show_join_command(client, client.get("/info")["Swarm"]["NodeID"], ("worker",))
-    click.echo(f"If you stop here, go on later with: {format_restore_command(at)}\n")
+    (line,) = format_step(advise_restoring_lost("go on later, if you stop here", at))
+    click.echo(f"{line}\n")
     shown = ""
     for waiting in poll(lambda: _describe_wait(client, nodes), interval_s=_POLL_INTERVAL_S):
         if not waiting:

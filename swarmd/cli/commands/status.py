@@ -13,9 +13,9 @@ from swarmd.cli.format.problems import describe_incident
 from swarmd.cli.format.tables import Json, age, json_text, utc_now
 from swarmd.client.http import Client
 from swarmd.client.operations import OPERATIONS
-from swarmd.lib.advice import Advice, NextStep
+from swarmd.lib.advice import Advice, NextStep, format_step
 from swarmd.lib.golang import size_text
-from swarmd.lib.printable import one_line, quote_word
+from swarmd.lib.printable import one_line
 from swarmd.model.node_names import choose_reference
 
 _MAX_INCIDENTS = 8
@@ -101,7 +101,13 @@ def _describe_old_copies(volumes: Sequence[Json], node: str, *, is_whole: bool) 
         yield f"{'':10}{one_line(copy['Name'])}: {size}{since}"
     if not is_whole and copies[_MAX_OLD_COPIES:]:
         yield f"{'':10}and {len(copies) - _MAX_OLD_COPIES} more"
-    yield f"{'':10}next: swarmd volume rm --old-copies --node {quote_word(node)}"
+    removal = NextStep(
+        "remove them",
+        ("swarmd", "volume", "rm", "--old-copies", "--node", node),
+        "no slot can return to them",
+        needs_administrator=True,
+    )
+    yield from (f"{'':10}{line}" for line in format_step(removal))
 
 
 def describe_missing_backups(client: Client, stack: str = "") -> str:

@@ -7,7 +7,7 @@ import click
 
 from swarmd.cli.format.tables import Json, age
 from swarmd.client.operations import local_time
-from swarmd.lib.advice import Advice, decode_advice, format_step, merge_steps
+from swarmd.lib.advice import Advice, decode_advice, format_step, join_commands, merge_steps
 from swarmd.lib.printable import one_line
 from swarmd.old_errors import drop_rpc_prefix
 
@@ -47,7 +47,7 @@ def _list_steps(problem: Json, effects: Sequence[Json]) -> list[str]:
     lines = [
         line for step in steps for line in format_step(step._replace(purpose=_reword(step.purpose)))
     ]
-    if any(step.command == problem["Command"] for step in steps):
+    if any(problem["Command"] in (step.command, join_commands(step)) for step in steps):
         return lines
     if own:
         return [*lines, f"more: {problem['Command']}"]

@@ -8,6 +8,7 @@ from collections.abc import Iterator, Sequence
 from typing import TypeAlias
 
 from swarmd.cli.format.tables import Json
+from swarmd.lib.advice import NextStep, format_step
 from swarmd.lib.golang import size_text
 from swarmd.lib.printable import one_line
 from swarmd.model.names import BUILT, NOT_BUILT, built_parts, short_image
@@ -23,7 +24,6 @@ _NOT_BUILT = re.compile(rf"^({re.escape(BUILT)}[^:]+):\w+-{NOT_BUILT}$")
 _GAP = "  ! For a moment none of its tasks runs."
 GAP = f"{_GAP} With the update order start-first, new tasks run before old ones stop."
 _STAY = "    To keep a task with its data, make the service sticky: --sticky, or the label swarmd.sticky=yes"
-_COPY = "    To move a task with its data, first run: swarmd volume move REPLICA NODE"
 _PIN = "    To keep a task with its data, name its node in deploy.placement.constraints"
 #: The most tasks of a service that are listed one by one.
 _MAX_TASKS = 12
@@ -91,13 +91,19 @@ def _describe_object(difference: Json) -> Iterator[Line]:
             one_line(f"  ! Each node has its own volume: {names} does not move with the task."),
             "yellow",
         )
-        yield _advise_on_volumes(difference), ""
+        yield from ((line, "") for line in _advise_on_volumes(difference))
 
 
-def _advise_on_volumes(service: Json) -> str:
-    if service.get("IsSticky"):
-        return _COPY
-    return _PIN if service.get("IsOfProject") else _STAY
+def _advise_on_volumes(service: Json) -> Iterator[str]:
+    if not service.get("IsSticky"):
+        yield _PIN if service.get("IsOfProject") else _STAY
+        return
+    placed = (task for task in service["Tasks"] if task["Before"] and task["After"])
+    moving = [task for task in placed if task["Before"] != task["After"]]
+    for task in moving[:_MAX_TASKS]:
+        args = ("swarmd", "volume", "move", task.get("FullName", task["Task"]), task["After"])
+        step = NextStep(f"move {task['Task']} with its data first", args)
+        yield from (f"    {line}" for line in format_step(step))
 
 
 def _describe_capacity(nodes: Sequence[Json]) -> Iterator[Line]:

@@ -9,6 +9,7 @@ from swarmd.compose.notes import Remark, Risk
 from swarmd.compose.project.data import Group, Swarm
 from swarmd.compose.project.image_volumes import find_kept, make_source
 from swarmd.compose.project.mounts import DATA_DIRECTORY
+from swarmd.lib.advice import Advice, NextStep
 from swarmd.model.settings import is_sticky
 from swarmd.model.storage.places import Assumption
 from swarmd.model.storage.stamps import Condition
@@ -164,11 +165,16 @@ def describe_former_name(specs: StackSpecs, swarm: Swarm) -> Iterator[str]:
         if copy["State"] == "orphan" and (stack := copy.get("Stack")):
             left.setdefault(stack, set()).add(copy["Name"].removeprefix(f"{stack}_"))
     for stack in sorted(stack for stack, found in left.items() if keys <= found):
-        yield (
-            f"{stack}_{min(keys)} still has the data of {stack}. If {specs.stack} is that project "
-            f"in a renamed folder: run `swarmd down`, add `name: {stack}` to the top of the file, "
-            "and run `swarmd up` again"
+        removal = NextStep(
+            f"return to it, if {specs.stack} is that project in a renamed folder",
+            ("swarmd", "down", "-p", specs.stack),
+            "all volumes stay",
+            then=(
+                NextStep(f"add `name: {stack}` to the top of the file"),
+                NextStep("deploy it again", ("swarmd", "up")),
+            ),
         )
+        yield str(Advice(f"{stack}_{min(keys)} still has the data of {stack}", [removal]))
 
 
 def _find_removed(swarm: Swarm, name: str) -> set[str]:

@@ -8,7 +8,7 @@ module asks for that choice, and puts a refusal into words.
 import posixpath
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from swarmd.compose import api
 from swarmd.compose.convert import StackSpecs
@@ -128,26 +128,47 @@ class Swarm:
         """Whether the swarm knows guarded deployments and pull policies."""
         return self.versions().get("FeatureLevel", 0) >= ROLLOUT_LEVEL
 
-    def explain_doubt(self, volume: str, node_ids: Collection[str]) -> str:
-        """Return why one of these nodes may have a volume that the list lacks, or "" if none can."""
-        return self.explain_silence(f"volume {volume}", node_ids) or self.explain_hidden(volume)
+    def advise_on_doubt(self, volume: str, node_ids: Collection[str]) -> Advice | None:
+        """Return why one of these nodes may have a volume that the list lacks, or None if none can."""
+        if silence := self.advise_on_silence(f"volume {volume}", node_ids):
+            return silence
+        reason = self.explain_hidden(volume)
+        return Advice(reason) if reason else None
 
     def classify_doubt(self, node_ids: Collection[str]) -> ErrorCode:
-        """Return the error code for `explain_doubt`.  It is temporary if a node did not answer."""
-        is_silent = self.explain_silence("it", node_ids)
+        """Return the error code for `advise_on_doubt`.  It is temporary if a node did not answer."""
+        is_silent = self.advise_on_silence("it", node_ids)
         return ErrorCode.UNAVAILABLE if is_silent else ErrorCode.NOT_PERMITTED
 
-    def explain_silence(self, what: str, node_ids: Collection[str]) -> str:
-        """Return the refusal if one of these nodes did not list its volumes, or "" if all did."""
+    def advise_on_silence(self, what: str, node_ids: Collection[str]) -> Advice | None:
+        """Return the refusal if one of these nodes did not list its volumes, or None if all did."""
         for node in self.volumes()["Missing"]:
-            name = node["Hostname"] or node["NodeID"]
-            if node["NodeID"] in node_ids and not self.is_ignored(node["NodeID"]):
-                return (
-                    f"{name} may have {what}, and gave no list ({node['Error']}): try again "
-                    f"when it answers. {self.advise_if_lost({node['NodeID']})}If it never had this "
-                    f"project's data, add --ignore-node {self.refer_to(node['NodeID'])}"
-                )
-        return ""
+            node_id = node["NodeID"]
+            if node_id not in node_ids or self.is_ignored(node_id):
+                continue
+            name = node["Hostname"] or node_id
+            if self.nodes.get(node_id, {}).get("Status", {}).get("State") == "down":
+                reach = NextStep(f"start {name} again, or mend its network")
+            else:
+                reach = NextStep(f"wait until {name} answers")
+            ignore = self.advise_ignoring(
+                node_id,
+                f"go on without {name}, if it never had this project's data",
+                "any data that it has stays behind",
+            )
+            remark, restores = _read_advice(node)
+            cause = f"{name} may have {what}, and gave no list ({node['Error']})"
+            steps = merge_steps((reach, *restores, ignore))
+            return Advice(". ".join(filter(None, (cause, remark))), steps)
+        return None
+
+    def advise_ignoring(self, node_id: str, purpose: str, loss: str) -> NextStep:
+        """Return the step that deploys without a node's data.
+
+        The command line puts the refused command in the place of `up`.
+        """
+        args = ("swarmd", "up", "--ignore-node", self.name_argument(node_id))
+        return NextStep(purpose, args, loss, loses_data=True)
 
     def is_ignored(self, node_id: str) -> bool:
         """Whether the user has said that this node has none of the project's data.
@@ -164,14 +185,6 @@ class Swarm:
         if len(namesakes) > 1:
             namesakes &= {node["NodeID"] for node in self.volumes()["Missing"]}
         return namesakes == {node_id}
-
-    def advise_if_lost(self, node_ids: Collection[str]) -> str:
-        """Return the manager's advice on restoring the data of these silent nodes.
-
-        Each sentence ends with a space, so that another can follow.
-        """
-        missing = (node for node in self.volumes()["Missing"] if node["NodeID"] in node_ids)
-        return "".join(f"{node['Advice']}. " for node in missing if "Advice" in node)
 
     def has_volume(self, name: str) -> bool:
         """Return whether a service of the stack mounts the volume, or a node has it."""
@@ -536,7 +549,7 @@ class _Placing:
             case Obstacle.ONLY_OLD_COPIES:
                 advice = self._advise_on_old_copies(volume, nodes)
             case Obstacle.UNSEARCHED:
-                advice = Advice(as_asked.explain_silence(f"volume {volume}", nodes))
+                advice = as_asked.advise_on_silence(f"volume {volume}", nodes) or Advice("")
             case Obstacle.MISSING_EXTERNAL:
                 advice = Advice(self._describe_missing_external(volume))
             case Obstacle.SCATTERED:
@@ -695,6 +708,11 @@ class _Placing:
         )
 
 
+def _read_advice(missing: Mapping[str, Any]) -> Advice:
+    """Return how to restore the data of a node that gave no list.  Before 0.6, that is a text."""
+    return decode_advice(missing) or Advice(missing.get("Advice", ""))
+
+
 def _advise_on_silent_home(swarm: Swarm, silent: set[str]) -> Advice:
     missing = {node["NodeID"]: node for node in swarm.volumes()["Missing"]}
     answering = {swarm.names({key}) for key in swarm.nodes.keys() - missing.keys()}
@@ -708,8 +726,7 @@ def _advise_on_silent_home(swarm: Swarm, silent: set[str]) -> Advice:
                 NextStep(purpose, ("swarmd", "node", "rm", node_id), needs_administrator=True)
             )
         steps.append(NextStep(f"start {name} again, or mend its network"))
-        node = missing.get(node_id, {})
-        advice = decode_advice(node) or Advice(node.get("Advice", ""))  # from a manager before 0.6
+        advice = _read_advice(missing.get(node_id, {}))
         remarks.append(advice.cause)
         steps += advice.steps
     steps.append(NextStep("learn how to remove a lost node", ("swarmd", "doctor")))

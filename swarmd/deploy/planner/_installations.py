@@ -148,10 +148,10 @@ def _check_diverged(
         ]
         raise PreconditionError("\n".join(map(one_line, lines))).with_steps(
             _advise_take_over("go on with Compose's data"),
-            NextStep(
-                origin.advise_swarm_data(),
-                cost="what Compose has written stays behind",
-                loses_data=True,
+            swarm.advise_ignoring(
+                origin.node_id,
+                "go on with the swarm's data, once Compose is stopped for good",
+                "what Compose has written stays behind",
             ),
         )
 

@@ -3,7 +3,6 @@
 import posixpath
 import re
 from collections.abc import Callable, Iterator
-from shlex import quote
 from typing import NamedTuple
 
 from swarmd.compose import StackSpecs, api
@@ -12,16 +11,18 @@ from swarmd.compose.project.risks import describe_unprotected
 from swarmd.deploy.planner.data import DataPlan
 from swarmd.deploy.planner.facts import Facts
 from swarmd.errors import PreconditionError
-from swarmd.lib.advice import NextStep
-from swarmd.lib.printable import one_line, quote_word
+from swarmd.lib.advice import Advice, NextStep, chain_steps
+from swarmd.lib.printable import one_line
 from swarmd.model.storage.volumes import volumes
 from swarmd.model.storage.writers import (
     COMPOSE_PROJECT_LABEL,
     SIDECAR_LABEL,
-    build_network_command,
+    advise_freeing_network,
+    advise_stopping_container,
     describe_source,
     excludes,
     find_shared_source,
+    parse_stop_command,
 )
 
 #: `db.1`, or a name that ends with the id of a node or task.
@@ -30,8 +31,7 @@ _TASK_NAME = re.compile(r".+\.([0-9]+|[0-9a-z]{25})")
 
 class _Obstacle(NamedTuple):
     text: str
-    host: str
-    command: str
+    remedy: NextStep
     is_fatal: bool = True
 
 
@@ -47,22 +47,21 @@ def check_writers(
         obstacle for spec in specs.services.values() for obstacle in _find_writers(plan, spec)
     )
     obstacles = [obstacle for obstacle in found if obstacle.is_fatal]
-    for text, host, command, is_fatal in found:
+    for text, remedy, is_fatal in found:
         if not is_fatal:
-            warn(one_line(f"{text}: run `{command}` on {host}"))
+            warn(one_line(str(Advice(text, [remedy]))))
     if not obstacles:
         return
     obstacles += _find_networks(facts, specs)
     lines = [
         "the project's data is in use, and a second writer would damage it:",
         *(f"  {obstacle.text}" for obstacle in obstacles),
-        "Run these commands, which keep the named volumes, and then `swarmd up` again:",
-        *dict.fromkeys(
-            f"  {obstacle.command}  # on {quote_word(obstacle.host)}" for obstacle in obstacles
-        ),
         f"A deliberate sidecar needs the label {SIDECAR_LABEL}=yes, or a read-only mount.",
+        "These commands keep the named volumes:",
     ]
-    raise PreconditionError("\n".join(map(one_line, lines)))
+    remedies = dict.fromkeys(obstacle.remedy for obstacle in obstacles)
+    way = chain_steps((*remedies, NextStep("deploy again")))
+    raise PreconditionError("\n".join(map(one_line, lines))).with_steps(way)
 
 
 def _check_renamed(facts: Facts, plan: DataPlan, specs: StackSpecs) -> None:
@@ -127,7 +126,8 @@ def _find_writers(plan: DataPlan, spec: api.ServiceSpec) -> Iterator[_Obstacle]:
             source = find_shared_source(sources, writer["Sources"])
             if source and excludes(spec["Labels"], writer["Project"]):
                 text = _describe_writer(writer, describe_source(source), host)
-                yield _Obstacle(text, host, writer["Command"], writer["IsRunning"])
+                remedy = parse_stop_command(writer["Command"], writer["Name"], host)
+                yield _Obstacle(text, remedy, writer["IsRunning"])
 
 
 def _describe_writer(writer: api.Writer, source: str, host: str) -> str:
@@ -150,10 +150,10 @@ def _find_users(volume: str, users: list[str], host: str) -> Iterator[_Obstacle]
     for name in foreign:
         text = f"container {name} on {host} has volume {volume}, and swarmd cannot tell there whether it writes"
         if foreign == users:
-            command = f"docker update --restart=no {quote(name)} && docker stop {quote(name)}"
-            yield _Obstacle(text, host, command)
+            yield _Obstacle(text, advise_stopping_container(name, name, host))
         else:
-            yield _Obstacle(text, host, f"docker inspect {quote(name)}", is_fatal=False)
+            inspection = NextStep("see its mounts", ("docker", "inspect", name), host=host)
+            yield _Obstacle(text, inspection, is_fatal=False)
 
 
 def _list_sources(spec: api.ServiceSpec) -> Iterator[str]:
@@ -191,4 +191,4 @@ def _find_networks(facts: Facts, specs: StackSpecs) -> Iterator[_Obstacle]:
         if project == specs.stack and name in specs.networks and network["Scope"] == "local":
             host = facts.fetch_hostname()
             text = f"network {name} of Docker Compose on {host} has a name that the project needs"
-            yield _Obstacle(text, host, build_network_command(name, specs.stack))
+            yield _Obstacle(text, advise_freeing_network(name, specs.stack, host))

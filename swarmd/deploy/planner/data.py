@@ -6,6 +6,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from swarmd import compose
+from swarmd.client.operations import advise_restoring_lost
 from swarmd.compose.containers import volume_name
 from swarmd.compose.convert import IMAGE_LABEL
 from swarmd.compose.dialects.relations import list_required, name_in
@@ -40,6 +41,7 @@ from swarmd.deploy.ship.platforms import architecture_of, node_platforms
 from swarmd.deploy.ship.recipes import recipes
 from swarmd.deploy.ship.steps import with_images
 from swarmd.errors import PreconditionError
+from swarmd.lib.advice import Advice
 from swarmd.model.names import BUILT, NOT_BUILT, built_name
 from swarmd.model.storage.writers import is_within
 
@@ -156,10 +158,11 @@ class DataPlan:
                     f"a restore: see `swarmd service explain {service}`"
                 )
             elif service.startswith(f"{self.stack}_"):
-                yield (
+                cause = (
                     f"{slot} has lost the node with its data. If you have renamed that service, it "
-                    "waits for `swarmd volume restore --lost`, or starts empty if it has no backup"
+                    "waits for a restore, or starts empty if it has no backup"
                 )
+                yield str(Advice(cause, [advise_restoring_lost("restore it")]))
 
 
 def unbuilt(project: Project, loaded: compose.Loaded, swarm: Swarm) -> compose.Loaded:
@@ -276,8 +279,8 @@ def _has_data_directory(stack: str, swarm: Swarm, volume: str) -> bool:
     former_homes = swarm.places.find_homes_of_services(
         lambda name: name.startswith(f"{stack}_") and name not in swarm.services
     )
-    if problem := swarm.explain_doubt(volume, former_homes):
-        raise PreconditionError(problem).with_code(swarm.classify_doubt(former_homes))
+    if doubt := swarm.advise_on_doubt(volume, former_homes):
+        raise PreconditionError().with_advice(doubt).with_code(swarm.classify_doubt(former_homes))
     return False
 
 

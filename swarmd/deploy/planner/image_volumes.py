@@ -210,8 +210,10 @@ class VolumePlanner:
             may_adopt = new_paths or (is_new and name not in self._declared)
             if may_adopt and self._swarm.volumes()["Missing"]:
                 nodes = [task.get("NodeID", "") for task in self.facts.list_tasks(name, "running")]
-                if problem := self._swarm.explain_silence(f"an anonymous volume of {name}", nodes):
-                    raise PreconditionError(problem).with_code(ErrorCode.UNAVAILABLE)
+                if silence := self._swarm.advise_on_silence(
+                    f"an anonymous volume of {name}", nodes
+                ):
+                    raise PreconditionError().with_advice(silence).with_code(ErrorCode.UNAVAILABLE)
 
     def _plan_homes(self) -> None:
         """Choose the homes of the slots that adopt volumes.

@@ -7,9 +7,10 @@ from swarmd.deploy.facts import fetch_project
 from swarmd.deploy.messages import Messages
 from swarmd.deploy.take_over._watch import Watch
 from swarmd.errors import NotPermittedError, PreconditionError
+from swarmd.lib.advice import Advice
 from swarmd.lib.printable import one_line
 from swarmd.model.features import HANDOVER_LEVEL
-from swarmd.model.storage.handover import Report, Stage
+from swarmd.model.storage.handover import Report, Stage, advise_handing_back
 
 #: How long to wait for a revert.  The tasks start again at once, and only the removal of the copies
 #: needs the node.
@@ -60,11 +61,11 @@ def hand_back(
         report = watch.wait(answer, _REVERT_TIMEOUT_S)
     except KeyboardInterrupt:
         if answer := watch.cancel():
-            messages.warn(_describe_outcome(stack, watch.wait(answer, _REVERT_TIMEOUT_S)))
+            messages.warn(str(_describe_outcome(stack, watch.wait(answer, _REVERT_TIMEOUT_S))))
         raise
     if report.error:
-        raise PreconditionError(_describe_outcome(stack, report))
-    messages.progress(_describe_outcome(stack, report))
+        raise PreconditionError().with_advice(_describe_outcome(stack, report))
+    messages.progress(str(_describe_outcome(stack, report)))
     if any(kept.startswith("/") for kept in report.kept):
         messages.progress("Keep the folders that were set aside out of commits and builds.")
     messages.progress(
@@ -73,16 +74,16 @@ def hand_back(
     )
 
 
-def _describe_outcome(stack: str, report: Report) -> str:
+def _describe_outcome(stack: str, report: Report) -> Advice:
+    steps = []
     if report.stage is not Stage.DONE:
-        text = f"the hand-back to {report.host} has not happened: {report.error}. The swarm keeps the project and its data, so you can try again."
+        text = f"the hand-back to {report.host} has not happened: {report.error}. The swarm keeps the project and its data."
+        steps.append(advise_handing_back(stack, "try again"))
     elif report.error:
-        text = (
-            f"Compose on {report.host} has the data, but did not start: {report.error}. Correct that, "
-            "and run `swarmd down --hand-back` again."
-        )
+        text = f"Compose on {report.host} has the data, but did not start: {report.error}."
+        steps.append(advise_handing_back(stack, "start it, once you have corrected that"))
     else:
         text = f"Docker Compose runs {stack} on {report.host}."
     if report.kept:
         text += f" What was there is set aside as {', '.join(report.kept)}."
-    return one_line(text)
+    return Advice(one_line(text), steps)

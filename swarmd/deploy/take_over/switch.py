@@ -18,10 +18,11 @@ from swarmd.deploy.remove import remove_all
 from swarmd.deploy.revision import Deployment, DeploymentClient
 from swarmd.deploy.take_over._watch import Watch
 from swarmd.errors import ErrorCode, PreconditionError, SwarmError, UnavailableError
+from swarmd.lib.advice import Advice
 from swarmd.lib.golang import size_text
 from swarmd.lib.printable import one_line
 from swarmd.model.names import NAMESPACE_LABEL
-from swarmd.model.storage.handover import Report, Stage
+from swarmd.model.storage.handover import Report, Stage, advise_handing_back
 from swarmd.model.storage.take_over import CLIENT_TIMEOUT_S, Phase, Status
 from swarmd.model.task import UNPLACED_STATES, TaskState
 
@@ -154,10 +155,11 @@ class Switch:
             self._messages.warn(one_line(self._describe_kept() if is_deployed else self._recover()))
             raise
         self._report(f"{self._origin.stack} is taken over. {self._describe_kept()}")
-        self._report(
+        remark = (
             "What was copied gets no more writes in its old place: point backups that read it at the swarm's "
-            "volumes, and do not start Compose again. The way back is `swarmd down --hand-back`."
+            "volumes, and do not start Compose again"
         )
+        self._report(str(Advice(remark, [advise_handing_back(self._origin.stack, "go back")])))
 
     def mark_deployed(self) -> None:
         """Tell the node that all services are sent."""

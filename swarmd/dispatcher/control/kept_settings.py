@@ -175,7 +175,7 @@ def describe_kept_protection(spec: ServiceSpec) -> str:
 
 def describe_kept_home(restored: ServiceSpec) -> str:
     """Return the notice that a service keeps a home which its former spec did not have."""
-    return f"{restored.name} keeps the label {STICKY}, so that it stays on the node with its data"
+    return f"{restored.name} stays sticky, so that it keeps running on the node with its data"
 
 
 def _describe_data_settings(spec: ServiceSpec) -> tuple[object, ...]:

@@ -26,6 +26,14 @@ def advise_taking_mirror(subject: str, cost: str) -> NextStep:
     return NextStep("go on from the mirror", args, cost, loses_data=True)
 
 
+def advise_taking_backup(subject: str) -> NextStep:
+    """The step that prefers the last backup to what the slot's home has."""
+    args = ("swarmd", "volume", "restore", subject)
+    return NextStep(
+        "restore it from its backup", args, "it loses the later writes", loses_data=True
+    )
+
+
 def advise_former_name(service: str) -> NextStep:
     """The step for data whose backups are those of a service that is gone."""
     return NextStep(f"deploy it as {service} again, so that you can restore it")

@@ -272,7 +272,9 @@ def _old_mount_filter(view: View, task: Task) -> Filter | None:
         passes=lambda candidate: candidate.node.id not in names,
         explain=lambda count: f"an old copy of its volume is on {_format_nodes(count)}",
         tell=lambda candidate: refusals.old_volume(
-            format_unmarking(names[candidate.node.id], candidate.node)
+            format_unmarking(
+                names[candidate.node.id], candidate.node, refer_to_node(view, candidate.node)
+            )
         ),
     )
 

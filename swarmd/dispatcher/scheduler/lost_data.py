@@ -17,7 +17,7 @@ from swarmd.dispatcher.scheduler.data_steps import (
 from swarmd.lib.advice import Advice, NextStep
 from swarmd.lib.golang import duration_text
 from swarmd.model.node import Node, NodeState
-from swarmd.model.settings import home_label, home_service
+from swarmd.model.settings import home_label
 from swarmd.model.spec import SECOND, ServiceSpec
 from swarmd.model.storage.data_labels import old_copy_label
 from swarmd.model.storage.loss import Loss
@@ -44,7 +44,8 @@ from swarmd.store.marks import with_name
 from swarmd.store.view import View
 from swarmd.wire.times import rfc3339
 
-RESTORE_LOST = "swarmd volume restore --lost"
+_RESTORE_LOST = ("swarmd", "volume", "restore", "--lost")
+RESTORE_LOST = shlex.join(_RESTORE_LOST)
 _LOSES_LATER_WRITES = "it loses the later writes"
 
 
@@ -63,18 +64,18 @@ def advise_restoring(
     leaves out those that need a command of their own.
     """
     copies = {slot: copy for slot in slots if (copy := find_newest_copy(view, slot))}
-    by_command: dict[str, dict[Slot, Backup]] = {RESTORE_LOST: {}}
+    by_command: dict[tuple[str, ...], dict[Slot, Backup]] = {_RESTORE_LOST: {}}
     for slot, copy in copies.items():
-        by_command.setdefault(choose_restore_command(view, slot), {})[slot] = copy
+        by_command.setdefault(_choose_restore_args(view, slot), {})[slot] = copy
     steps = [
         NextStep(
             _describe_restore(saved, now, hides_names=hides_names) + condition,
-            tuple(shlex.split(command)),
+            args,
             _LOSES_LATER_WRITES,
             loses_data=True,
         )
-        for command, saved in by_command.items()
-        if saved and (command == RESTORE_LOST or not hides_names)
+        for args, saved in by_command.items()
+        if saved and (args == _RESTORE_LOST or not hides_names)
     ]
     remarks = []
     if unsaved := [slot for slot in slots if slot not in copies]:
@@ -106,10 +107,9 @@ def advise_if_lost(
 
 def advise_restoring_copy(slot: Slot, copy: Backup, now: Timestamp | None) -> NextStep:
     """Return the step that restores a slot whose home is up."""
-    flags = ("--mirror",) if copy.is_mirror else ()
     return NextStep(
         _describe_restore({slot: copy}, now, hides_names=False),
-        ("swarmd", "volume", "restore", *flags, format_slots([slot])),
+        _build_restore_args(slot, copy),
         _LOSES_LATER_WRITES,
         loses_data=True,
     )
@@ -161,7 +161,12 @@ def format_age(at: Timestamp, now: Timestamp | None) -> str:
 
 
 def choose_restore_command(view: View, slot: Slot) -> str:
-    """Return the command that restores this slot.
+    """Return the command that restores this slot."""
+    return shlex.join(_choose_restore_args(view, slot))
+
+
+def _choose_restore_args(view: View, slot: Slot) -> tuple[str, ...]:
+    """Prefer the command for all lost slots.
 
     `--lost` skips slots that are scaled away, and those that have new writes to lose.
     """
@@ -170,10 +175,13 @@ def choose_restore_command(view: View, slot: Slot) -> str:
     is_wanted = service is not None and slot[1] <= view.scaled_spec(service).replicas
     has_resumed = label in view.losses() and not is_lost(view, slot)
     if is_wanted and not has_resumed:
-        return RESTORE_LOST
-    copy = find_newest_copy(view, slot)
-    flag = "--mirror " if copy and copy.is_mirror else ""
-    return f"swarmd volume restore {flag}{slot[0]}.{slot[1]}"
+        return _RESTORE_LOST
+    return _build_restore_args(slot, find_newest_copy(view, slot))
+
+
+def _build_restore_args(slot: Slot, copy: Backup | None) -> tuple[str, ...]:
+    flags = ("--mirror",) if copy and copy.is_mirror else ()
+    return ("swarmd", "volume", "restore", *flags, format_slots([slot]))
 
 
 def list_last_mirrors(view: View, node: Node) -> list[Mirror]:
@@ -284,16 +292,13 @@ def advise_on_old_home(view: View, spec: ServiceSpec, slot: int) -> Advice | Non
     return None
 
 
-def format_return(label: str, node_reference: str) -> str:
-    """Return the command that starts the slot with this home label on a node's copy."""
-    slot = f"{home_service(label)}.{label.rpartition('.')[2]}"
-    return f"swarmd volume return {slot} {shlex.quote(node_reference)}"
+def format_unmarking(volumes: Sequence[str], node: Node, reference: str = "") -> str:
+    """Return the command that lets tasks write to these old copies.
 
-
-def format_unmarking(volumes: Sequence[str], node: Node) -> str:
-    """Return the command that lets tasks write to these old copies."""
-    flags = " ".join(f"--label-rm {old_copy_label(name)}" for name in volumes)
-    return f"swarmd node update {flags} {node.id}"
+    `volume return` cannot do that, since the copies belong to another slot than the task's.
+    """
+    flags = (word for name in volumes for word in ("--label-rm", old_copy_label(name)))
+    return shlex.join(("swarmd", "node", "update", *flags, reference or node.id))
 
 
 def _find_last_target(view: View, volume: str, slot: int) -> Node | None:

@@ -16,7 +16,6 @@ from swarmd.dispatcher.scheduler.lost_data import (
 )
 from swarmd.dispatcher.scheduler.reverted_data import advise_on_mirror_conflict
 from swarmd.lib.advice import Advice, NextStep, merge_steps
-from swarmd.lib.printable import quote_word
 from swarmd.model.node import Node, NodeState
 from swarmd.model.settings import is_sticky
 from swarmd.model.spec import ServiceSpec
@@ -153,10 +152,9 @@ def _advise_gathering(
     """The step that brings the volumes of one other node to `target`.  A move takes what is mounted."""
     source = next((node for node in places.values() if node.id != target.id), target)
     names = ", ".join(name for name, node in places.items() if node.id == source.id)
-    move = f"swarmd volume move {subject} {quote_word(refer_to_node(view, target))}"
-    return NextStep(
-        f"mount only {names}, bring that to {_name(target)} with `{move}`, and mount all again"
-    )
+    args = ("swarmd", "volume", "move", subject, refer_to_node(view, target))
+    move = NextStep(f"bring that to {_name(target)}", args)
+    return NextStep(f"mount only {names}", then=(move, NextStep("mount all again")))
 
 
 def describe_misplaced(view: View, spec: ServiceSpec, slot: int) -> str:

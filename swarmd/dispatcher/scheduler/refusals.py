@@ -11,13 +11,14 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 import msgspec
 
 from swarmd.dispatcher.scheduler.constraints import matches, value_of
-from swarmd.dispatcher.scheduler.lost_data import format_return
 from swarmd.dispatcher.scheduler.resources import Free, can_claim
+from swarmd.lib.advice import Advice, NextStep, name_administrator
 from swarmd.lib.golang import size_text
 from swarmd.model.containers.grants import allow_flags
 from swarmd.model.networking.devices import TUNNEL_REMEDY
 from swarmd.model.node import Availability, Node, NodeState
 from swarmd.model.scheduling.constraints import Term, parse
+from swarmd.model.settings import home_service
 from swarmd.model.spec import Platform, Reservations, kind_of
 from swarmd.store.usage import NodeUsage
 
@@ -99,17 +100,25 @@ def old_copy(label: str, node: Node, restore: str, reference: str = "") -> Refus
 
     `restore` is the advice to give if the slot has a backup.
     """
-    command = format_return(label, reference or node.id)
-    change = restore or f"start on its old copy, as an administrator (`{command}`)"
+    subject = f"{home_service(label)}.{label.rpartition('.')[2]}"
+    args = ("swarmd", "volume", "return", subject, reference or node.id)
+    change = restore or _advise_using_old_copy("start on its old copy", args)
     gap = Gap("home", "no old copy", "old copy", change, _DATA_RISK_COST)
     return Refusal(text="has an old copy of the replica's data", gaps=(gap,))
 
 
 def old_volume(command: str) -> Refusal:
     """Return the refusal of a node with an old copy of a volume that the task writes to."""
-    change = f"mount it read-only, or write to the old copy, which lacks later data (`{command}`)"
+    writing = _advise_using_old_copy("write to the old copy", shlex.split(command))
+    change = f"mount it read-only. {writing}"
     gap = Gap("volume", "no old copy", "old copy", change, _DATA_RISK_COST)
     return Refusal(text="has an old copy of a volume that the task writes to", gaps=(gap,))
+
+
+def _advise_using_old_copy(purpose: str, args: Sequence[str]) -> str:
+    cost = "it lacks the later writes"
+    step = NextStep(purpose, args, cost, loses_data=True, needs_administrator=True)
+    return str(Advice("", name_administrator([step])))
 
 
 def second_server(task: str) -> Refusal:

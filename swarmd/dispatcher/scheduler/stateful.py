@@ -10,13 +10,14 @@ from collections.abc import Iterator, Sequence
 
 from swarmd.dispatcher.control.restart import may_run
 from swarmd.dispatcher.scheduler.local_volumes import explain_volume_waits
-from swarmd.dispatcher.scheduler.lost_data import advise_if_lost, describe_loss
+from swarmd.dispatcher.scheduler.lost_data import advise_if_lost, describe_loss, format_slots
 from swarmd.dispatcher.scheduler.misplaced_data import (
     advise_on_doubt,
     advise_on_wrong_home,
     explain_data_wait,
 )
 from swarmd.dispatcher.scheduler.refusals import not_ready
+from swarmd.lib.advice import Advice, NextStep
 from swarmd.model.deployment.project import is_compose
 from swarmd.model.ids import NodeID, TaskID
 from swarmd.model.names import NAMESPACE_LABEL
@@ -282,8 +283,8 @@ def _describe_absent_home(view: View, task: Task, node: Node) -> str:
     if is_lost(view, slot):
         return f"{waiting}. {_advise_on_lost_home(view, slot)}"
     if node.spec.availability is Availability.DRAIN and node.status.engine_reachable:
-        owner, number = slot
-        return f"{waiting}. To move it with its data, run `swarmd volume move {owner}.{number}`"
+        args = ("swarmd", "volume", "move", format_slots([slot]))
+        return str(Advice(waiting, [NextStep("move it with its data", args)]))
     return waiting
 
 

@@ -10,7 +10,7 @@ import shlex
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
-from swarmd.lib.printable import quote_word
+from swarmd.lib.advice import Advice, NextStep, chain_steps, join_commands
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.settings import is_sticky
 
@@ -24,6 +24,13 @@ COMPOSE_PROJECT_LABEL = "com.docker.compose.project"
 COMPOSE_SERVICE_LABEL = "com.docker.compose.service"
 #: The message of a task that its node does not start because of a foreign writer.
 WAITING_FOR_WRITER = "waiting for another container to stop"
+
+#: The purpose and the cost of each verb of `docker` that stops a container for good.
+_STOP_WORDS = {
+    "update": ("keep {} from starting again", ""),
+    "stop": ("stop {}", ""),
+    "kill": ("end {} at once", "an orderly stop would write its stale state"),
+}
 
 #: Folders that belong to each host's system, and hold no service's data anywhere below them.
 _SYSTEM_TREES = (
@@ -128,20 +135,45 @@ def describe_source(source: str) -> str:
     return source if source.startswith("/") else f"volume {source}"
 
 
-def build_stop_command(foreign: Writer, writers: Sequence[Writer]) -> str:
-    """Return the command that stops a container for good, and removes nothing.
+def advise_stopping_writer(foreign: Writer, writers: Sequence[Writer], host: str = "") -> NextStep:
+    """Return the step that stops a container for good, and removes nothing.
 
-    The command uses the id, because another host may have a container of the same name.  If a task
+    The commands use the id, because another host may have a container of the same name.  If a task
     runs on the same data, the container is killed.  A database that shuts down in order would write
     its stale state over the task's.
     """
-    reference = shlex.quote(foreign.id[:12])
-    command = f"docker update --restart=no {reference}"
-    if not foreign.is_running:
-        return command
     tasks = (writer for writer in writers if writer.task_id and writer.is_running)
     is_beside_task = any(find_shared_source(task.sources, foreign.sources) for task in tasks)
-    return f"{command} && docker {'kill' if is_beside_task else 'stop'} {reference}"
+    verb = "kill" if is_beside_task else "stop"
+    return advise_stopping_container(
+        foreign.name, foreign.id[:12], host, verb if foreign.is_running else ""
+    )
+
+
+def advise_stopping_container(name: str, reference: str, host: str, verb: str = "stop") -> NextStep:
+    """Return the step that ends a container's restarts, and then the container, if there is a `verb`."""
+    commands: list[Sequence[str]] = [("docker", "update", "--restart=no", reference)]
+    if verb:
+        commands.append(("docker", verb, reference))
+    return _word_stop_commands(name, commands, host)
+
+
+def build_stop_command(foreign: Writer, writers: Sequence[Writer]) -> str:
+    """Return the commands of `advise_stopping_writer` as one line."""
+    return join_commands(advise_stopping_writer(foreign, writers))
+
+
+def parse_stop_command(line: str, name: str, host: str) -> NextStep:
+    """Return the step for a result of `build_stop_command`, which the API sends as a line."""
+    return _word_stop_commands(name, map(shlex.split, line.split(" && ")), host)
+
+
+def _word_stop_commands(name: str, commands: Iterable[Sequence[str]], host: str) -> NextStep:
+    steps = []
+    for args in commands:
+        purpose, cost = _STOP_WORDS.get(args[1], _STOP_WORDS["stop"])
+        steps.append(NextStep(purpose.format(name), tuple(args), cost, host=host))
+    return chain_steps(steps)
 
 
 def describe_wait(
@@ -150,44 +182,55 @@ def describe_wait(
     """Return why a task's container must not start yet, with the remedy, or "" if it may."""
     for own in (writer for writer in writers if writer.id == container_id):
         for foreign, source in find_conflicts(own, labels, writers):
-            return (
-                f"waiting for container {foreign.name}, which writes to {describe_source(source)}: "
-                f"run `{build_stop_command(foreign, writers)}` on {hostname}"
+            cause = (
+                f"waiting for container {foreign.name}, which writes to {describe_source(source)}"
             )
+            return str(Advice(cause, [advise_stopping_writer(foreign, writers, hostname)]))
     return ""
 
 
-def build_remove_command(containers: Sequence[str], host: str) -> str:
-    """Return the command that removes these containers, so that their volumes can be removed.
+def advise_removing_containers(containers: Sequence[str], host: str) -> NextStep:
+    """Return the step that removes these containers, so that their volumes can be removed.
 
-    The command itself removes no volume.
+    The step itself removes no volume.
     """
-    names = shlex.join(containers)
-    return f"docker stop {names} && docker rm {names}  # on {quote_word(host)}"
+    names = " and ".join(containers)
+    removal = NextStep(
+        f"remove {names}",
+        ("docker", "rm", *containers),
+        "files outside of volumes are deleted",
+        loses_data=True,
+        host=host,
+    )
+    stop = NextStep(
+        f"stop {names}, if that is no longer needed", ("docker", "stop", *containers), host=host
+    )
+    return chain_steps((stop, removal))
 
 
-def describe_holders(containers: Sequence[str], host: str) -> str:
+def advise_on_holders(containers: Sequence[str], host: str) -> Advice:
     """Explain why a volume cannot be removed, and what to do."""
-    return (
-        f"it is attached to {' and '.join(containers)}, outside the swarm. If that is no longer "
-        f"needed, try again after: {build_remove_command(containers, host)}"
-    )
+    cause = f"it is attached to {' and '.join(containers)}, outside the swarm"
+    way = chain_steps((advise_removing_containers(containers, host), NextStep("try again")))
+    return Advice(cause, [way])
 
 
-def build_network_command(network: str, project: str) -> str:
-    """Return the command that frees the name of a Compose network.
+def advise_stopping_compose(project: str, host: str) -> NextStep:
+    """Return the step that stops a project.  It avoids `down`, which orphans anonymous volumes."""
+    args = ("docker", "compose", "-p", project, "stop")
+    return NextStep(f"stop {project} under Docker Compose", args, host=host)
 
-    It avoids `down`, which would orphan anonymous volumes.
-    """
-    return (
-        f"docker compose -p {shlex.quote(project)} stop && docker network rm {shlex.quote(network)}"
-    )
+
+def advise_freeing_network(network: str, project: str, host: str) -> NextStep:
+    """Return the step that frees the name of a Compose network."""
+    removal = NextStep("remove its network", ("docker", "network", "rm", network), host=host)
+    return chain_steps((advise_stopping_compose(project, host), removal))
 
 
 def describe_taken_network(network: str, labels: Mapping[str, str]) -> str:
     """Return Docker's error for a network name in use, with a remedy if Compose made it."""
     text = f"network with name {network} already exists"
     if project := labels.get(COMPOSE_PROJECT_LABEL):
-        command = build_network_command(network, project)
-        return f"{text}: Docker Compose made it. To replace that project, run `{command}` on this manager"
+        cause = f"{text}: Docker Compose made it on this manager, and its project has to give way"
+        return str(Advice(cause, [advise_freeing_network(network, project, "")]))
     return text

@@ -6,7 +6,12 @@ import logging
 import posixpath
 from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
 
+from swarmd.dispatcher.scheduler.data_steps import (
+    advise_accepting,
+    advise_taking_mirror,
+)
 from swarmd.errors import PreconditionError
+from swarmd.lib.advice import Advice, NextStep
 from swarmd.lib.golang import size_text
 from swarmd.lib.printable import quote_word
 from swarmd.model.ids import id_of
@@ -300,12 +305,15 @@ def describe_removed_volumes(
     removed = copied.intersection(names) - {volume.name for volume in volumes if volume.link}
     if not removed:
         return ""
-    return (
-        f"volume {', '.join(sorted(removed))} was removed, and only its mirror has the data: "
-        f"`swarmd volume restore --mirror {mirror.subject}` sets the data back to that copy. Only if "
-        f"the data is no longer wanted, run `swarmd volume accept-loss {mirror.subject}`, and "
-        f"remove the labels {MIRROR} and {FAILOVER_MAX_LOSS} until the task has started"
+    cause = f"volume {', '.join(sorted(removed))} was removed, and only its mirror has the data"
+    restore = advise_taking_mirror(mirror.subject, "it loses the later writes")
+    flags = ("--label-rm", MIRROR, "--label-rm", FAILOVER_MAX_LOSS)
+    accept = advise_accepting(mirror.subject, "start empty, only if the data is no longer wanted")
+    afterwards = (
+        NextStep("end the mirror", ("swarmd", "service", "update", *flags, mirror.service)),
+        NextStep("set it up again, once the task has started"),
     )
+    return str(Advice(cause, (restore, accept._replace(then=afterwards))))
 
 
 def describe_missing_files(volume: Volume) -> str:

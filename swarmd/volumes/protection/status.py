@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from swarmd.dispatcher.scheduler.lost_data import RESTORE_LOST
 from swarmd.dispatcher.scheduler.reverted_data import advise_on_mirror_conflict
+from swarmd.lib.advice import NextStep
 from swarmd.lib.golang import duration_text
 from swarmd.model.deployment.project import short_name
 from swarmd.model.node import Node, Role
@@ -37,9 +38,14 @@ from swarmd.volumes.repository import last_good, location_of
 from swarmd.volumes.slots import has_new_home, list_read_only_volumes
 
 _ACTION_TEXTS = {Action.MOVE: "moving the data", Action.BACKUP: "making a backup"}
+_REBUILD = NextStep(
+    "rebuild the swarm",
+    ("swarmd", "restore", "--from", "LOCATION", "--secret-file", "FILE", "--nodes", "1"),
+    loses_data=True,
+)
 _COMMANDS = {
     Method.RESTORE: RESTORE_LOST,
-    Method.REBUILD: "swarmd restore --from LOCATION --secret-file FILE --nodes 1",
+    Method.REBUILD: _REBUILD.command,
 }
 _RERUN_ADVICE = "and then protect it again"
 

@@ -8,7 +8,7 @@ import posixpath
 from collections.abc import Iterator, Mapping
 
 from swarmd.errors import PreconditionError
-from swarmd.lib.advice import NextStep
+from swarmd.lib.advice import Advice, NextStep
 from swarmd.model.containers.container_options import options_of
 from swarmd.model.deployment.project import TAKEN_FROM_LABEL, short_name
 from swarmd.model.ids import NodeID, ServiceID, TaskID, Version, id_from
@@ -18,11 +18,23 @@ from swarmd.model.settings import is_one_off, is_sticky
 from swarmd.model.spec import Mount, ServiceSpec
 from swarmd.model.storage.coverage import list_data_mounts
 from swarmd.model.storage.folders import FILE_SUFFIX
-from swarmd.model.storage.handover import Return, Site, Taken, hash_variable, needs_replacement
+from swarmd.model.storage.handover import (
+    Return,
+    Site,
+    Taken,
+    advise_handing_back,
+    hash_variable,
+    needs_replacement,
+)
 from swarmd.model.storage.operation import Action, Operation, SlotVolume
 from swarmd.model.storage.stamps import Condition
 from swarmd.model.storage.volume_record import VolumeRecord
-from swarmd.model.storage.writers import describe_source, is_system_path, is_within
+from swarmd.model.storage.writers import (
+    advise_stopping_compose,
+    describe_source,
+    is_system_path,
+    is_within,
+)
 from swarmd.model.task import Task
 from swarmd.ports.compose import ComposeContainer
 from swarmd.store.data_location import whereabouts
@@ -40,30 +52,37 @@ from swarmd.volumes.lookups import name_of
 from swarmd.volumes.take_over.installation import group_by_start_order
 from swarmd.wire.container import hostname_of
 
-_BEFORE_RECREATING = (
-    "(first save any files that its old containers have outside volumes, and put back any `ports` "
-    "that a route has replaced)"
+_SAVE_BEFORE_RECREATING = (
+    "save any files that Compose's old containers have outside volumes, and put back any `ports` "
+    "that a route has replaced"
 )
 
 
-def advise_new_containers(host: str) -> str:
+def advise_new_containers(host: str, stack: str = "") -> str:
     """Say how to hand a project back to new containers, instead of those from before its take-over."""
-    return (
-        f"run `docker compose up --no-start --force-recreate` with the current files and images "
-        f"on {host} {_BEFORE_RECREATING}, then `swarmd down --hand-back`"
-    )
+    return str(Advice("", [_advise_recreating(host, stack)]))
 
 
-def _advise_new_builds(host: str) -> str:
+def _advise_recreating(host: str, stack: str, *, builds: bool = False) -> NextStep:
+    """Return the way to new containers.  Without `host`, any node that has Compose will do."""
+    project = ("-p", stack) if stack else ()
+    args = ("docker", "compose", *project, "up", "--no-start", "--force-recreate")
+    purpose = f"create containers from the current {'sources' if builds else 'files and images'}"
+    if not host:
+        purpose += " on a node that has Compose"
+    create = NextStep(purpose, (*args, "--build") if builds else args, host=host)
+    hand_back = advise_handing_back(stack, "hand it back")
+    afterwards = (create,) if builds else (create, hand_back)
+    return NextStep(_SAVE_BEFORE_RECREATING, then=afterwards)
+
+
+def _advise_new_builds(host: str, stack: str) -> str:
     """Say how to hand a project with built images back to new containers.
 
     No container of Compose is known to have the swarm's build, so the question about it remains.
     """
-    return (
-        f"run `docker compose up --no-start --force-recreate --build` with the current sources on "
-        f"{host} {_BEFORE_RECREATING}. The warning about builds stays even then, because they "
-        "cannot be compared"
-    )
+    way = Advice("", [_advise_recreating(host, stack, builds=True)])
+    return f"{way}. The warning about builds stays even then, because they cannot be compared"
 
 
 def choose_host(view: View, stack: str, sites: Mapping[NodeID, Site]) -> Node:
@@ -78,11 +97,13 @@ def choose_host(view: View, stack: str, sites: Mapping[NodeID, Site]) -> Node:
     if chosen:
         return chosen[0]
     silent = [name_of(node) for node in view.nodes().values() if node.id not in sites]
-    first = f"if they are on {' or '.join(silent)}, start or upgrade swarmd there; otherwise "
-    raise PreconditionError(
-        f"no node has containers of Docker Compose for {stack}: {first if silent else ''}"
-        + advise_new_containers("a node that has Compose")
-    )
+    steps = [_advise_recreating("", stack)]
+    if silent:
+        steps.insert(
+            0, NextStep(f"start or upgrade swarmd on {' or '.join(silent)}, if they are there")
+        )
+    cause = f"no node has containers of Docker Compose for {stack}"
+    raise PreconditionError(cause).with_steps(*steps)
 
 
 def _list_specs(view: View, stack: str) -> list[ServiceSpec]:
@@ -159,13 +180,13 @@ class ReturnPlan:
         self.questions = list(dict.fromkeys(self.questions))
         has_builds = any(spec.image.startswith(BUILT) for spec in self._specs)
         advise = _advise_new_builds if has_builds else advise_new_containers
-        self.alternative = advise(self._name) if has_differences else ""
+        self.alternative = advise(self._name, stack) if has_differences else ""
 
     def _make_refusal(self, text: str) -> PreconditionError:
         return PreconditionError(f"{self._stack} is not handed back to {self._name}: {text}")
 
     def _make_container_refusal(self, cause: str) -> PreconditionError:
-        return self._make_refusal(f"{cause}: {advise_new_containers(self._name)}")
+        return self._make_refusal(cause).with_steps(_advise_recreating(self._name, self._stack))
 
     def _check_site(self) -> None:
         if self._site.problem:
@@ -174,8 +195,8 @@ class ReturnPlan:
             raise self._make_refusal("the swarm has no such project: see `swarmd stack ls`")
         for container in self._site.containers:
             if container.is_running:
-                raise self._make_refusal(
-                    f"{container.name} runs there: first run `docker compose -p {self._stack} stop`"
+                raise self._make_refusal(f"{container.name} runs there").with_steps(
+                    advise_stopping_compose(self._stack, self._name)
                 )
         networks = {self._view.id_by_name("network", name): name for name in self._site.networks}
         for spec in self._list_foreign_specs():

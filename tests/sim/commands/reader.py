@@ -42,7 +42,8 @@ _BY_HAND = {
     "deploy (it as )?blog_pg again": "deploy_as pg",
     "add a host (with a pool|that can run it)": "add_host worker",
     "run three managers": "add_host manager manager",
-    "docker update --restart=no": "stop_compose",
+    "docker (update --restart=no|stop|kill|compose -p blog stop)": "stop_compose",
+    "^(deploy|try) again$": "nothing",  # the refused command is typed again anyway
     "load the image on": "load_images",
     "give all of the project's files": "use_composes_files",
     "give it another `name`": "rename_volume",
@@ -67,7 +68,7 @@ _FINAL_REFUSALS = (
     "choose another --name",
     "keep one replica",
     # Data stays, unless the user no longer wants it.
-    "If that is no longer needed",
+    "if that is no longer needed",
     "Only if that data is no longer wanted",
 )
 #: These problems say that they end after ten minutes or a day, which no sequence has.
@@ -272,6 +273,10 @@ class Reader(User):
         if command == "swarmd status":
             self._mend_first()
             return
+        if command.startswith("docker "):
+            if not self._work_by_hand(command):
+                self.judge.failures.append(f"the user cannot run this: {command}")
+            return
         command = re.sub("^up", self._up, command.removeprefix("swarmd "))
         command = re.sub(r"^service (update|scale)", r"\g<0> --detach", command)
         ran = self._type_with_yes(command, may_lose=may_lose)
@@ -289,6 +294,9 @@ class Reader(User):
             name, *args = work.split()
             getattr(self, f"do_{name}")(*args)
         return bool(work)
+
+    def do_nothing(self) -> None:
+        pass
 
     def do_load_images(self) -> None:
         view = self._manager.daemon.view()

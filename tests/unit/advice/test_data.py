@@ -140,9 +140,13 @@ def test_a_plan_that_leaves_a_volume_behind_says_how_to_keep_it(site: Site) -> N
     site.user.ok(first, f"swarmd service update -d {flag} db")
     site.check(first, managers=1)
     plan = site.user.run(first, "swarmd node rm --force --dry-run h2").out
-    (advice,) = re.findall("To move a task.*", plan)
-    assert advice in (PRODUCT / "console/static/plan.js").read_text()
-    site.user.follow(first, advice, REPLICA="db.1", NODE="h3")
+    (advice,) = re.findall("To move db.1 .*", plan)
+    (command,) = find_commands(advice)
+    (in_console,) = re.findall(
+        '"(To move a task.*)"', (PRODUCT / "console/static/plan.js").read_text()
+    )
+    assert find_commands(in_console, REPLICA="db.1", NODE=command.split()[-1]) == [command]
+    site.user.ok(first, command)
     site.user.ok(first, "swarmd node rm --force h2")
     site.check(first, managers=1)
 

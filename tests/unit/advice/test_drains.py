@@ -78,7 +78,7 @@ def test_a_cancelled_move_ends_the_drain(site: Site, monkeypatch: pytest.MonkeyP
 
 
 def test_a_drain_without_the_data_names_what_will_wait(site: Site) -> None:
-    assert "will wait for this node: add --move-data" in run(site, "swarmd node drain h2")
+    assert "will wait for this node. To move the data away" in run(site, "swarmd node drain h2")
 
 
 @pytest.mark.parametrize(("position", "host"), [(0, "h2"), (1, "h3")])

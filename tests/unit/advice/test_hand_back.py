@@ -251,7 +251,9 @@ def test_the_advice_for_a_built_service_does_not_lead_in_a_circle(blog: MovingBl
     blog.engine.images.add(build)
     blog.ok(f"swarmd service update -d --no-resolve-image --image {build} blog_db")
     refusal = blog.refused(HAND_BACK)
-    assert find_commands(refusal) == ["docker compose up --no-start --force-recreate --build"]
+    assert find_commands(refusal) == [
+        "docker compose -p blog up --no-start --force-recreate --build"
+    ]
     assert "The warning about builds stays even then" in refusal
     blog.ok(f"{HAND_BACK} {refusal.split()[-1]}")
     blog.check_runs_under("compose")
@@ -375,7 +377,7 @@ def test_composes_writes_are_remembered_beyond_its_containers(blog: MovingBlog) 
     blog.start_by_hand()
     blog.user.wait(25)
     assert "critical: blog also runs under Docker Compose on h2" in list_problems(blog)
-    assert find_commands(blog.refused(HAND_BACK)) == ["docker compose -p blog stop"]
+    assert find_commands(blog.refused(HAND_BACK)) == ["docker compose -p blog stop    # on h2"]
     blog.engine.exited(ID, 0)
     blog.engine.containers[ID] = replace(blog.engine.containers[ID], started_at=0)
     assert "Compose has run since" in blog.refused(HAND_BACK)

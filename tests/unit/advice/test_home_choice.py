@@ -12,6 +12,7 @@ from swarmd.model.features import HOME_CHOICE_LEVEL
 from swarmd.model.node import Node
 from swarmd.model.settings import home_label
 from swarmd.volumes.report import VolumeReports
+from tests.advice import find_commands
 from tests.unit.advice.conftest import DATA, ROW, Site
 from tests.unit.advice.helpers.projects import UP, write_project
 
@@ -86,5 +87,6 @@ def test_a_node_that_hangs_is_named_before_the_request_is_given_up(
     write_project(db={"volumes": ["data:/d"]})
     refusal = site.user.refused(follower, UP)
     assert "h3 may have volume data, and gave no list (it did not answer in time)" in refusal
-    assert "add --ignore-node h3" in refusal
-    site.user.ok(follower, f"{UP} --ignore-node h3")
+    (command,) = find_commands(refusal)
+    assert "--ignore-node h3" in command
+    site.user.ok(follower, command)

@@ -225,7 +225,9 @@ def test_a_service_that_is_not_sticky_writes_to_an_old_copy_only_if_asked(site: 
     run(site, "swarmd service rm reader")
     assert list_hosts(site) == ["h3"]
     explained = site.user.run(site.swarm.first, "swarmd service explain plain").out
-    run(site, next(command for command in find_commands(explained) if "old-copy" in command))
+    (unmark,) = (command for command in find_commands(explained) if "old-copy" in command)
+    assert unmark.endswith(" h2")
+    run(site, unmark)
     assert list_hosts(site) == ["h2", "h3"]
 
 

@@ -177,7 +177,7 @@ def test_a_volume_that_stayed_behind_is_not_replaced_by_an_empty_one(
     if is_given_up:
         run(site, stay)
     else:
-        assert "Mount only blog_files, bring that to h3" in read_status(site)
+        assert re.search("Mount only blog_files\n +Then, to bring that to h3", read_status(site))
         run(site, "swarmd service update -d --no-resolve-image --mount-rm /data blog_db")
         assert list_hosts(site) == ["h2"]
         run(site, move)

@@ -78,7 +78,7 @@ def test_the_plan_follows_from_the_facts(known: Known, service: str, line: str) 
     [
         ({"Volumes": [DATA, {**DATA, "NodeID": "n1"}]}, "n1 and n2 each have a volume s_data"),
         ({"Missing": [{"NodeID": "n2", "Hostname": "n2", "Error": "down"}]}, "--ignore-node n2"),
-        ({"Volumes": [DATA], "Writers": {"n2": [WRITER]}}, "docker stop old  # on n2"),
+        ({"Volumes": [DATA], "Writers": {"n2": [WRITER]}}, "`docker stop old` on n2"),
     ],
 )
 def test_data_in_doubt_is_refused(volumes: api.VolumeList, refusal: str) -> None:

@@ -83,7 +83,7 @@ def test_a_failed_first_up_leaves_the_database_with_its_data(one_host: Blog, nam
     blog.user.wait(10)
     if name != "db":  # it has started on the data, so it goes back only by hand
         blog.run("swarmd stack rollback --no-resolve-image blog 1")
-    assert f"blog_db keeps the label {STICKY}" in blog.run("swarmd stack history --json blog")
+    assert "blog_db stays sticky" in blog.run("swarmd stack history --json blog")
     check_home(blog, host)
 
 
@@ -102,7 +102,7 @@ def test_a_rollback_to_before_up_keeps_the_home(one_host: Blog, commands: list[s
     host = blog.find_host("db")
     blog.up(db=DB, web={})
     said = "".join(blog.run(f"swarmd {command}") for command in commands)
-    assert f"db keeps the label {STICKY}" in said
+    assert "db stays sticky" in said
     assert read_spec(blog, "db").update_config.order is UpdateOrder.STOP_FIRST
     check_home(blog, host)
 
@@ -115,7 +115,7 @@ def test_a_failed_update_keeps_the_home_that_it_has_brought(one_host: Blog, way:
     blog.run(f"{STALL} --sticky {GIVE_UP if way == 'by itself' else ''} blog_db")
     blog.user.wait(10)
     if way != "by itself":
-        assert f"keeps the label {STICKY}" in blog.run(f"swarmd service {way} -d blog_db")
+        assert "stays sticky" in blog.run(f"swarmd service {way} -d blog_db")
     check_home(blog, host)
 
 

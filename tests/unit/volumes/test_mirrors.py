@@ -14,6 +14,7 @@ from swarmd.volumes.messages import Round
 from swarmd.volumes.mirrors.plan import accept_round
 from swarmd.volumes.mirrors.streams import RefusedError, Source, fetch_snapshot
 from swarmd.volumes.orders import make_mirror_order
+from tests.advice import find_commands
 from tests.unit.volumes.helpers.mirrors import LABELS, MirrorStory, given
 from tests.unit.volumes.helpers.mirrors import story as story
 from tests.unit.volumes.scene import DUMPS
@@ -277,12 +278,13 @@ def test_no_task_starts_empty_beside_the_copy_of_a_pruned_volume(
     story.run("swarmd service scale -d db=1")
     story.check_waits(120, "data-1 was removed from h2: To restore db.1 from its mirror")
     assert not story.scene.hosts()
+    restore, accept, unmirror = find_commands(story.mirror.problem)
     if is_wanted:
-        story.user.follow(story.scene.managers[0], story.mirror.problem)
+        story.run(restore)
         story.check_runs_on(story.other)
         return
-    story.run("swarmd volume accept-loss db.1")
-    story.run(f"{UPDATE} --label-rm swarmd.mirror --label-rm swarmd.failover-max-loss db")
+    story.run(accept)
+    story.run(unmirror)
     story.await_hosts()
     story.run(f"{UPDATE} --mirror 10s db")
     story.await_copy(story.other)

@@ -51,18 +51,17 @@ def start_foreign(user: Terminal, labels: dict[str, str]) -> str:
 def follow_on_engines(user: Terminal, text: str) -> None:
     """Carry out the docker commands of a message, each on the host that its line names."""
     engines = {machine.name: machine.engine for machine in user.swarm.world.machines}
-    for line, host in re.findall(r"(docker .+)  # on (\w+)$", text, re.MULTILINE):
+    for command, host in re.findall(r"(docker .+?) +# on (\w+)$", text, re.MULTILINE):
         engine = engines[host]
-        for command in line.split(" && "):
-            _, verb, *flags, name = command.split()
-            (container,) = (found for found in engine.containers.values() if found.name == name)
-            if verb == "stop":
-                engine.exited(container.id, 0)
-            elif verb == "rm":
-                assert container.status == "exited"
-                engine.lose(container.id)
-            else:  # no simulated container has a restart policy
-                assert (verb, flags) == ("update", ["--restart=no"])
+        _, verb, *flags, name = command.split()
+        (container,) = (found for found in engine.containers.values() if found.name == name)
+        if verb == "stop":
+            engine.exited(container.id, 0)
+        elif verb == "rm":
+            assert container.status == "exited"
+            engine.lose(container.id)
+        else:  # no simulated container has a restart policy
+            assert (verb, flags) == ("update", ["--restart=no"])
 
 
 def list_running(user: Terminal) -> set[str]:
@@ -77,7 +76,10 @@ def test_up_refuses_until_the_writer_is_gone_and_a_later_one_is_critical(user: T
     for command in (f"{UP} --dry-run", UP):
         text = user.refused(manager, command)
         assert "container blog-db-1 of Docker Compose on h2 writes to volume blog_data" in text
-        assert f"--restart=no {foreign[:12]} && docker stop {foreign[:12]}  # on h2" in text
+        assert find_commands(text) == [
+            f"docker update --restart=no {foreign[:12]}    # on h2",
+            f"docker stop {foreign[:12]}    # on h2",
+        ]
     assert not manager.daemon.view().services()
     engine.lose(foreign)
     user.ok(manager, UP)
@@ -89,7 +91,8 @@ def test_up_refuses_until_the_writer_is_gone_and_a_later_one_is_critical(user: T
     assert "another container writes to the data of blog_db.1 on h2" in received[0][1].title
     ran = user.run(manager, "swarmd status")
     assert ran.code == 1
-    assert f"docker kill {foreign[:12]}  # on h2" in ran.out
+    assert f"docker kill {foreign[:12]}    # on h2" in ran.out
+    assert ran.out.count("docker kill") == 1
     assert "docker kill" in user.refused(manager, UP)
     engine.lose(foreign)
     user.wait(100)
@@ -112,7 +115,7 @@ def test_a_worker_that_cannot_be_asked_reports_a_later_writer(
     received = user.swarm.world.notifier.received["json://hooks.test/ops"]
     assert "another container writes to the data of blog_db.1 on h2" in received[0][1].title
     assert "volume blog_data is also mounted by blog-db-1. Two writers" in received[0][1].body
-    assert f"docker kill {foreign[:12]}  # on h2" in user.run(manager, "swarmd status").out
+    assert f"docker kill {foreign[:12]}    # on h2" in user.run(manager, "swarmd status").out
     user.swarm.second.engine.lose(foreign)
     user.wait(110)
     assert ["resolved" in message.title for _, message in received] == [False, True]
@@ -212,7 +215,7 @@ def test_up_refuses_any_user_of_the_volume_on_an_older_node(
     monkeypatch.setattr("swarmd.volumes.report.WRITERS_LEVEL", 1000)
     start_foreign(user, {})
     text = user.refused(user.swarm.first, UP)
-    assert "docker stop blog-db-1  # on h2" in text
+    assert "docker stop blog-db-1    # on h2" in text
     follow_on_engines(user, text)
     user.ok(user.swarm.first, UP)
     assert list_running(user) == {"blog_db"}
@@ -229,7 +232,7 @@ def test_a_stopped_container_is_removed_before_its_volume(user: Terminal) -> Non
     advice = user.ok(manager, "swarmd volume move blog_db h1")
     assert "old copy" in user.ok(manager, "swarmd volume ls")
     for command in ("swarmd volume rm --old-copies --dry-run", find_commands(advice)[-1]):
-        assert "docker rm blog-db-1  # on h2" in user.refused(manager, command)
+        assert "docker rm blog-db-1    # on h2" in user.refused(manager, command)
     follow_on_engines(user, advice)
     user.ok(manager, find_commands(advice)[-1])
     assert (list(engine.volumes), list(manager.engine.volumes)) == ([], ["blog_data"])
@@ -253,7 +256,9 @@ def test_up_starts_no_new_volume_while_a_node_is_silent(user: Terminal) -> None:
     user.wait(30)
     text = user.refused(user.swarm.first, UP)
     assert "h2 may have volume blog_data" in text
-    user.ok(user.swarm.first, f"{UP} {text.rpartition(', add ')[2]}")
+    (command,) = find_commands(text)
+    assert command == UP.replace("swarmd up", "swarmd up --ignore-node h2")
+    user.ok(user.swarm.first, command)
 
 
 def stop_slowly(user: Terminal, monkeypatch: pytest.MonkeyPatch, seconds: float) -> None:

@@ -10,6 +10,7 @@ from swarmd.cli.commands.volume.operations import describe_mode, explain_shared_
 from swarmd.cli.format.listing import Row, listed
 from swarmd.cli.format.tables import Json, age, natural_key, utc_now
 from swarmd.client.operations import OPERATIONS, local_time
+from swarmd.lib.advice import Advice, NextStep
 from swarmd.lib.golang import size_text
 from swarmd.lib.printable import one_line
 
@@ -81,12 +82,20 @@ def _explain_orphans(volumes: Sequence[Json]) -> str:
     stacks = sorted({volume["Stack"] for volume in orphans if volume.get("Stack")})
     if not stacks:
         return ""
-    return (
+    cause = (
         f"An orphan keeps its data, but no service mounts it. Those of {', '.join(stacks)} are used "
-        "again by a deployment under that name. If a project lacks its data since its folder was "
-        "renamed, run `swarmd down`, which keeps all volumes. Then put the former name into its file "
-        "as `name:`, and deploy it again."
+        "again by a deployment under that name"
     )
+    removal = NextStep(
+        "get back the data that a project lacks since its folder was renamed",
+        ("swarmd", "down"),
+        "in that folder; all volumes stay",
+        then=(
+            NextStep("put the former name into its file as `name:`"),
+            NextStep("deploy it again", ("swarmd", "up")),
+        ),
+    )
+    return str(Advice(cause, [removal]))
 
 
 @command("backups", "[SERVICE|SLOT]", count=(0, 1))

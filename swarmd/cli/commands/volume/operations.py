@@ -15,7 +15,7 @@ from swarmd.cli.format.progress import Line
 from swarmd.cli.format.tables import Json
 from swarmd.cli.wait import Display
 from swarmd.client.http import Client, filters, path
-from swarmd.client.nodes import update_node
+from swarmd.client.nodes import refer_to_node, update_node
 from swarmd.client.operations import (
     OPERATIONS,
     chosen_backup,
@@ -25,10 +25,10 @@ from swarmd.client.operations import (
 )
 from swarmd.client.polling import poll, retry
 from swarmd.errors import InvalidArgumentError, PreconditionError, SwarmError
-from swarmd.lib.advice import NextStep
-from swarmd.lib.printable import in_values, one_line, quote_word
+from swarmd.lib.advice import Advice, NextStep, chain_steps, format_step, name_administrator
+from swarmd.lib.printable import in_values, one_line
 from swarmd.model.storage.volumes import SHARED_HOME
-from swarmd.model.storage.writers import build_remove_command
+from swarmd.model.storage.writers import advise_removing_containers
 
 AT_HELP = 'The last backup up to this time ("yesterday", "6h", "2026-12-24 18:00"), or with this id'
 _DRY_RUN = switch("--dry-run", text="Show what would happen, without doing it")
@@ -175,6 +175,16 @@ def _request_backup_restore(backup: Json, node: str) -> Json:
     }
 
 
+def _advise_on_left_out(slot: str) -> Advice:
+    restore = NextStep(
+        "restore it, if its host is lost for good",
+        ("swarmd", "volume", "restore", slot),
+        "it loses the later writes",
+        loses_data=True,
+    )
+    return Advice(f"{slot} is left out, because it is stopped or scaled away", [restore])
+
+
 def restore_lost(client: Client, at: str, node: str = "", **how: bool) -> None:
     """Restore each slot whose home is down or gone.  One that cannot be restored keeps waiting."""
     listed = client.get(OPERATIONS)
@@ -182,11 +192,8 @@ def restore_lost(client: Client, at: str, node: str = "", **how: bool) -> None:
     homes = [home for home in listed["Homes"] if home["State"] == "down"]
     down = {home["Slot"] for home in homes if home["IsWanted"]}
     warnings = [loss["Text"] for loss in losses if not loss["IsWaiting"]]
-    warnings += (
-        f"{slot} is left out, because it is stopped or scaled away. If its host is lost for good, "
-        f"run `swarmd volume restore {slot}`"
-        for slot in sorted({home["Slot"] for home in homes} - down)
-    )
+    left_out = sorted({home["Slot"] for home in homes} - down)
+    warnings += (str(_advise_on_left_out(slot)) for slot in left_out)
     for warning in warnings:
         click.echo(one_line(f"WARNING: {warning}"), err=True)
     requests = []
@@ -256,10 +263,13 @@ def accept_loss(session: Session, args: list[str]) -> None:
         return
     click.echo(f"{slot} goes on without its lost data.")
     if answer["HasBackup"]:
-        click.echo(
-            f"Once it runs, `swarmd volume backup --allow-empty {slot}` makes its new data the "
-            "newest backup."
+        backup = NextStep(
+            "make its new data the newest backup, once it runs",
+            ("swarmd", "volume", "backup", "--allow-empty", slot),
+            "a restore then finds the lost data only with --at",
+            loses_data=True,
         )
+        click.echo("\n".join(format_step(backup)))
 
 
 @command("return", "SLOT [NODE]", count=(1, 2))
@@ -329,8 +339,11 @@ def drain(session: Session, args: list[str], *, move_data: bool, dry_run: bool) 
         if home["NodeID"] == node_id
     ]:
         if not move_data:
-            waiting = one_line(", ".join(sorted(slots)))
-            click.echo(f"WARNING: {waiting} will wait for this node: add --move-data", err=True)
+            cause = f"{', '.join(sorted(slots))} will wait for this node"
+            move = NextStep(
+                "move the data away", ("swarmd", "node", "drain", "--move-data", args[0])
+            )
+            click.echo(one_line(f"WARNING: {Advice(cause, [move])}"), err=True)
             break
         try:
             _move_slots(client, sorted(slots), dry_run=dry_run)
@@ -512,7 +525,7 @@ def _describe_outcome(client: Client, operation: Json, *, has_started: bool) -> 
 def _describe_move(client: Client, move: Json, *, has_started: bool) -> Iterator[str]:
     slot = move["Slot"]
     source = move["Source"]
-    volumes = " ".join(move["Volumes"])
+    volumes = move["Volumes"]
     if source == move["Node"]:
         yield f"{slot} runs on its new volumes now."
         return
@@ -520,10 +533,24 @@ def _describe_move(client: Client, move: Json, *, has_started: bool) -> Iterator
     if volumes and not has_started:
         yield f"{source} keeps the old copy. Leave it there until {slot} runs."
     elif volumes:
-        yield f"{source} keeps the old copy. An administrator can remove it:"
-        if containers := _list_holders(client, move):
-            yield f"    {build_remove_command(containers, source)}"
-        yield f"    swarmd volume rm --node {quote_word(move.get('SourceID') or source)} {volumes}"
+        yield f"{source} keeps the old copy."
+        yield from format_step(_advise_removing_old_copy(client, move))
+
+
+def _advise_removing_old_copy(client: Client, move: Json) -> NextStep:
+    args = ("swarmd", "volume", "rm", "--node", _refer_to_source(client, move), *move["Volumes"])
+    steps = name_administrator([NextStep("remove the old copy", args, needs_administrator=True)])
+    if containers := _list_holders(client, move):
+        steps.insert(0, advise_removing_containers(containers, move["Source"]))
+    return chain_steps(steps)
+
+
+def _refer_to_source(client: Client, move: Json) -> str:
+    node_id: str = move.get("SourceID") or move["Source"]
+    try:
+        return refer_to_node(client.list("/nodes"), node_id)
+    except SwarmError:
+        return node_id  # the move has succeeded
 
 
 def _list_holders(client: Client, move: Json) -> list[str]:

@@ -11,7 +11,7 @@ from swarmd.errors import InvalidArgumentError, NotFoundError, PreconditionError
 from swarmd.lib.printable import one_line
 from swarmd.model.storage.data_labels import old_copy_label
 from swarmd.model.storage.operation import KEPT_SUFFIX
-from swarmd.model.storage.writers import describe_holders
+from swarmd.model.storage.writers import advise_on_holders
 
 _OLD_COPY = "old copy"
 _ORPHAN = "orphan"
@@ -97,8 +97,8 @@ def _select_copies(name: str, volumes: Sequence[Json]) -> list[Json]:
 
 def _check_detached(copy: Json) -> None:
     if containers := copy.get("ForeignContainers"):
-        reason = describe_holders(containers, _get_node_name(copy))
-        raise PreconditionError(f"{_describe(copy)} stays, because {reason}")
+        reason, steps = advise_on_holders(containers, _get_node_name(copy))
+        raise PreconditionError(f"{_describe(copy)} stays, because {reason}").with_steps(*steps)
 
 
 def _check_superseded(copy: Json, volumes: Sequence[Json]) -> None:

@@ -97,8 +97,10 @@ def test_start_first_is_not_advised_for_a_service_with_data() -> None:
 
 
 def test_a_sticky_service_is_told_how_to_move_its_data() -> None:
-    said = lines(difference(LeftVolumes=["data"], IsSticky=True))
-    assert "    To move a task with its data, first run: swarmd volume move REPLICA NODE" in said
+    tasks = [task("web.1", "a", "a"), task("web.2", "a", "b"), task("web.3", "a", None)]
+    said = lines(difference(LeftVolumes=["data"], IsSticky=True, Tasks=tasks))
+    advice = [line for line in said if "swarmd" in line]
+    assert advice == ["    To move web.2 with its data first: swarmd volume move web.2 b"]
 
 
 def test_what_moves_by_itself_is_no_change() -> None:
