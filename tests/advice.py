@@ -39,6 +39,8 @@ _COMMAND = re.compile(
     r"|(?:^ *|: +)(?P<bare>(?:swarmd|docker) [^`\n]+)$",
     re.MULTILINE,
 )
+#: A command of Docker names its host in a comment, or in its sentence.
+_HOST_COMMAND = re.compile(r"(docker [^`\n]+?)(?: +# on |` on )([\w-]+)")
 #: The modules from which a command takes the time.
 _CLOCK_USERS = ("client.operations", "client.polling")
 _MAX_WAIT_S = 300.0
@@ -52,6 +54,11 @@ def find_commands(text: str, **placeholders: str) -> list[str]:
         for line in lines
         for command in line.split(" && ")
     ]
+
+
+def find_host_commands(text: str) -> list[tuple[str, str]]:
+    """The commands of Docker in a message, in their order, each with the host that it names."""
+    return _HOST_COMMAND.findall(text)
 
 
 def parse_command(args: Sequence[str]) -> None:

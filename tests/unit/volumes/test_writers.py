@@ -2,7 +2,6 @@
 
 import asyncio
 import json
-import re
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -11,7 +10,7 @@ import pytest
 from swarmd.errors import UnavailableError
 from swarmd.model.node import Role
 from swarmd.model.storage.writers import COMPOSE_PROJECT_LABEL, SIDECAR_LABEL
-from tests.advice import Terminal, find_commands, terminal
+from tests.advice import Terminal, find_commands, find_host_commands, terminal
 from tests.unit.daemon.swarm import Swarm
 
 FILE = """
@@ -51,7 +50,7 @@ def start_foreign(user: Terminal, labels: dict[str, str]) -> str:
 def follow_on_engines(user: Terminal, text: str) -> None:
     """Carry out the docker commands of a message, each on the host that its line names."""
     engines = {machine.name: machine.engine for machine in user.swarm.world.machines}
-    for command, host in re.findall(r"(docker .+?) +# on (\w+)$", text, re.MULTILINE):
+    for command, host in find_host_commands(text):
         engine = engines[host]
         _, verb, *flags, name = command.split()
         (container,) = (found for found in engine.containers.values() if found.name == name)

@@ -44,6 +44,7 @@ def rm(session: Session, names: list[str], /, *, node: str, **flags: bool) -> No
         if missing["NodeID"] in node_ids
     ]
     old = sorted({volume["Name"] for volume in volumes if volume["State"] == _OLD_COPY})
+    last_error = None  # its steps count, if it ends the message
     for name in dict.fromkeys(names or old):
         try:
             copies = _select_copies(name, volumes)
@@ -61,8 +62,9 @@ def rm(session: Session, names: list[str], /, *, node: str, **flags: bool) -> No
                 click.echo(one_line(f"{verb} {_describe(copy)} ({copy['State']})."))
             except SwarmError as error:
                 problems.append(str(error))
+                last_error = error
     if problems:
-        raise SeveralError([one_line(problem) for problem in problems])
+        raise SeveralError([one_line(problem) for problem in problems]) from last_error
 
 
 def _get_node_name(row: Json) -> str:

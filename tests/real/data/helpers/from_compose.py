@@ -1,11 +1,11 @@
 """The helpers of `test_from_compose` that other tests use too."""
 
 import os
-import re
 import subprocess
 import sys
 from pathlib import Path
 
+from tests.advice import find_host_commands
 from tests.real.swarm import COMMAND_S, RealSwarm
 from tools.lab.waits import stretch
 
@@ -57,11 +57,11 @@ class Operator:
         return done.stdout + done.stderr
 
     def follow(self, text: str) -> None:
-        """Run each line that names its host."""
-        lines = re.findall(rf"(docker .+ # on {self.swarm.lab.prefix}(\d))$", text, re.MULTILINE)
-        assert lines, text
-        for line, number in lines:
-            self.run(int(number), line)
+        """Run each command that names its host."""
+        commands = find_host_commands(text)
+        assert commands, text
+        for command, host in commands:
+            self.run(int(host.removeprefix(self.swarm.lab.prefix)), command)
 
     def await_status(self, words: str) -> str:
         def look() -> str | None:
