@@ -118,8 +118,7 @@ def test_data_moves_after_a_plain_drain(site: Site) -> None:
 
 def test_data_moves_before_a_drain_and_a_reboot(site: Site) -> None:
     first, _, _ = site.form(managers=1)
-    (flag,) = re.findall(r"add (--\S+)", site.user.run(first, "swarmd node drain h2").err)
-    site.user.ok(first, f"swarmd node drain {flag} h2")
+    site.user.follow(first, site.user.run(first, "swarmd node drain h2").err)
     site.check(first, managers=1)
 
     (home,) = site.find_hosts()
