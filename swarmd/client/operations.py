@@ -79,13 +79,6 @@ def _advise_foreign(backup: Json) -> NextStep:
     )
 
 
-def advise_restoring_lost(purpose: str, at: str = "") -> NextStep:
-    """Return the step that restores the lost slots as of `at`, a result of `pin_time`."""
-    flags = ("--at", at) if at else ()
-    args = ("swarmd", "volume", "restore", "--lost", *flags)
-    return NextStep(purpose, args, "it loses the writes after the backups", loses_data=True)
-
-
 def _list_until(backups: Sequence[Json], at: str) -> Sequence[Json]:
     if not at:
         return backups

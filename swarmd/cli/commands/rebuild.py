@@ -14,7 +14,6 @@ from swarmd.cli.commands.volume.operations import restore_lost
 from swarmd.client.http import Client
 from swarmd.client.operations import (
     OPERATIONS,
-    advise_restoring_lost,
     chosen_backup,
     is_backup_id,
     local_time,
@@ -39,6 +38,7 @@ from swarmd.model.storage.credentials import (
     read_credentials,
     select_keys,
 )
+from swarmd.model.storage.loss import advise_restoring_lost
 from swarmd.model.storage.operation import Backup
 from swarmd.ports import Timestamp
 from swarmd.ports.volumes import Repository

@@ -8,7 +8,7 @@ module asks for that choice, and puts a refusal into words.
 import posixpath
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from swarmd.compose import api
 from swarmd.compose.convert import StackSpecs
@@ -708,9 +708,9 @@ class _Placing:
         )
 
 
-def _read_advice(missing: Mapping[str, Any]) -> Advice:
+def _read_advice(missing: Mapping[str, object]) -> Advice:
     """Return how to restore the data of a node that gave no list.  Before 0.6, that is a text."""
-    return decode_advice(missing) or Advice(missing.get("Advice", ""))
+    return decode_advice(missing) or Advice(str(missing.get("Advice", "")))
 
 
 def _advise_on_silent_home(swarm: Swarm, silent: set[str]) -> Advice:

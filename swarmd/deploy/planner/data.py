@@ -6,7 +6,6 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from swarmd import compose
-from swarmd.client.operations import advise_restoring_lost
 from swarmd.compose.containers import volume_name
 from swarmd.compose.convert import IMAGE_LABEL
 from swarmd.compose.dialects.relations import list_required, name_in
@@ -43,6 +42,7 @@ from swarmd.deploy.ship.steps import with_images
 from swarmd.errors import PreconditionError
 from swarmd.lib.advice import Advice
 from swarmd.model.names import BUILT, NOT_BUILT, built_name
+from swarmd.model.storage.loss import advise_restoring_lost
 from swarmd.model.storage.writers import is_within
 
 #: The mode of a folder that Compose creates.

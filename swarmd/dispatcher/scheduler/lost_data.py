@@ -20,7 +20,7 @@ from swarmd.model.node import Node, NodeState
 from swarmd.model.settings import home_label
 from swarmd.model.spec import SECOND, ServiceSpec
 from swarmd.model.storage.data_labels import old_copy_label
-from swarmd.model.storage.loss import Loss
+from swarmd.model.storage.loss import Loss, advise_restoring_lost
 from swarmd.model.storage.mirror import Mirror
 from swarmd.model.storage.operation import Action, Backup, Phase
 from swarmd.model.storage.volumes import home_slot
@@ -44,7 +44,7 @@ from swarmd.store.marks import with_name
 from swarmd.store.view import View
 from swarmd.wire.times import rfc3339
 
-_RESTORE_LOST = ("swarmd", "volume", "restore", "--lost")
+_RESTORE_LOST = tuple(advise_restoring_lost("restore them").args)
 RESTORE_LOST = shlex.join(_RESTORE_LOST)
 _LOSES_LATER_WRITES = "it loses the later writes"
 

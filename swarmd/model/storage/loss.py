@@ -1,5 +1,6 @@
 """The record of a sticky slot that has lost its home, and with it its data."""
 
+from swarmd.lib.advice import NextStep
 from swarmd.model.ids import NodeID
 from swarmd.model.storage.homes import SlotRecord
 from swarmd.ports import Timestamp
@@ -33,3 +34,10 @@ class Loss(SlotRecord, frozen=True, kw_only=True):
     def is_first(self) -> bool:
         """Whether `node_id` had the data itself, and did not become the home after the loss."""
         return self.bound_at <= self.lost_at
+
+
+def advise_restoring_lost(purpose: str, at: str = "") -> NextStep:
+    """Return the step that restores the lost slots as of `at`, which is a value of `--at`."""
+    flags = ("--at", at) if at else ()
+    args = ("swarmd", "volume", "restore", "--lost", *flags)
+    return NextStep(purpose, args, "it loses the writes after the backups", loses_data=True)
