@@ -228,8 +228,9 @@ def _format_flags(flags: Mapping[str, Any], skipped: Sequence[str] = ()) -> list
     words: list[str] = []
     for name, flag in _PROJECT_FLAGS.items():
         value = flags.get(name) or ()
+        texts = (value,) if isinstance(value, str) else value
         if flag not in skipped:
-            for text in (value,) if isinstance(value, str) else value:
+            for text in texts:
                 words += (flag, text)
     return words
 

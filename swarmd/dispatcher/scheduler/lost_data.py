@@ -17,7 +17,7 @@ from swarmd.dispatcher.scheduler.data_steps import (
 from swarmd.lib.advice import Advice, NextStep
 from swarmd.lib.golang import duration_text
 from swarmd.model.node import Node, NodeState
-from swarmd.model.settings import home_label
+from swarmd.model.settings import home_label, home_service
 from swarmd.model.spec import SECOND, ServiceSpec
 from swarmd.model.storage.data_labels import old_copy_label
 from swarmd.model.storage.loss import Loss, advise_restoring_lost
@@ -290,6 +290,11 @@ def advise_on_old_home(view: View, spec: ServiceSpec, slot: int) -> Advice | Non
         search = NextStep("see which node has the current copy", ("swarmd", "volume", "ls"))
         return Advice(cause, (search, stay))
     return None
+
+
+def format_home_slot(label: str) -> str:
+    """Return the name of the slot with this home label, such as db.1."""
+    return f"{home_service(label)}.{label.rpartition('.')[2]}"
 
 
 def format_unmarking(volumes: Sequence[str], node: Node, reference: str = "") -> str:

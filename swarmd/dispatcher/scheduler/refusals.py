@@ -11,6 +11,7 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 import msgspec
 
 from swarmd.dispatcher.scheduler.constraints import matches, value_of
+from swarmd.dispatcher.scheduler.lost_data import format_home_slot
 from swarmd.dispatcher.scheduler.resources import Free, can_claim
 from swarmd.lib.advice import Advice, NextStep, name_administrator
 from swarmd.lib.golang import size_text
@@ -18,7 +19,6 @@ from swarmd.model.containers.grants import allow_flags
 from swarmd.model.networking.devices import TUNNEL_REMEDY
 from swarmd.model.node import Availability, Node, NodeState
 from swarmd.model.scheduling.constraints import Term, parse
-from swarmd.model.settings import home_service
 from swarmd.model.spec import Platform, Reservations, kind_of
 from swarmd.store.usage import NodeUsage
 
@@ -100,8 +100,7 @@ def old_copy(label: str, node: Node, restore: str, reference: str = "") -> Refus
 
     `restore` is the advice to give if the slot has a backup.
     """
-    subject = f"{home_service(label)}.{label.rpartition('.')[2]}"
-    args = ("swarmd", "volume", "return", subject, reference or node.id)
+    args = ("swarmd", "volume", "return", format_home_slot(label), reference or node.id)
     change = restore or _advise_using_old_copy("start on its old copy", args)
     gap = Gap("home", "no old copy", "old copy", change, _DATA_RISK_COST)
     return Refusal(text="has an old copy of the replica's data", gaps=(gap,))
