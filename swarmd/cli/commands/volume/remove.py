@@ -11,7 +11,7 @@ from swarmd.errors import InvalidArgumentError, NotFoundError, PreconditionError
 from swarmd.lib.printable import one_line
 from swarmd.model.storage.data_labels import old_copy_label
 from swarmd.model.storage.operation import KEPT_SUFFIX
-from swarmd.model.storage.writers import describe_holders
+from swarmd.model.storage.writers import advise_on_holders
 
 _OLD_COPY = "old copy"
 _ORPHAN = "orphan"
@@ -44,6 +44,7 @@ def rm(session: Session, names: list[str], /, *, node: str, **flags: bool) -> No
         if missing["NodeID"] in node_ids
     ]
     old = sorted({volume["Name"] for volume in volumes if volume["State"] == _OLD_COPY})
+    last_error = None  # its steps count, if it ends the message
     for name in dict.fromkeys(names or old):
         try:
             copies = _select_copies(name, volumes)
@@ -61,8 +62,9 @@ def rm(session: Session, names: list[str], /, *, node: str, **flags: bool) -> No
                 click.echo(one_line(f"{verb} {_describe(copy)} ({copy['State']})."))
             except SwarmError as error:
                 problems.append(str(error))
+                last_error = error
     if problems:
-        raise SeveralError([one_line(problem) for problem in problems])
+        raise SeveralError([one_line(problem) for problem in problems]) from last_error
 
 
 def _get_node_name(row: Json) -> str:
@@ -97,8 +99,8 @@ def _select_copies(name: str, volumes: Sequence[Json]) -> list[Json]:
 
 def _check_detached(copy: Json) -> None:
     if containers := copy.get("ForeignContainers"):
-        reason = describe_holders(containers, _get_node_name(copy))
-        raise PreconditionError(f"{_describe(copy)} stays, because {reason}")
+        reason, steps = advise_on_holders(containers, _get_node_name(copy))
+        raise PreconditionError(f"{_describe(copy)} stays, because {reason}").with_steps(*steps)
 
 
 def _check_superseded(copy: Json, volumes: Sequence[Json]) -> None:
