@@ -102,6 +102,11 @@ class SwarmError(Exception):
         self.args = (str(advice),)
         return self
 
+    @classmethod
+    def from_advice(cls, advice: Advice) -> Self:
+        """Return an error with this cause and these steps, of a class that takes a message."""
+        return cls().with_advice(advice)
+
     @property
     def advice(self) -> Advice:
         """The message, split into a cause and steps.

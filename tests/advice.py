@@ -59,7 +59,7 @@ def parse_command(args: Sequence[str]) -> None:
     program, *rest = args
     assert program == "swarmd", args
     ctx = click.Context(root, info_name=program)
-    if rest[:1] == ["-p"]:  # a project's name, before the verb
+    if rest[:1] in (["-p"], ["-H"]):  # a project's name or a host, before the verb
         rest = rest[2:]
     while isinstance(ctx.command, click.Group):
         name, command, rest = ctx.command.resolve_command(ctx, rest)

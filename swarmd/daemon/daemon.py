@@ -20,7 +20,7 @@ from swarmd.daemon import preflight
 from swarmd.daemon.lifecycle import join, leave, transfer_leadership
 from swarmd.daemon.lifecycle.vacate import Vacating
 from swarmd.daemon.node_runner import NodeRunner
-from swarmd.daemon.standing import examine, explain_refusal, get_standing
+from swarmd.daemon.standing import advise_on_refusal, examine, get_standing
 from swarmd.dataplane.standalone import StandaloneLoop
 from swarmd.errors import (
     ConflictError,
@@ -79,11 +79,6 @@ log = logging.getLogger(__name__)
 GOODBYE_S = 3.0
 #: Together with `GOODBYE_S`, this fits into the `TimeoutStopSec` of swarmd's unit.
 _STANDBY_TIMEOUT_S = 10.0
-#: This is no part of `IS_REMOVED`, which clients of other versions compare.
-_REJOINING = (
-    'Its named volumes stay. On a manager, "swarmd swarm join-token worker" prints the command '
-    "that joins it."
-)
 
 
 class Daemon:
@@ -243,8 +238,8 @@ class Daemon:
 
     def _manager(self) -> Manager:
         node = self._runner.node
-        if node is not None and (error := explain_refusal(node)):
-            raise NotManagerError(f"{error} {_REJOINING}" if node.agent.is_removed else error)
+        if node is not None and (advice := advise_on_refusal(node)):
+            raise NotManagerError.from_advice(advice)
         return self._local_manager()
 
     def _local_manager(self) -> Manager:

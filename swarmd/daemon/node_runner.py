@@ -13,9 +13,10 @@ from swarmd.errors import StateError, UnavailableError
 from swarmd.lib.bell import Broadcast
 from swarmd.lib.tasks import leaves
 from swarmd.manager.hooks import ApiHooks, NodeHooks
+from swarmd.model.node import Role
 from swarmd.node.node import Node
 from swarmd.node.settings import NodeSettings
-from swarmd.peers.identity import REJOIN_STEPS, Identity, wipe
+from swarmd.peers.identity import Identity, advise_on_damage, wipe
 from swarmd.peers.sealed_keys import opened
 from swarmd.ports import Seconds
 from swarmd.ports.bundle import Ports
@@ -28,7 +29,6 @@ log = logging.getLogger(__name__)
 READY_S: Seconds = 20.0
 #: The longest wait for a leader after a manager is unlocked.
 UNLOCKED_S: Seconds = 5.0
-REJOIN = f"this manager must not act on what is left of the swarm's log: {REJOIN_STEPS}"
 
 
 class NodeRunner:
@@ -70,7 +70,9 @@ class NodeRunner:
         except (StateError, OSError, ExceptionGroup) as error:
             first = leaves(error)[0]
             if isinstance(first, CorruptError):
-                raise StateError(f"{first} ({REJOIN})") from error
+                cause = f"{first}: this manager must not act on what is left of the swarm's log"
+                steps = advise_on_damage(node.identity.node_id, Role.MANAGER)
+                raise StateError(cause).with_steps(*steps) from error
             if not self._is_on_trial or not isinstance(first, StateError | OSError):
                 raise
             self.error = str(first)

@@ -5,9 +5,17 @@ from collections.abc import Sequence
 from swarmd.daemon.node_runner import NodeRunner
 from swarmd.health.doctor.collect import collect_facts
 from swarmd.health.doctor.facts import Answered, Examined
+from swarmd.lib.advice import Advice
 from swarmd.model.node import Role
 from swarmd.node.node import Node
-from swarmd.wire.errors import HAS_EXPIRED, IS_LOCKED, IS_REMOVED, MANAGER_HAS_EXPIRED
+from swarmd.wire.errors import (
+    HAS_EXPIRED,
+    IS_LOCKED,
+    IS_REMOVED,
+    MANAGER_HAS_EXPIRED,
+    REMOVED_ADVICE,
+    explain_expiry,
+)
 from swarmd.wire.swarm import Standing
 
 
@@ -74,10 +82,20 @@ async def examine(runner: NodeRunner, *, is_local: bool) -> Sequence[Answered]:
     ]
 
 
-def explain_refusal(node: Node) -> str:
-    """Return a message about why the other nodes refuse this one, or "" if they do not."""
+def advise_on_refusal(node: Node) -> Advice | None:
+    """Say why the other nodes refuse this one and what to do, or return None if they do not."""
     if node.agent.is_removed:
-        return IS_REMOVED
+        return REMOVED_ADVICE
     if not node.renewal.has_expired:
+        return None
+    return explain_expiry(node.identity.node_id, is_manager=node.identity.role is Role.MANAGER)
+
+
+def explain_refusal(node: Node) -> str:
+    """Return the result of `advise_on_refusal` as a fixed text, which programs can compare."""
+    advice = advise_on_refusal(node)
+    if advice is None:
         return ""
+    if advice is REMOVED_ADVICE:
+        return IS_REMOVED
     return HAS_EXPIRED if node.identity.role is Role.WORKER else MANAGER_HAS_EXPIRED

@@ -54,6 +54,7 @@ from swarmd.dispatcher.statuses import accepted, first_images
 from swarmd.dispatcher.swarm_logins import header
 from swarmd.dispatcher.wakeups import Wakeups
 from swarmd.errors import NoLeaderError, NotPermittedError, SwarmError, UnavailableError
+from swarmd.lib.advice import Advice, NextStep, chain_steps
 from swarmd.lib.bell import Bell
 from swarmd.lib.memo import Memo
 from swarmd.model.assignment import (
@@ -72,6 +73,7 @@ from swarmd.model.ids import NodeID, RequestID, id_of
 from swarmd.model.networking.floating import FloatingPlan
 from swarmd.model.networking.standalone import Attached, AttachRequest, StandaloneContainers
 from swarmd.model.node import Node, NodeDescription, NodeState
+from swarmd.model.node_steps import advise_joining
 from swarmd.ports import Clock, Crypto, Peer, Random, Timestamp
 from swarmd.store.apply import Touched
 from swarmd.store.entry import Change, Kind
@@ -83,6 +85,12 @@ from swarmd.wire.packed import pack, unpack
 from swarmd.wire.plane_shards import PlaneRequest
 
 log = logging.getLogger(__name__)
+
+_RENEW_CLONE = chain_steps(
+    NextStep("on the clone, stop swarmd, move its state directory away, and start swarmd"),
+    advise_joining("the clone", ", on a manager"),
+)
+_CLONE_WARNING = str(Advice("two hosts use the same node identity", (_RENEW_CLONE,)))
 
 PRINCIPAL = "dispatcher"
 
@@ -333,8 +341,7 @@ class Dispatcher:
         other_host = self._clones.came(node_id, peer.host, self._clock.monotonic())
         if other_host:
             log.warning(
-                "two hosts use the same node identity: on the clone, stop swarmd, move its "
-                "state directory away, start swarmd and join again",
+                _CLONE_WARNING,
                 extra={"node": node_id, "hosts": f"{other_host},{peer.host}"},
             )
         last_sent: SessionMessage | None = None

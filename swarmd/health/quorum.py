@@ -15,6 +15,7 @@ from swarmd.health.notify.incidents import Watch
 from swarmd.health.problem import IMMEDIATE, Problem, Topic, called, of_service
 from swarmd.lib.advice import NextStep
 from swarmd.lib.golang import duration_text
+from swarmd.model.node_steps import advise_continuing_alone
 from swarmd.model.receiver import Receiver, Severity
 from swarmd.ports import Timestamp
 from swarmd.store.view import View
@@ -24,14 +25,9 @@ _CONSEQUENCE = (
     "Unless the others still have a majority among themselves, nothing is changed or replaced, and "
     "tasks without a lease run on"
 )
-_STEPS = (
+QUORUM_STEPS = (
     NextStep("start the managers that are off, and check the network to them"),
-    NextStep(
-        "let one manager continue alone, only if the others are lost for good",
-        ("swarmd", "recover"),
-        "it loses the changes that only they have",
-        loses_data=True,
-    ),
+    advise_continuing_alone("let one manager continue alone, only if the others are lost for good"),
 )
 _MAX_NAMES = 4
 
@@ -63,7 +59,7 @@ def find_lost_quorum(
         command="swarmd doctor",
         since=since,
         grace=IMMEDIATE,
-        steps=_STEPS if away else (),
+        steps=QUORUM_STEPS if away else (),
         needs_action=True,
     )
     effects = sorted(_list_stopped_slots(view, since, now), key=lambda problem: problem.title)

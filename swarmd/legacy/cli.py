@@ -22,6 +22,9 @@ from swarmd.client.http import Client, Json
 from swarmd.deploy import revision
 from swarmd.deploy.remove import remove_all
 from swarmd.model.names import familiar_image
+from swarmd.wire.errors import NOT_LOST_ADVICE
+
+NOT_LOST = str(NOT_LOST_ADVICE)
 
 
 def since(text: str) -> str:

@@ -28,7 +28,7 @@ from swarmd.manager.role_watcher import RoleWatcher
 from swarmd.model.ids import ServiceID
 from swarmd.net.serve import Handler
 from swarmd.node.node import Node
-from swarmd.peers.identity import Identity
+from swarmd.peers.identity import REJOIN_STEPS, Identity
 from swarmd.peers.methods import NEEDED_IMAGES
 from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import Disk, Engine, Kernel, Peer
@@ -42,6 +42,8 @@ from swarmd.store.view import View
 from swarmd.usage.collector import Sampler
 from swarmd.volumes.restic import Restic
 from swarmd.volumes.volume_files import HostVolumeFiles
+
+REJOIN = f"this manager must not act on what is left of the swarm's log: {REJOIN_STEPS}"
 
 
 def make_ports(*, engine: Engine, disk: Disk, kernel: Kernel, **ports: Any) -> Ports:

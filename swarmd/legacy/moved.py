@@ -255,6 +255,7 @@ OLD_NAMES = {
     "daemon.node:LOOK_S": "node.address_watch:LOOK_S",
     "daemon.node:SAVE_AGAIN_S": "node.identity_writer:SAVE_AGAIN_S",
     "daemon.node:STAYS_S": "node.address_watch:STAYS_S",
+    "daemon.node_runner:REJOIN": "legacy.daemon:REJOIN",
     "daemon.node_settings": "node.settings",
     "daemon.plain": "dataplane.standalone",
     "daemon.plain:PlainLoop": "dataplane.standalone:StandaloneLoop",
@@ -664,6 +665,7 @@ OLD_NAMES = {
     "store.volume_requests:request_home": "store.old_rules:request_home",
     "usage.reports": "model.usage",
     "volumes.slots:name_of": "volumes.lookups:name_of",
+    "wire.errors:NOT_LOST": "legacy.cli:NOT_LOST",
     "wire.plain": "wire.standalone",
     "wire.templates:expand": "legacy.parsers:expand",
 }

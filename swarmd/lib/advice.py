@@ -80,11 +80,18 @@ def _format_sentence(words: str, step: NextStep) -> str:
     return f"{words}, run `{step._replace(host='').command}`{place}"
 
 
+def chain_steps(*steps: NextStep) -> NextStep:
+    """The one step that takes all of these, in this order."""
+    first, *later = (part._replace(then=()) for step in steps for part in (step, *step.then))
+    return first._replace(loses_data=any(step.loses_data for step in steps), then=tuple(later))
+
+
 def merge_steps(steps: Iterable[NextStep]) -> list[NextStep]:
-    """The steps of several causes: each command once, and those that lose data last."""
-    unique: dict[str, NextStep] = {}
+    """The steps of several causes: each way once, and those that lose data last."""
+    unique: dict[tuple[str, ...], NextStep] = {}
     for step in steps:
-        unique.setdefault(step.command or step.purpose, step)
+        way = tuple(part.command or part.purpose for part in (step, *step.then))
+        unique.setdefault(way, step)
     return sorted(unique.values(), key=lambda step: step.loses_data)
 
 

@@ -29,6 +29,7 @@ has that value (`base`), and a new field is used only from the feature level tha
     grant_advice       the command that gives a caller its missing grants
     node               a node's spec, description and status
     node_names         how a printed command names a node
+    node_steps         advice to join, leave, demote or remove a node, and to recover the swarm
     features           what older nodes cannot do
     service            a spec and its state
     task               one attempt to run one container

@@ -10,25 +10,57 @@ import ipaddress
 import msgspec
 
 from swarmd.errors import StateError
+from swarmd.lib.advice import Advice, NextStep, chain_steps
 from swarmd.lib.decoding import UNREADABLE
 from swarmd.lib.redact import redacted
 from swarmd.model.assignment import ManagerAddress
 from swarmd.model.cluster import Demoted, Lock
 from swarmd.model.ids import ClusterID, NodeID
 from swarmd.model.node import Availability, Role
+from swarmd.model.node_steps import (
+    advise_continuing_alone,
+    advise_demoting,
+    advise_joining,
+    advise_removing,
+    advise_restoring_swarm,
+)
 from swarmd.net.addresses import join_address, split_address
 from swarmd.ports import Address, Credentials, Disk, Timestamp
 from swarmd.ports.disk import FOLDERS
 
 NAME = "node.json"
-#: The advice for a node whose files are damaged.  It keeps the rest of the state directory, which
-#: records whose data this host has.
-REJOIN_STEPS = (
-    f"move only {NAME}, raft and agent out of the state directory, and start swarmd. On another "
-    "manager run `swarmd node demote NODE` for this node, or `swarmd recover` if this was one of "
-    "two managers. Join again. When the old node is shown as down, run `swarmd node rm ID` for it. "
-    "If this was the only manager, restore a backup instead of joining: `swarmd restore FILE`"
+#: The rest of the state directory stays, because it records whose data this host has.
+SET_STATE_ASIDE = (
+    f"move only {NAME}, raft and agent out of the state directory (/var/lib/swarmd by default)"
 )
+
+
+def advise_on_damage(reference: str, role: Role) -> tuple[NextStep, ...]:
+    """Return the steps for a node whose files are damaged.  It joins again in this `role`."""
+    rejoining = chain_steps(
+        advise_joining("this host", ", on a manager", role=role),
+        advise_removing(reference, "the old node", ", when it is shown as down"),
+    )
+    return (
+        chain_steps(
+            NextStep(f"{SET_STATE_ASIDE}, and start swarmd"),
+            advise_demoting(reference, "demote this node, on another manager"),
+            rejoining,
+        ),
+        chain_steps(
+            NextStep("if this was one of two managers, move those files and start swarmd"),
+            advise_continuing_alone("let the other one continue alone, on that host"),
+            rejoining,
+        ),
+        chain_steps(
+            NextStep("if this was the only manager, move those files and start swarmd"),
+            advise_restoring_swarm("restore a backup instead of joining"),
+        ),
+    )
+
+
+#: The advice for a node whose id and role cannot be read.
+REJOIN_STEPS = str(Advice("", advise_on_damage("ID", Role.WORKER)))
 #: The format of a file with unencrypted keys.
 OPEN_FORMAT = 1
 #: The format of a file with encrypted keys.
@@ -134,7 +166,7 @@ def load(disk: Disk) -> Identity | None:
     except UNREADABLE as error:
         raise StateError(
             f"{NAME} in the state directory cannot be read ({error}): put an intact copy of it "
-            f"there. Without one, {REJOIN_STEPS}"
+            f"there. Without one: {REJOIN_STEPS}"
         ) from error
     if identity.format > SEALED_FORMAT:
         raise StateError(f"{NAME} was written by a newer swarmd: upgrade this one")

@@ -9,12 +9,14 @@ from itertools import filterfalse
 from typing import TypeVar
 
 from swarmd.errors import AmbiguousError, InvalidArgumentError, NotFoundError
+from swarmd.lib.advice import NextStep, chain_steps
 from swarmd.model.assignment import ManagerAddress
 from swarmd.model.ids import ServiceID
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.network import Network
 from swarmd.model.node import Node, NodeState, Role
 from swarmd.model.node_names import choose_reference
+from swarmd.model.node_steps import advise_removing
 from swarmd.model.payload import Config, Payload, Secret
 from swarmd.model.service import Service
 from swarmd.model.task import Task, TaskState
@@ -79,7 +81,8 @@ def find_unique_node(view: View, reference: str) -> Node:
         return node
     named = list(view.nodes_marked(with_name(reference)))
     if len(named) > 1:
-        raise AmbiguousError("node", reference, len(named), hint=_describe_namesakes(named))
+        error = AmbiguousError("node", reference, len(named), hint=_describe_namesakes(named))
+        raise error.with_steps(*_advise_on_namesakes(named))
     return named[0] if named else _find_by_prefix(Kind.NODE, reference, view.nodes().values())
 
 
@@ -96,22 +99,26 @@ def _is_living(node: Node) -> bool:
 
 
 def _describe_namesakes(nodes: Sequence[Node]) -> str:
-    """List the candidates, and say how to remove those that a host has left behind.
-
-    The removal is advised without `--force`, so it refuses to give up data.
-    """
     candidates = ", ".join(
         f"{node.id} is a {node.spec.role} that is {node.status.state}" for node in nodes
     )
-    text = f"{candidates}. Give the id of the one that you mean instead of the name"
+    return f"{candidates}. Give the id of the one that you mean instead of the name"
+
+
+def _advise_on_namesakes(nodes: Sequence[Node]) -> list[NextStep]:
+    """Advise removing the nodes that a host has left behind, if one node of that name lives."""
     if sum(map(_is_living, nodes)) != 1:
-        return text
-    commands = []
-    for node in filterfalse(_is_living, nodes):
-        if node.spec.role is Role.MANAGER:
-            commands.append(f"`swarmd node demote {node.id}`")
-        commands.append(f"`swarmd node rm {node.id}`")
-    return f"{text}. To remove a node that is down for good, run {', then '.join(commands)}"
+        return []
+    removals = (
+        advise_removing(
+            node.id,
+            "a former node",
+            ", if it is down for good",
+            is_manager=node.spec.role is Role.MANAGER,
+        )
+        for node in filterfalse(_is_living, nodes)
+    )
+    return [chain_steps(*removals)]
 
 
 def find_task(view: View, reference: str) -> Task:

@@ -9,7 +9,9 @@ a short lease.
 """
 
 from swarmd.dispatcher.control.homes import LEASE_MARGIN, leases_on
+from swarmd.lib.advice import Advice, NextStep, chain_steps
 from swarmd.model.node import Node, NodeState
+from swarmd.model.node_steps import advise_removing
 from swarmd.model.settings import home_label
 from swarmd.model.storage.homes import Lease
 from swarmd.model.storage.operation import Action, Operation
@@ -51,13 +53,12 @@ def describe_lease_wait(view: View, operation: Operation, now: Timestamp) -> str
     lease = _find_awaited_lease(view, label, homes[0]) if homes else None
     if lease is None or lease.is_short:
         return text
-    commands = f"`swarmd node rm --force {homes[0].id}`"
-    if homes[0].member:
-        commands = f"`swarmd node demote {homes[0].id}` and {commands}"
-    return (
-        f"{text}. To go on sooner, make sure that this host is off for good, and run {commands}. "
-        "Its other services then start empty unless they have a backup or a mirror"
+    loss = "its other services start empty unless they have a backup or a mirror"
+    shortcut = chain_steps(
+        NextStep(f"to go on sooner, make sure that {host} is off for good"),
+        advise_removing(homes[0].id, host, is_manager=bool(homes[0].member), loss=loss),
     )
+    return str(Advice(text, (shortcut,)))
 
 
 def find_next_lease_end(view: View, now: Timestamp) -> Timestamp | None:

@@ -10,9 +10,10 @@ from contextlib import suppress
 from swarmd.dispatcher.scheduler.lost_data import advise_if_lost, list_last_mirrors
 from swarmd.dispatcher.scheduler.reverted_data import advise_on_conflict_at
 from swarmd.errors import SwarmError
-from swarmd.lib.printable import quote_word
+from swarmd.lib.advice import Advice, NextStep, chain_steps
 from swarmd.model.ids import id_from
 from swarmd.model.node import Node
+from swarmd.model.node_steps import advise_emptying
 from swarmd.model.settings import home_label, move_after
 from swarmd.model.spec import SECOND
 from swarmd.model.storage.mirror import Mirror
@@ -185,13 +186,17 @@ def _describe_refusal(view: View, node: Node, slots: Sequence[Slot]) -> str:
     if not slots:
         return ""
     names = list(map(_format_slot, slots))
-    commands = [f"`swarmd volume move {name}`" for name in names]
-    if len(commands) > _MAX_LISTED_MOVES:
-        commands = [f"`swarmd node drain --move-data {quote_word(refer_to_node(view, node))}`"]
+    if len(names) > _MAX_LISTED_MOVES:
+        moves = [advise_emptying(refer_to_node(view, node), "move that first, on a manager")]
+    else:
+        moves = [
+            NextStep(f"move {name} first, on a manager", ("swarmd", "volume", "move", name))
+            for name in names
+        ]
+    advice = Advice(f"This node has the data of {', '.join(names)}", (chain_steps(*moves),))
     return (
-        f"This node has the data of {', '.join(names)}. Move that first: on a manager, run "
-        f"{' and '.join(commands)}. With --force, only slots with a mirror move, and the data of "
-        "the others stays behind."
+        f"{advice}. With --force, only slots with a mirror move, and the data of the others stays "
+        "behind."
     )
 
 

@@ -28,6 +28,41 @@ from swarmd.errors import (
     WireError,
     WrongKeyError,
 )
+from swarmd.lib.advice import Advice, NextStep, chain_steps
+from swarmd.model.node_steps import (
+    advise_continuing_alone,
+    advise_demoting,
+    advise_joining,
+    advise_leaving,
+)
+
+_ON_A_MANAGER = ", on a manager"
+
+
+def explain_expiry(reference: str, *, is_manager: bool) -> Advice:
+    """Advise a node whose certificate has expired.  `reference` names it in a command."""
+    cause = "Swarm certificates have expired"
+    readmission = NextStep(
+        f"replace them{_ON_A_MANAGER}",
+        ("swarmd", "node", "readmit", reference),
+        needs_administrator=True,
+    )
+    if not is_manager:
+        leave = advise_leaving("let this node leave, only if that does not help")
+        join = advise_joining("this host", _ON_A_MANAGER)
+        return Advice(cause, (readmission, chain_steps(leave, join)))
+    # A manager that left at once might delete the last copy of the swarm's state.
+    rejoining = chain_steps(
+        advise_demoting(reference, "demote this node on another manager, if that does not help"),
+        advise_leaving("let this node leave, only if the demotion has succeeded", force=True),
+        advise_joining("this host", _ON_A_MANAGER, role="manager"),
+    )
+    recovery = chain_steps(
+        NextStep("check the clock, if no manager has a leader"),
+        advise_continuing_alone("continue alone, on the manager that ran last"),
+    )
+    return Advice(cause, (readmission, rejoining, recovery))
+
 
 #: Why a node cannot create or join a swarm.
 IN_SWARM = (
@@ -51,38 +86,52 @@ IS_LOCKED = (
     "Swarm is encrypted and needs to be unlocked before it can be used. Please use "
     '"docker swarm unlock" to unlock it.'
 )
-HAS_EXPIRED = (
-    'Swarm certificates have expired. To replace them, run "swarmd node readmit NODE" for this node '
-    "on a manager. Only if that does not help, leave the swarm and join again."
+HAS_EXPIRED = str(explain_expiry("NODE", is_manager=False))
+MANAGER_HAS_EXPIRED = str(explain_expiry("NODE", is_manager=True))
+_FORCED_LEAVE = advise_leaving("use this host again", force=True)
+REMOVED_ADVICE = Advice(
+    "This node was removed from the swarm, which goes on without it",
+    (chain_steps(_FORCED_LEAVE, advise_joining("this host", _ON_A_MANAGER)),),
 )
-#: Docker's advice alone would delete the last copy of the swarm's state.
-MANAGER_HAS_EXPIRED = (
-    f"{HAS_EXPIRED} Leaving deletes this copy of the swarm, so first run "
-    '"swarmd node demote NODE" for this node on another manager. Only if that succeeds, run '
-    '"swarmd swarm leave --force" here. If no manager has a leader, check the clock, then run '
-    '"swarmd recover" on the manager that ran last.'
+#: The error of a removed node in `docker info`.  Clients of other versions compare it, so no word of
+#: it may change.
+IS_REMOVED = f'{REMOVED_ADVICE.cause}. To use it again, run "{_FORCED_LEAVE.command}", then join.'
+_SWARM_MODE_STEPS = (
+    NextStep(
+        "move that swarm to swarmd with its services, secrets and data, naming all its hosts",
+        ("swarmd", "node", "add", "--take-over", "USER@HOST..."),
+    ),
+    chain_steps(
+        NextStep(
+            "save the services on a manager of that swarm, if only this engine is to leave it",
+            ("swarmd", "import", "--swarm"),
+        ),
+        NextStep("demote this node, if it is a manager", ("docker", "node", "demote", "NODE")),
+        NextStep(
+            "leave, on the engine's own socket",
+            ("docker", "swarm", "leave"),
+            "its tasks start on other nodes, without their volumes",
+            loses_data=True,
+        ),
+    ),
+    NextStep(
+        "leave as the last manager, once the services are saved",
+        ("docker", "swarm", "leave", "--force"),
+        "it erases that swarm and its secrets",
+        loses_data=True,
+    ),
 )
-IS_REMOVED = (
-    "This node was removed from the swarm, which goes on without it. To use it again, run "
-    '"swarmd swarm leave --force", then join.'
-)
-#: How to take an engine out of Docker's own swarm.  The way that loses nothing comes first.
-LEAVE_SWARM_MODE = (
-    "To move that swarm to swarmd with its services, secrets and data, name all its hosts in "
-    "`swarmd node add --take-over USER@HOST...`. To take only this engine out instead, "
-    "first save the services with `swarmd import --swarm` on a manager of that swarm. Demote this "
-    "node if it is a manager, then run `docker swarm leave` on the engine's own socket. The last "
-    "manager needs `docker swarm leave --force`, which erases that swarm and its secrets"
-)
+#: How to take an engine out of Docker's own swarm.
+LEAVE_SWARM_MODE = str(Advice("", _SWARM_MODE_STEPS))
 #: A warning in `docker info`.
 NO_LEADER_WARNING = (
     "WARNING: This manager has no contact with a leader. Make sure more than half of the managers "
     'are online, and run "swarmd doctor".'
 )
 #: Why a recovery is refused.
-NOT_LOST = (
-    "this swarm is not lost: more than half of its managers answer one another. To continue with "
-    'fewer managers use "swarmd node demote NODE"'
+NOT_LOST_ADVICE = Advice(
+    "this swarm is not lost: more than half of its managers answer one another",
+    (advise_demoting("NODE", "continue with fewer managers"),),
 )
 
 #: Maps a class to its HTTP status and the gRPC code that the message names. With an empty code, the

@@ -12,17 +12,25 @@ from typing import Protocol
 from swarmd.api import respond
 from swarmd.api.message import Handler, Request, Response
 from swarmd.errors import BadRequestError, WireError
+from swarmd.lib.advice import Advice, NextStep, chain_steps
 from swarmd.model.cluster import ClusterSpec
 from swarmd.model.ids import NodeID
+from swarmd.model.node_steps import advise_continuing_alone, advise_restoring_swarm
+from swarmd.peers.identity import SET_STATE_ASIDE
 from swarmd.wire.backup_state import State
 from swarmd.wire.packed import pack, unpack
 from swarmd.wire.swarm import InitRequest
 
-_IN_SWARM = (
-    "this node is part of a swarm: restore the backup on a host that is not. If a manager is left, "
-    "`swarmd recover` there needs no backup, and keeps later changes. To restore on this host, stop "
-    "swarmd, move only node.json, raft and agent out of the state directory (/var/lib/swarmd by "
-    "default), and start it: the containers keep running"
+_IN_SWARM = Advice(
+    "this node is part of a swarm",
+    (
+        advise_continuing_alone("go on without a backup, on a manager that is left"),
+        advise_restoring_swarm("restore the backup on a host that is in no swarm"),
+        chain_steps(
+            NextStep(f"or stop swarmd on this host, {SET_STATE_ASIDE}, and start it"),
+            advise_restoring_swarm("restore the backup here, where the containers keep running"),
+        ),
+    ),
 )
 
 
@@ -61,7 +69,7 @@ class Backups:
     async def restore(self, request: Request) -> Response:
         """Restore the swarm from the request's body, and respond with this node's id."""
         if self._keeping.is_in_swarm:
-            raise BadRequestError(_IN_SWARM)
+            raise BadRequestError.from_advice(_IN_SWARM)
         asked = InitRequest(
             listen_addr=request.query.get("listen-addr", ""),
             advertise_addr=request.query.get("advertise-addr", ""),

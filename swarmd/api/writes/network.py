@@ -25,6 +25,7 @@ from swarmd.errors import (
     UnsupportedError,
 )
 from swarmd.health.stranded import assess_slots
+from swarmd.lib.advice import Advice, NextStep, chain_steps
 from swarmd.model.features import (
     AUXILIARY_LEVEL,
     ENCRYPTION_LEVEL,
@@ -51,7 +52,8 @@ from swarmd.model.network import (
 )
 from swarmd.model.networking.devices import NETWORK_LABEL
 from swarmd.model.networking.extensions import EXTENDS_LABEL, read_extended
-from swarmd.model.node import NodeState
+from swarmd.model.node import Node, NodeState, Role
+from swarmd.model.node_steps import advise_removing
 from swarmd.model.routing.routes import is_in_mesh
 from swarmd.model.settings import encrypts_data
 from swarmd.ports import Timestamp
@@ -265,15 +267,27 @@ def _check_hosts(view: View, subnets: Sequence[_IPNetwork], now: Timestamp) -> N
         for address in node.host_addresses():
             for subnet in subnets:
                 if ipaddress.ip_address(address) in subnet:
-                    slots = list_stranded_slots(view, node)
-                    advice = assess_slots(view, slots, node, now, hides_names=True).advice
-                    first = f"{advice}. Then" if slots else "If the host is lost for good,"
-                    raise NotPermittedError(
+                    cause = (
                         f"subnet {subnet} contains {address}, an address of node "
-                        f"{node.hostname or node.id}, which is down: choose another subnet. {first} "
-                        f"remove the node with `swarmd node demote {node.id}` and "
-                        f"`swarmd node rm {node.id}`"
+                        f"{node.hostname or node.id}, which is down"
                     )
+                    raise NotPermittedError.from_advice(
+                        _advise_on_lost_address(view, node, cause, now)
+                    )
+
+
+def _advise_on_lost_address(view: View, node: Node, cause: str, now: Timestamp) -> Advice:
+    """Advise on a subnet with the address of a node that is down.  Its data is restored first."""
+    name = node.hostname or node.id
+    slots = list_stranded_slots(view, node)
+    remarks, (first, *restores) = assess_slots(view, slots, node, now, hides_names=True).advice
+    condition = "" if restores else ", if it is lost for good"
+    removal = advise_removing(node.id, name, condition, is_manager=node.spec.role is Role.MANAGER)
+    steps = [NextStep("choose another subnet")]
+    if slots:
+        steps.append(first)
+    steps.append(chain_steps(*restores, removal))
+    return Advice(". ".join(filter(None, (cause, remarks))), steps)
 
 
 def _apply_default_encryption(view: View, spec: NetworkSpec) -> NetworkSpec:

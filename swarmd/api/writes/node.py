@@ -22,6 +22,7 @@ from swarmd.lib.advice import NextStep
 from swarmd.model.features import LOSSES_LEVEL, READMISSION_LEVEL
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node, NodeSpec, NodeState, Role
+from swarmd.model.node_steps import advise_joining
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.settings import (
     STANDBY,
@@ -215,7 +216,7 @@ def _check_data(view: View, node: Node, now: Timestamp, *, force: bool) -> None:
     if saved and saved != slots:
         fate += ", or starts empty without a backup"
     raise PreconditionError(". ".join(filter(None, (cause, remarks)))).with_steps(
-        NextStep(f"join {name} to the swarm again, before you remove this node"),
+        advise_joining(name, ", before you remove this node"),
         *restores,
         _advise_force(view, node, "remove it with that data", f"a slot that is still there {fate}"),
     )

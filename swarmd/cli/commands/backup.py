@@ -19,6 +19,8 @@ from swarmd.client.files import text
 from swarmd.client.http import Client
 from swarmd.client.operations import pin_time
 from swarmd.errors import InvalidArgumentError, SwarmError, UnavailableError
+from swarmd.lib.advice import Advice
+from swarmd.model.node_steps import advise_promoting
 
 if TYPE_CHECKING:
     from swarmd.wire.backup import State
@@ -120,9 +122,9 @@ def restore(session: Session, args: list[str], /, **flags: Any) -> None:
         f"The swarm is back as of {_format_backup_time(unpack(data, State))}. This node is its only "
         "manager.\n\nNodes that were removed since then are members again, and join tokens that "
         "were changed are valid again: remove and rotate them again. The console's users and "
-        "their passwords are those of the backup: check 'swarmd user ls'.\n\nTo add managers, run "
-        "'swarmd node promote NODE' when 'swarmd node ls' shows them as ready."
+        "their passwords are those of the backup: check 'swarmd user ls'.\n"
     )
+    click.echo(f"{Advice('', (advise_promoting(),))}.")
     if location:
         problems += rebuild.replace_failing_keys(session.client, location, flags["secret_file"])
     if flags["new_ca"]:
@@ -154,8 +156,8 @@ def _rotate_root(client: Client, restore_command: str) -> None:
         ) from error
     click.echo(
         "\nA new root CA signs all certificates from now on. The backup's CA stays trusted until "
-        "every node has a new certificate, so start the nodes that are shown as down, or remove "
-        f"them with {advise_removal(restore_command)}. "
+        "every node has a new certificate, so start the nodes that are shown as down. "
+        f"{advise_removal(restore_command)}. "
         "The join tokens change then. Back up again when 'docker info' shows 'Root Rotation In "
         "Progress: false'."
     )

@@ -27,7 +27,9 @@ from swarmd.client.nodes import fetch_node, update_node
 from swarmd.client.operations import OPERATIONS
 from swarmd.client.planned import PlannedClient
 from swarmd.errors import InvalidArgumentError, PreconditionError, SwarmError
+from swarmd.lib.advice import Advice
 from swarmd.lib.printable import one_line
+from swarmd.model.node_steps import advise_emptying
 from swarmd.model.settings import STANDBY, wanted_managers
 from swarmd.model.storage.data_labels import OLD_COPY
 
@@ -234,12 +236,12 @@ def _warn_of_stranded_slots(session: Session, node_id: str, name: str) -> None:
     """Warn of the sticky slots whose data is on the node.  Docker and older daemons report none."""
     homes = (session.client.find(OPERATIONS) or {}).get("Homes", ())
     if slots := sorted(home["Slot"] for home in homes if home["NodeID"] == node_id):
-        warning = (
-            f"WARNING: {name} has the data of {', '.join(slots)}. The services that use it stop, "
-            "and wait for this node. To run them elsewhere with their data, run "
-            f"`swarmd node drain --move-data {name}`"
+        cause = (
+            f"{name} has the data of {', '.join(slots)}. The services that use it stop, and wait "
+            "for this node"
         )
-        click.echo(one_line(warning), err=True)
+        step = advise_emptying(name, "run them elsewhere with their data")
+        click.echo(one_line(f"WARNING: {Advice(cause, (step,))}"), err=True)
 
 
 @command("promote", "NODE [NODE...]", count=(1, None))

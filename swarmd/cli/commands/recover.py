@@ -8,7 +8,27 @@ from swarmd.cli.command import Session, command, switch
 from swarmd.cli.format.tables import Json
 from swarmd.client.http import ApiError, Client
 from swarmd.errors import InvalidArgumentError, PreconditionError
-from swarmd.wire.errors import IS_REMOVED, NO_LEADER_WARNING, NOT_LOST
+from swarmd.lib.advice import Advice, NextStep
+from swarmd.model.node_steps import advise_promoting, advise_restoring_swarm
+from swarmd.wire.errors import IS_REMOVED, NO_LEADER_WARNING, NOT_LOST_ADVICE, REMOVED_ADVICE
+
+_WITHOUT_STATE = (
+    NextStep("run this on a remaining manager"),
+    advise_restoring_swarm("restore a backup on a host that is in no swarm, if there is none"),
+)
+_WHILE_LOCKED = (
+    NextStep(
+        "show the key if you lack it, on a manager that is not locked",
+        ("swarmd", "swarm", "unlock-key"),
+        then=(
+            NextStep("unlock this one", ("swarmd", "swarm", "unlock")),
+            NextStep("check whether more than half of the managers are still lost"),
+        ),
+    ),
+    advise_restoring_swarm(
+        "restore a backup on a host that is in no swarm, only if all are locked and the key is lost"
+    ),
+)
 
 
 @command("recover")
@@ -22,37 +42,24 @@ def recover(session: Session, args: list[str], *, yes: bool) -> None:
     session.pin_host()
     info = session.client.get("/info")["Swarm"]
     if info.get("LocalNodeState") == "locked":
-        raise PreconditionError(
-            "this manager is locked: unlock it first with 'swarmd swarm unlock', then check "
-            "whether more than half of the managers are still lost. A manager that is not locked "
-            "shows the key with 'swarmd swarm unlock-key'. Only if all are locked and the key is "
-            "lost, restore a backup with 'swarmd restore FILE' on a host that is not in a swarm"
-        )
+        raise PreconditionError("this manager is locked").with_steps(*_WHILE_LOCKED)
     if not info.get("NodeID"):
-        raise PreconditionError(
-            "this node is not in a swarm: run this on a remaining manager. If there is none, "
-            "restore a backup with 'swarmd restore FILE'"
-        )
+        raise PreconditionError("this node is not in a swarm").with_steps(*_WITHOUT_STATE)
     if info.get("Error") == IS_REMOVED:
-        raise PreconditionError(IS_REMOVED)
+        raise PreconditionError.from_advice(REMOVED_ADVICE)
     if not info.get("ControlAvailable") and info["NodeID"] not in _get_manager_addresses(info):
-        raise PreconditionError(
-            "this node is a worker, which does not know the swarm's services: run this on a "
-            "remaining manager. If there is none, restore a backup with 'swarmd restore FILE' on "
-            "a host that is not in a swarm"
-        )
+        cause = "this node is a worker, which does not know the swarm's services"
+        raise PreconditionError(cause).with_steps(*_WITHOUT_STATE)
     if _has_majority(session.client, info):
-        raise PreconditionError(NOT_LOST)
+        raise PreconditionError.from_advice(NOT_LOST_ADVICE)
     click.echo(plan(info))
     if not yes:
         if not sys.stdin.isatty():
             raise InvalidArgumentError("there is no terminal to ask for confirmation: pass --yes")
         click.confirm("Go on?", abort=True)
     session.client.post("/swarm/init", {"ForceNewCluster": True, "Spec": {}})
-    click.echo(
-        "This node is now the swarm's only manager. To add managers, run 'swarmd node promote "
-        "NODE' when 'swarmd node ls' shows them as ready."
-    )
+    advice = Advice("This node is now the swarm's only manager", (advise_promoting(),))
+    click.echo(f"{advice}.")
 
 
 def _has_majority(client: Client, info: Json) -> bool:

@@ -21,7 +21,7 @@ from swarmd.peers.identity import Identity
 from swarmd.peers.sealed_keys import save
 from swarmd.ports import Seconds
 from swarmd.ports.bundle import Ports
-from swarmd.wire.errors import IS_REMOVED, IS_STARTING, IS_WORKER, NOT_LOST
+from swarmd.wire.errors import IS_STARTING, IS_WORKER, NOT_LOST_ADVICE, REMOVED_ADVICE
 from swarmd.wire.swarm import InitRequest
 
 #: The wait for the other managers to count as lost.  It is long enough to detect a host that lost
@@ -52,7 +52,7 @@ async def begin(request: InitRequest, runner: NodeRunner) -> NodeID:
     if node.agent.is_removed:
         # This manager hears no leader, but the swarm has one.  The workers would follow this
         # manager's older state.
-        raise BadRequestError(IS_REMOVED)
+        raise BadRequestError.from_advice(REMOVED_ADVICE)
     before = await _apply_addresses(node.identity, request, runner.ports)
     # A host without a clock battery may not know the time yet, so never go back before the records.
     now = max(runner.ports.clock.wall(), manager.store.now())
@@ -84,7 +84,7 @@ async def _check_lost(manager: Manager) -> None:
             while not _is_lost(manager):  # noqa: ASYNC110  links end without a word
                 await asyncio.sleep(LOOK_S)
     except TimeoutError:
-        raise BadRequestError(NOT_LOST) from None
+        raise BadRequestError.from_advice(NOT_LOST_ADVICE) from None
 
 
 def _is_lost(manager: Manager) -> bool:

@@ -9,9 +9,19 @@ No API call can name that network, and a restart brings it back. (See libnetwork
 import re
 from typing import NamedTuple
 
+from swarmd.lib.advice import Advice, NextStep
+
 #: Matches the driver's error when another network has the bridge's name or part of the subnet.
 _CONFLICT = re.compile(r"conflicts with network ([0-9a-f]{64}) .*")
 _SHORT_ID_LENGTH = 12
+_STEPS = (
+    NextStep("restart the engine"),
+    NextStep(
+        "if that does not help, stop it (systemctl stop docker.socket docker), remove "
+        "network/files/local-kv.db from its data root and start it",
+        cost="networks that are not the swarm's have to be created again",
+    ),
+)
 
 
 class Conflict(NamedTuple):
@@ -31,10 +41,8 @@ def conflict(refusal: str) -> Conflict | None:
 
 def unlisted_words(engine_id: str) -> str:
     """Explain the problem and its manual repair.  swarmd does not touch the engine's files."""
-    return (
+    cause = (
         f"the engine keeps network {engine_id[:_SHORT_ID_LENGTH]} and does not list it: it "
-        "crashed, or its disk was full, while it created the network. Restart the engine. If that "
-        "does not help, stop it (systemctl stop docker.socket docker), remove "
-        "network/files/local-kv.db from its data root and start it (networks that are not the "
-        "swarm's have to be created again)"
+        "crashed, or its disk was full, while it created the network"
     )
+    return str(Advice(cause, _STEPS))

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 
 from swarmd.lib.advice import NextStep
 from swarmd.model.node import Availability, Node, NodeState
+from swarmd.model.node_steps import advise_joining
 from swarmd.model.settings import is_sticky
 from swarmd.model.storage.slot_volumes import LeftCopy, SlotVolumes
 from swarmd.store.find import refer_to_node
@@ -73,7 +74,7 @@ def advise_reaching(node: Node) -> NextStep:
     """The step for a node that does not answer, or whose engine does not."""
     name = node.hostname or node.id
     if node.status.has_left:
-        return NextStep(f"join {name} to the swarm again")
+        return advise_joining(name)
     if node.status.state is NodeState.DOWN:
         return NextStep(f"start {name} again, or mend its network")
     if not node.status.engine_reachable:

@@ -17,6 +17,7 @@ from swarmd.dispatcher.scheduler.data_steps import (
 from swarmd.lib.advice import Advice, NextStep
 from swarmd.lib.golang import duration_text
 from swarmd.model.node import Node, NodeState
+from swarmd.model.node_steps import advise_joining
 from swarmd.model.settings import home_label, home_service
 from swarmd.model.spec import SECOND, ServiceSpec
 from swarmd.model.storage.data_labels import old_copy_label
@@ -208,7 +209,7 @@ def _advise_rejoining(view: View, loss: Loss) -> Iterator[NextStep]:
     """Yield the step that loses nothing, unless the host with the data is in the swarm already."""
     is_member = view.node(loss.node_id) or any(view.nodes_marked(with_name(loss.hostname)))
     if loss.is_first and not is_member:
-        yield NextStep(f"join {loss.hostname} to the swarm again, if that host still has the data")
+        yield advise_joining(loss.hostname, ", if that host still has the data")
 
 
 def _advise_on_newest_data(view: View, loss: Loss, now: Timestamp | None) -> Advice:

@@ -8,13 +8,20 @@ import msgspec
 
 from swarmd.health.clocks import clock_key
 from swarmd.health.doctor.facts import Answered, Finding, Reach, Severity
+from swarmd.health.quorum import QUORUM_STEPS
+from swarmd.lib.advice import Advice, NextStep, chain_steps
 from swarmd.model.network import MTU_OPTION
 from swarmd.model.networking.devices import BRIDGE_PREFIX, RESOLVER_PORT
+from swarmd.model.node_steps import advise_joining, advise_leaving, advise_removing
 
 #: A larger offset between clocks harms certificates and logs.
 _MAX_CLOCK_OFFSET_S = 5.0
 #: WireGuard's headers, and the longer IPv6 header inside it.
 _ENCRYPTION_BYTES = 100
+_NO_LEADER = (
+    "The swarm has no leader, so nothing can be changed: more than half of the managers must answer "
+    "one another"
+)
 
 
 def told_apart(nodes: Sequence[Answered]) -> Sequence[Answered]:
@@ -54,24 +61,23 @@ def down(
         if waiting
         else ""
     )
-    removal = f"`swarmd node rm --force {node_id}`"
-    if is_manager:
-        removal = f"`swarmd node demote {node_id}`, then {removal}"
-    steps = f"If both run, `swarmd doctor` there says why. If it is lost for good: {removal}"
-    if advice:
-        steps = (
-            f"{advice}. Then remove the node, and with it all data that has no backup: {removal}"
-        )
-    first_step = "start the host, or its swarmd"
+    name = hostname or node_id
+    cause = f"{name} is down{data_note}"
+    steps = [NextStep("start the host, or its swarmd")]
     if has_expired:
-        first_step = (
-            "its certificate has expired, so the managers refuse it even if host and swarmd run. "
-            f"`swarmd node readmit {node_id}` lets it return"
+        cause += (
+            ": its certificate has expired, so the managers refuse it even if host and swarmd run"
         )
-    return Finding(
-        severity=Severity.WARNING,
-        text=f"{hostname or node_id} is down{data_note}: {first_step}. {steps}.",
-    )
+        steps = [NextStep("let it return", ("swarmd", "node", "readmit", node_id))]
+    condition = ", if it is lost for good"
+    if advice:
+        condition += " and you have restored what you can"
+    else:
+        steps.append(NextStep("see why, if both run", ("swarmd", "doctor"), host=name))
+    loss = "it gives up all data there that has no backup"
+    removal = advise_removing(node_id, name, condition, is_manager=is_manager, loss=loss)
+    parts = (str(Advice(cause, steps)), advice, str(Advice("", (removal,))))
+    return Finding(severity=Severity.WARNING, text=f"{'. '.join(filter(None, parts))}.")
 
 
 def down_with_returning_slots(hostname: str, advice: str) -> Finding:
@@ -115,10 +121,7 @@ def _list_node_findings(node: Answered) -> Iterator[Finding]:
             severity=Severity.PROBLEM,
             # There is no remedy to copy: on a host that is only cut off, `recover` would split it
             # from the swarm.
-            text="The swarm has no leader, so nothing can be changed: more than half of the "
-            "managers must answer one another. Start those that are off, and check the "
-            "network to them. Only if they are lost for good, `swarmd recover` lets this one "
-            "continue alone.",
+            text=f"{Advice(_NO_LEADER, QUORUM_STEPS)}.",
         )
     if node.examined is None:
         yield Finding(
@@ -211,12 +214,19 @@ def _advise_on_certificate(port_error: str) -> str:
     """Return the advice for a certificate that was refused with this error."""
     if "expired" in port_error or "not yet valid" in port_error:
         return "check the clocks of both hosts, then run `swarmd doctor` on the other one"
-    return (
+    cause = (
         "the hosts have different root certificates. One is in another swarm, or a backup from "
-        "before a root rotation was restored. On the node that the swarm has lost, first run "
-        "`swarmd backup -o FILE` if it is a manager: it may have the only copy of a swarm's newest "
-        "state. Then run `swarmd swarm leave --force` there, and join again"
+        "before a root rotation was restored. A manager that the swarm has lost may have the only "
+        "copy of a swarm's newest state"
     )
+    rejoining = chain_steps(
+        NextStep(
+            "save that, on the lost node if it is a manager", ("swarmd", "backup", "-o", "FILE")
+        ),
+        advise_leaving("let the lost node leave, on that host", force=True),
+        advise_joining("that host", ", on a manager"),
+    )
+    return str(Advice(cause, (rejoining,)))
 
 
 def _advise_on_port(port_error: str, port: int) -> str:

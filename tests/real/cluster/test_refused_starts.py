@@ -101,7 +101,7 @@ def test_half_an_identity_is_named_and_left_as_it_is(alone: Alone) -> None:
     ended = alone.tried()
     assert ended.status == 1
     assert "node.json in the state directory cannot be read" in ended.log
-    assert "put an intact copy of it there. Without one, move only node.json" in ended.log
+    assert "put an intact copy of it there. Without one: Move only node.json" in ended.log
     assert str(alone.state_dir) in ended.log
     assert alone.files() == before
     alone.mend("node.json")

@@ -36,7 +36,7 @@ _LOOK_INTERVAL_S = 5
 _PRINTERS = ("swarmd.cli.main", "swarmd.cli.format.problems")
 #: The work that advice leaves to the user's hands, by its words.
 _BY_HAND = {
-    r"start h\d again|join h\d to the swarm again|start the (host|node) that": "revive",
+    r"start h\d again|run the printed command on h\d|start the (host|node) that": "revive",
     "check .* that its host is in `swarmd node ls`": "revive",
     "deploy (it as )?blog_db again": "deploy_as db",
     "deploy (it as )?blog_pg again": "deploy_as pg",
@@ -235,7 +235,10 @@ class Reader(User):
         """Run one of the commands that `status` advises; the first is the safe one."""
         self._terminal.calls_left = None
         self.type("status")
-        if commands := [step for step in self._steps if step.args]:
+        # `revive` is what joins a host.
+        if commands := [
+            step for step in self._steps if step.args and "join-token" not in step.args
+        ]:
             step = commands[int(choice) % len(commands)]
             self._run_advised(step.command, may_lose=step.loses_data)
 

@@ -69,6 +69,10 @@ class Site:
         assert ROW in self.find_hosts()[0].engine.directories[DATA]
         assert self._empty_starts == []
 
+    def join_as_advised(self, machine: Machine, manager: Machine, advised: str) -> None:
+        """Run the advised command on a manager, and the one that it prints on the host."""
+        self.user.follow(machine, self.user.ok(manager, advised))
+
     def join(self, machine: Machine, manager: Machine, role: str) -> None:
         self.user.follow(machine, self.user.ok(manager, f"swarmd swarm join-token {role}"))
 

@@ -43,7 +43,7 @@ def test_a_rotation_waits_for_a_lost_manager_with_data(
     assert code == 130
     assert re.search(r"restore 1 replica from its backup of \w+ ago.*restore --lost`", text)
     lines, _ = rotation_lines(API.get("/swarm"), API.list("/nodes"))
-    site.user.follow(first, lines[-1].text, NODE="h2")
+    site.user.follow(first, lines[-1].text)
     finish_rotation(site, first)
     site.check(first, managers=2)
 
@@ -56,7 +56,7 @@ def test_a_restore_with_a_new_ca_waits_for_a_lost_node_with_data(site: Site) -> 
     site.stop(second, power=True)
     site.erase_state(first)
     text = site.user.ok(first, f"swarmd restore --new-ca {file}")
-    (advice,) = re.findall("A new root CA.*lost for good", text)
+    (advice,) = re.findall("A new root CA.*`", text)
     for node_id in lost:
         site.wait_until_down(first, node_id)
     for node_id in lost:

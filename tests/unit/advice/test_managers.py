@@ -40,14 +40,15 @@ def test_a_forced_leave_keeps_the_quorum(site: Site, leads: bool) -> None:
 def test_a_manager_leaves_beside_a_dead_one(site: Site, is_forced: bool) -> None:
     first, second, third = site.form(managers=3)
     site.lose(third)
-    dockers_text, our_text = site.user.refused(first, "swarmd swarm leave").splitlines()
+    dockers_text, our_text = site.user.refused(first, "swarmd swarm leave").split("\n", 1)
     if is_forced:
         new_cluster, force = re.findall("`(.+?)`", dockers_text)
         site.user.ok(first, f"swarmd swarm leave {force}")
         site.user.ok(second, f"swarmd swarm init {new_cluster}")
     else:
-        for name in ("h3", "h1"):
-            demote, leave = find_commands(our_text, NODE=name)
+        *demotions, leave = find_commands(our_text)
+        assert demotions == ["swarmd node demote h3", "swarmd node demote h1"]
+        for demote in demotions:
             site.user.ok(first, demote)
         site.user.wait_until(lambda: first.manager is None)
         site.user.ok(first, leave)
@@ -81,9 +82,38 @@ def test_a_removed_manager_joins_again(site: Site, name: str) -> None:
     site.user.ok(second, f"swarmd node demote {name}")
     site.user.ok(second, remove)
     site.user.wait_until(lambda: bool(removed.daemon.standing().error))
-    site.user.follow(removed, site.user.refused(removed, "swarmd recover --yes"))
-    site.join(removed, second, "manager")
+    leave, join = find_commands(site.user.refused(removed, "swarmd recover --yes"))
+    assert find_commands(site.user.refused(removed, "swarmd node ls")) == [leave, join]
+    assert find_commands(removed.daemon.standing().error) == [leave]
+    site.user.ok(removed, leave)
+    site.join_as_advised(removed, second, join)
+    site.user.ok(second, f"swarmd node promote {name}")
     site.check(second, managers=3)
+
+
+@pytest.mark.parametrize("managers", [1, 3])
+def test_a_host_that_was_removed_while_it_was_off_returns_with_its_data(
+    site: Site, managers: int
+) -> None:
+    """It still counts itself as a node, so each refusal has to lead on."""
+    first, second, _ = site.form(managers)
+    site.lose(second)
+    site.user.ok(first, "swarmd node demote h2")
+    site.user.ok(first, "swarmd node rm --force h2")
+    site.user.wait(5)
+    status = site.user.run(first, "swarmd status").out
+    assert "Then run the printed command on h2" in status
+    (join,) = find_commands(site.user.ok(first, find_commands(status)[0]))
+    site.start(second)
+    site.user.wait_until(lambda: bool(second.daemon.standing().error))
+    (leave,) = find_commands(site.user.refused(second, join))
+    if refusal := site.user.run(second, leave).err:
+        assert "do not use --force" not in refusal
+        site.user.ok(second, find_commands(refusal)[0])
+    site.user.ok(second, join)
+    site.user.wait(10)
+    site.user.ok(first, find_commands(site.user.run(first, "swarmd status").out)[0])
+    site.check(first, managers=min(managers, 2))
 
 
 def test_a_swarm_without_a_leader_is_recovered(site: Site) -> None:
@@ -94,7 +124,7 @@ def test_a_swarm_without_a_leader_is_recovered(site: Site) -> None:
         [Answered(node_id="", hostname="h2", examined=None, is_leaderless=True)]
     )[0].text
     (recover,) = find_commands(text)
-    assert "run this on a remaining manager" in site.user.refused(third, recover)
+    assert "Run this on a remaining manager" in site.user.refused(third, recover)
     assert "pass --yes" in site.user.refused(second, recover)
     site.user.follow(second, site.user.ok(second, f"{recover} --yes"), NODE="h3")
     site.check(second, managers=2)
@@ -166,10 +196,10 @@ def test_one_manager_has_an_expired_certificate(site: Site) -> None:
             machine.host.clock.jump(80 * 86_400)
         site.user.wait(70)
     site.start(third)
-    _, demote, leave, _ = find_commands(site.user.refused(third, "swarmd node ls"), NODE="h3")
+    _, demote, leave, join, _ = find_commands(site.user.refused(third, "swarmd node ls"))
     site.user.ok(first, demote)
     site.user.ok(third, leave)
-    site.join(third, first, "manager")
+    site.join_as_advised(third, first, join)
     site.check(first, managers=3)
 
 
@@ -190,7 +220,7 @@ def test_a_readmitted_node_returns_once_as_itself(site: Site, managers: int) -> 
     for _ in range(2):
         pass_days(site, machines, 50)
     site.start(second)
-    readmit, *_ = find_commands(site.user.refused(second, "swarmd node ls"), NODE=node_id)
+    readmit, *_ = find_commands(site.user.refused(second, "swarmd node ls"))
     site.user.ok(first, readmit)
     assert first.daemon.view().node(node_id).readmitted_until
     site.user.wait_until(lambda: first.daemon.view().node(node_id).is_ready)
@@ -207,9 +237,9 @@ def test_a_worker_with_data_has_an_expired_certificate(site: Site) -> None:
             machine.host.clock.jump(80 * 86_400)
         site.user.wait(70)
     site.start(second)
-    assert "leave the swarm and join again" in site.user.refused(second, "swarmd node ls")
-    site.user.ok(second, "swarmd swarm leave")
-    site.join(second, first, "worker")
+    _, leave, join = find_commands(site.user.refused(second, "swarmd node ls"))
+    site.user.ok(second, leave)
+    site.join_as_advised(second, first, join)
     site.user.wait(5)
     site.user.follow(first, site.user.ok(first, "swarmd service ps --no-trunc db"))
     site.check(first, managers=1)
@@ -222,7 +252,7 @@ def test_all_managers_have_expired_certificates(site: Site) -> None:
     for machine in machines:
         machine.host.clock.jump(HALF_A_YEAR_S)
         site.start(machine)
-    _, demote, _, recover = find_commands(site.user.refused(first, "swarmd node ls"), NODE="h1")
+    _, demote, *_, recover = find_commands(site.user.refused(first, "swarmd node ls"))
     site.user.refused(second, demote)
     site.user.ok(first, f"{recover} --yes")
     site.check(first, managers=1)
@@ -234,7 +264,7 @@ def test_a_locked_manager_gets_the_key_from_another(site: Site) -> None:
     site.user.wait(5)
     site.stop(second)
     site.start(second)
-    unlock, show_key, _ = find_commands(site.user.refused(second, "swarmd recover"))
+    show_key, unlock, _ = find_commands(site.user.refused(second, "swarmd recover"))
     (key,) = re.findall(r"SWMKEY\S+", site.user.ok(first, show_key))
     site.user.ok(second, unlock, typed=key)
     site.check(second, managers=3)
@@ -267,7 +297,7 @@ def test_a_host_is_taken_out_of_another_swarm(site: Site) -> None:
     first, second, _ = site.form(managers=2)
     host = Facts("h2", "debian 12", state="active", node_id=second.node_id)
     text = joining.refusal(host, [], [], installs_engine=False, how_to_get="")
-    _, drain, demote, leave = find_commands(text, NODE="h2")
+    _, drain, demote, leave = find_commands(text)
     site.user.ok(first, drain)
     site.user.ok(first, demote)
     site.user.wait(2)  # the way to the other host
@@ -283,7 +313,7 @@ def test_a_follower_demotes_itself_and_never_applies_that(
     first, second, _ = site.form(managers=2)
     wait_for = second.manager.store.wait_for
     monkeypatch.setattr(second.manager.store, "wait_for", lambda index: wait_for(index + 1000))
-    _, demote, _ = find_commands(site.user.refused(second, "swarmd swarm leave"), NODE="h2")
+    *_, demote, _ = find_commands(site.user.refused(second, "swarmd swarm leave"))
     site.user.ok(second, demote)
     site.check(first, managers=1)
 

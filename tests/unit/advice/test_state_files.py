@@ -39,7 +39,7 @@ def damage(site: Site, machine: Machine, name: str) -> str:
 
 
 def move_files(site: Site, machine: Machine, text: str) -> None:
-    (names,) = re.findall(r"move only (\S+), (\S+) and (\S+) out of the state directory", text)
+    (names,) = re.findall(r"[Mm]ove only (\S+), (\S+) and (\S+) out of the state directory", text)
     files = machine.host.disk.files
     assert set(names) <= {name.partition("/")[0] for name in files} | {"raft"}
     for name in [name for name in files if name.partition("/")[0] in names]:
@@ -54,10 +54,11 @@ def test_a_damaged_node_joins_again_with_its_data(site: Site, managers: int, nam
         site.back_up_volume()  # which is older than the host's data, and must not be waited for
     old = second.node_id
     text = damage(site, second, name)
-    demote, recover, remove, _ = find_commands(text, NODE="h2", ID=old)
+    commands = find_commands(text, ID=old) if name == "node.json" else find_commands(text)
+    first_command, join, remove = commands[3:6] if managers == 2 else commands[:3]
     move_files(site, second, text)
-    site.user.ok(first, f"{recover} --yes" if managers == 2 else demote)
-    site.join(second, first, "manager" if managers > 1 else "worker")
+    site.user.ok(first, f"{first_command} --yes" if managers == 2 else first_command)
+    site.join_as_advised(second, first, join)
     site.wait_until_down(first, old)
     site.user.ok(first, remove)
     site.check(first, managers)
@@ -95,10 +96,11 @@ def test_a_clone_becomes_a_node_of_its_own(site: Site, caplog: pytest.LogCapture
     site.stop(clone)
     clone.host.disk.files = copy.deepcopy(second.host.disk.files)
     site.start(clone)
-    advice = "on the clone, stop swarmd, move its state directory away, start swarmd and join again"
+    advice = "On the clone, stop swarmd, move its state directory away, and start swarmd"
     site.user.wait_until(lambda: advice in caplog.text)
+    (join,) = set(find_commands(caplog.text))
     site.erase_state(clone)
-    site.join(clone, first, "worker")
+    site.join_as_advised(clone, first, join)
     site.user.wait(15)
     assert site.swarm.node(second).id == node_id != site.swarm.node(clone).id
     assert all(node.is_ready for node in site.swarm.nodes())
@@ -116,12 +118,14 @@ def test_a_manager_with_another_root_saves_its_swarm_before_it_leaves(site: Site
     site.user.ok(first, f"swarmd restore {file}")
     reach = Reach(node_id=old, port_error="certificate signature failure")
     (finding,) = swarm_findings.findings([examined_node("h1", reach)])
-    site.user.follow(second, finding.text, FILE=file)
+    save, leave, join = find_commands(finding.text, FILE=file)
+    site.user.ok(second, save)
+    site.user.ok(second, leave)
     saved = unpack(read_backup(site.folder / "backup", f"{site.folder}/passphrase"), State)
     assert [secret.spec.name for secret in apply.restore(saved.slices).secrets().values()] == [
         "later"
     ]
-    site.join(second, first, "manager")
+    site.join_as_advised(second, first, join)
     site.wait_until_down(first, old)
     site.user.ok(first, f"swarmd node rm {old}")
-    site.check(first, managers=2)
+    site.check(first, managers=1)

@@ -251,13 +251,13 @@ def test_a_slot_that_started_empty_returns_to_its_host(story: Story, is_removed:
         f"swarmd node {'rm --force' if is_removed else 'update --label-rm swarmd.home.db.1'} h3"
     )
     assert story.await_start(story.manager) == ()
-    assert ("Join h3 to the swarm again" in story.read_status()) == is_removed
+    assert ("To join h3 to the swarm again" in story.read_status()) == is_removed
     if is_removed:
         story.rejoin(story.home)
     else:
         story.scene.swarm.loop.call_soon(story.scene.world.revive, story.home)
     story.user.wait(20)
-    assert "Join h3" not in story.read_status()
+    assert "join h3" not in story.read_status()
     assert "may be the only copy" in story.run("swarmd volume rm --old-copies", 1)
     assert story.scene.writes(story.old)
 

@@ -21,7 +21,9 @@ from swarmd.client.manager_choice import Record
 from swarmd.client.nodes import update_node
 from swarmd.defaults import API_HOST, LISTEN_ADDRESS
 from swarmd.errors import InvalidArgumentError, PreconditionError
+from swarmd.lib.advice import Advice, NextStep
 from swarmd.lib.printable import one_line
+from swarmd.model.node_steps import advise_promoting
 from swarmd.model.routing.routes import PROXY
 from swarmd.model.settings import WITNESS
 
@@ -275,7 +277,11 @@ def _settle(
     managers = sum(node["Spec"]["Role"] == "manager" for node in nodes)
     remote.say(f"Nodes: {len(nodes)}. Managers among them: {managers}.")
     if managers < (wanted or (3 if len(nodes) >= 3 else 1)):
-        remote.say("For more managers, name more hosts, or use `swarmd node promote NODE`.")
+        steps = (
+            NextStep("for more managers, name more hosts"),
+            advise_promoting("make a manager of a worker instead"),
+        )
+        remote.say(f"{Advice('', steps)}.")
 
 
 def _label_as_witness(node: Json) -> Json:

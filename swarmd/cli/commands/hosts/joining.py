@@ -10,15 +10,23 @@ from swarmd.cli.commands.hosts.facts import ARCHITECTURES, Facts, Package, packa
 from swarmd.client.http import Json
 from swarmd.client.nodes import refer_to_node
 from swarmd.errors import PreconditionError
+from swarmd.lib.advice import Advice, NextStep, chain_steps
 from swarmd.lib.printable import quote_word
+from swarmd.model.node_steps import (
+    LEAVING_COST,
+    advise_demoting,
+    advise_emptying,
+    advise_leaving,
+    advise_promoting,
+    advise_readdressing,
+)
 from swarmd.wire.errors import IS_REMOVED, LEAVE_SWARM_MODE
 
 #: This advice is only for a swarm of one node, because other nodes would have to join again.
-_READDRESS = (
-    " If no other host can reach that address, give the manager another one of its own: run "
-    "`swarmd swarm init --force-new-cluster --advertise-addr ADDRESS` there. Its services and data "
-    "stay."
+_READDRESS = advise_readdressing(
+    "give the manager another address of its own, on that host, if no other host can reach this one"
 )
+_REPEAT = NextStep("run this command again")
 
 
 def refusal(
@@ -37,24 +45,8 @@ def refusal(
         return ""
     checks = (
         (host.state == "locked", "is a locked manager: run `swarmd swarm unlock` there"),
-        (
-            _was_removed(host, members),
-            (
-                "was removed from its swarm, but has not left it yet: run "
-                f"`swarmd -H {quote_word(f'ssh://{host.name}')} swarm leave --force`, then this "
-                "command again. That removes the swarm's containers there, with their logs and "
-                "anonymous volumes. Named volumes and folders stay"
-            ),
-        ),
-        (
-            host.state not in ("", "inactive"),
-            (
-                "is in another swarm, or its join has not ended: see `swarmd doctor` there. To take "
-                "it out, run `swarmd node drain --move-data NODE` and `swarmd node demote NODE` on a "
-                "manager of that swarm, then `swarmd swarm leave` on the host. A swarm's last "
-                "manager can leave only by force, which erases that swarm"
-            ),
-        ),
+        (_was_removed(host, members), _refuse_removed(host)),
+        (host.state not in ("", "inactive"), _refuse_member(host)),
         (
             not host.state and host.has_stored_node,
             (
@@ -96,6 +88,26 @@ def refusal(
         ),
     )
     return next((f"{host.name} {text}." for applies, text in checks if applies), "")
+
+
+def _refuse_removed(host: Facts) -> str:
+    args = ("swarmd", "-H", f"ssh://{host.name}", "swarm", "leave", "--force")
+    step = NextStep("let it leave", args, LEAVING_COST, loses_data=True, then=(_REPEAT,))
+    return str(Advice("was removed from its swarm, but has not left it yet", (step,)))
+
+
+def _refuse_member(host: Facts) -> str:
+    reference = host.node_id or "NODE"
+    steps = (
+        NextStep("see which", ("swarmd", "doctor"), host=host.name),
+        chain_steps(
+            advise_emptying(reference, "take it out, on a manager of that swarm"),
+            advise_demoting(reference, "demote it, there too"),
+            advise_leaving("let it leave", host=host.name),
+        ),
+    )
+    advice = Advice("is in another swarm, or its join has not ended", steps)
+    return f"{advice}. A swarm's last manager can leave only by force, which erases that swarm"
 
 
 def _refuse_snap(host: Facts) -> str:
@@ -212,11 +224,11 @@ def addresses(
         others = [other for other in reached if other != name]
         good = [address for address in own if all(address in reached[other] for other in others)]
         if missed := sorted(set(known) - set(reached[name])):
-            problems.append(
+            cause = (
                 f"{name} does not reach the manager at {missed[0]}: {remedy}. If that address is "
-                "in another private network, first connect the two networks."
-                + (_READDRESS if has_one_node else "")
+                "in another private network, first connect the two networks"
             )
+            problems.append(f"{Advice(cause, (_READDRESS,) if has_one_node else ())}.")
         elif not own:
             problems.append(f"{name} has no address to join by: check `ip addr` and --subnet.")
         elif not good:
@@ -253,10 +265,9 @@ def promoted_with_witnesses(
     """
     for node in nodes:
         if node["ID"] in named and node["Spec"]["Availability"] != "drain":
-            name = quote_word(refer_to_node(nodes, node["ID"]))
-            raise PreconditionError(
-                f"{name} may have tasks or data: run `swarmd node drain {name}` first, then this again"
-            )
+            name = refer_to_node(nodes, node["ID"])
+            drain = NextStep("drain it", ("swarmd", "node", "drain", name), then=(_REPEAT,))
+            raise PreconditionError(f"{quote_word(name)} may have tasks or data").with_steps(drain)
     workers = [node for node in nodes if node["Spec"]["Role"] != "manager"]
     own = [node["ID"] for node in workers if node["ID"] in named]
     others = [
@@ -268,10 +279,9 @@ def promoted_with_witnesses(
     if missing <= 0:
         return own
     if len(others) > missing:
-        raise PreconditionError(
-            f"a witness is no use among fewer than {wanted or 3} managers: choose {missing} more with "
-            "`swarmd node promote NODE`, then run this again"
-        )
+        cause = f"a witness is no use among fewer than {wanted or 3} managers"
+        promotion = advise_promoting(f"choose {missing} more")
+        raise PreconditionError(cause).with_steps(chain_steps(promotion, _REPEAT))
     if len(others) < missing:
         raise PreconditionError(
             "a witness needs a swarm of two other hosts that are up: add those first, without --witness"

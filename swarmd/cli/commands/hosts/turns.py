@@ -4,7 +4,9 @@ from collections.abc import Collection, Mapping, Sequence
 
 from swarmd.cli.commands.hosts.facts import Facts
 from swarmd.client.http import Json
+from swarmd.lib.advice import Advice, NextStep
 from swarmd.model.names import LEFT_MESSAGE
+from swarmd.model.node_steps import advise_removing
 from swarmd.model.settings import ONE_SHOT
 
 _ACCEPT = "add --allow-outage"
@@ -22,7 +24,8 @@ def has_left(node: Json) -> bool:
 
 def describe_left(node: Json) -> str:
     """Say how to remove a node that has left.  Use its id, as a new node may have the same name."""
-    return f"{name_of(node)} has left the swarm. `swarmd node rm {node['ID']}` removes its entry."
+    removal = advise_removing(node["ID"], "its entry")
+    return f"{Advice(f'{name_of(node)} has left the swarm', (removal,))}."
 
 
 def in_order(nodes: Sequence[Json], begun: Collection[str] = ()) -> list[Json]:
@@ -136,8 +139,11 @@ def stranded(
         )
     for home in homes:
         if home["NodeID"] == node["ID"] and home["IsWanted"]:
-            found[home["Slot"].rpartition(".")[0]] = (
-                f"{home['Slot']} has its data on {name}, and would stop until that is back: "
-                f"{_ACCEPT}, or first run `swarmd volume move {home['Slot']}`"
+            slot = home["Slot"]
+            cause = f"{slot} has its data on {name}, and would stop until that is back"
+            steps = (
+                NextStep("move it first", ("swarmd", "volume", "move", slot)),
+                NextStep(f"or {_ACCEPT}"),
             )
+            found[slot.rpartition(".")[0]] = str(Advice(cause, steps))
     return found

@@ -1,5 +1,6 @@
 """`swarmd swarm ca`: the swarm's root certificate, and its replacement."""
 
+import shlex
 from collections.abc import Sequence
 from typing import Any
 
@@ -13,9 +14,12 @@ from swarmd.cli.wait import Display
 from swarmd.client.http import ApiError, Client
 from swarmd.client.polling import poll, retry
 from swarmd.errors import InvalidArgumentError, PreconditionError, UnavailableError
+from swarmd.lib.advice import Advice, NextStep, chain_steps
 from swarmd.lib.printable import one_line
+from swarmd.model.node_steps import advise_removing
 
 _POLL_INTERVAL_S = 0.2
+_RESTORE_LOST = ("swarmd", "volume", "restore", "--lost")
 _ROTATION_FLAGS = ("ca_cert", "ca_key", "cert_expiry", "external_ca")
 
 
@@ -102,9 +106,20 @@ def rotated_spec(spec: Json, flags: Any) -> Json:
     return {**new, "CAConfig": config}
 
 
-def advise_removal(restore: str = "swarmd volume restore --lost") -> str:
-    """Say how to remove the nodes that a rotation waits for, without --force, so no data is lost."""
-    return f"`{restore}`, `swarmd node demote NODE` and `swarmd node rm NODE` if they are lost for good"
+def advise_removal(restore: str = "") -> str:
+    """Say how to remove the nodes that a rotation will wait for.  `restore` restores their data."""
+    removal = advise_removing("NODE", "each of them", is_manager=True)
+    return _describe_removals(shlex.split(restore) or _RESTORE_LOST, [removal])
+
+
+def _describe_removals(restore: Sequence[str], removals: Sequence[NextStep]) -> str:
+    restoring = NextStep(
+        "restore their data, if they are lost for good",
+        tuple(restore),
+        "it loses the later writes",
+        loses_data=True,
+    )
+    return str(Advice("", (chain_steps(restoring, *removals),)))
 
 
 def rotation_lines(swarm: Json, nodes: Sequence[Json]) -> tuple[tuple[Line, ...], bool]:
@@ -123,15 +138,24 @@ def rotation_lines(swarm: Json, nodes: Sequence[Json]) -> tuple[tuple[Line, ...]
         Line("  rotated CA certificates", f"{shown}/{len(nodes)} nodes"),
     )
     down_nodes = [
-        str(node.get("Description", {}).get("Hostname") or node["ID"])
+        node
         for node, info in zip(nodes, infos, strict=True)
         if node.get("Status", {}).get("State") == "down"
         and any(info.get(key, "") != wanted.get(key, "") for key in issuer)
     ]
     if down_nodes:
-        advice = f"down: start them, or remove them with {advise_removal()}"
-        lines = (*lines, Line("  waits for", f"{', '.join(down_nodes)} ({advice})"))
+        lines = (*lines, Line("  waits for", _describe_wait(down_nodes)))
     return lines, is_settled and roots == len(nodes)
+
+
+def _describe_wait(nodes: Sequence[Json]) -> str:
+    """Name the nodes that are down, and say how the rotation can end."""
+    names = [str(node.get("Description", {}).get("Hostname") or node["ID"]) for node in nodes]
+    removals = [
+        advise_removing(node["ID"], name, is_manager=node["Spec"]["Role"] == "manager")
+        for node, name in zip(nodes, names, strict=True)
+    ]
+    return f"{', '.join(names)} (down: start them). {_describe_removals(_RESTORE_LOST, removals)}"
 
 
 def _describe_outages(client: Client, node_ids: set[str]) -> list[str]:

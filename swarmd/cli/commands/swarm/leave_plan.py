@@ -1,4 +1,4 @@
-"""`swarmd swarm leave --dry-run`: what would happen if this node left."""
+"""`swarmd swarm leave --dry-run`: what would happen if this node left, and how a manager can."""
 
 from contextlib import suppress
 
@@ -7,10 +7,14 @@ import click
 from swarmd.cli.format.tables import Json
 from swarmd.cli.plan.run import show
 from swarmd.client.http import ApiError, Client, filters
+from swarmd.client.nodes import refer_to_node
 from swarmd.client.planned import PlannedClient
-from swarmd.errors import PreconditionError
+from swarmd.errors import PreconditionError, SwarmError
+from swarmd.lib.advice import Advice, chain_steps
 from swarmd.lib.printable import one_line
 from swarmd.model.labels import SERVICE_NAME_LABEL, TASK_ID_LABEL, TASK_NAME_LABEL
+from swarmd.model.node_steps import advise_demoting, advise_leaving
+from swarmd.wire.errors import IS_REMOVED, NO_LEADER_WARNING, REMOVED_ADVICE
 
 
 def check_leave(client: Client, *, force: bool) -> Json:
@@ -19,6 +23,32 @@ def check_leave(client: Client, *, force: bool) -> Json:
     The forecast of an older daemon is empty.
     """
     return client.find("/swarmd/node/leave", {"force": "1"} if force else None) or {}
+
+
+def advise_manager(client: Client) -> Advice:
+    """Advise a manager whose leave was refused because the others might lose their quorum."""
+    info = client.get("/info")["Swarm"]
+    if info.get("Error") == IS_REMOVED:
+        return REMOVED_ADVICE
+    own_id = info["NodeID"]
+    nodes: list[Json] = []
+    if NO_LEADER_WARNING not in (info.get("Warnings") or ()):  # or the read takes long to fail
+        with suppress(SwarmError):
+            nodes = client.list("/nodes")
+    demotions = [
+        advise_demoting(refer_to_node(nodes, node["ID"]), "demote a manager that is down")
+        for node in nodes
+        if node["ID"] != own_id
+        and (node.get("ManagerStatus") or {}).get("Reachability") == "unreachable"
+    ]
+    if not nodes:
+        demotions = [advise_demoting("NODE", "demote each manager that is down")]
+    step = chain_steps(
+        *demotions,
+        advise_demoting(refer_to_node(nodes, own_id) if nodes else own_id, "demote this node"),
+        advise_leaving("leave, when it is a worker"),
+    )
+    return Advice("To keep the quorum, do not use --force.", (step,))
 
 
 def _check_role(client: Client, *, force: bool) -> Json:

@@ -15,8 +15,10 @@ from swarmd.client.http import ApiError, Client, path
 from swarmd.client.polling import pause
 from swarmd.defaults import API_PROBLEM, LISTEN_ADDRESS
 from swarmd.errors import ErrorCode, InvalidArgumentError, PreconditionError, SwarmError
+from swarmd.lib.advice import Advice
 from swarmd.lib.printable import one_line
 from swarmd.model.features import DNS_CHALLENGE_LEVEL
+from swarmd.model.node_steps import advise_readdressing
 from swarmd.model.routing.routes import ACME_DNS, TRUSTED_PROXIES, networks
 from swarmd.model.settings import BACKUP_SECRET, BACKUP_TO
 
@@ -30,10 +32,6 @@ _REACH_ADVICE = (
 )
 _COPY_ADVICE = "Copy the whole command that 'swarmd swarm join-token worker' prints on a manager."
 _JOIN_ADVICE = {ErrorCode.INVALID_JOIN_TOKEN: _COPY_ADVICE, ErrorCode.UNREACHABLE: _REACH_ADVICE}
-_KEEP_QUORUM = (
-    "To keep the quorum, do not use --force: run `swarmd node demote NODE` for each manager that is "
-    "down, and then for this one. When it is a worker, run `swarmd swarm leave`."
-)
 _LISTEN = ("--listen-addr",)
 _ADDRESS_HELP = 'format: "<ip|interface>[:port]"'
 _DATA_PATH_HELP = 'Address or interface to use for data path traffic (format: "<ip|interface>")'
@@ -98,12 +96,9 @@ def init(session: Session, args: list[str], /, **flags: Any) -> None:
     if address.startswith(("127.", "[::1]")):
         # Unlike leaving the swarm, the advised command keeps the state of a recovered swarm.
         is_bound = flags["force_new_cluster"] or request["ListenAddr"] != LISTEN_ADDRESS
-        listen = " --listen-addr ADDRESS" if is_bound else ""
-        click.echo(
-            f"Only this host reaches {address}. For a swarm of several hosts run 'swarmd swarm init "
-            f"--force-new-cluster --advertise-addr ADDRESS{listen}' with an address that the others "
-            "reach.\n"
-        )
+        purpose = "give it an address that other hosts reach"
+        step = advise_readdressing(purpose, is_bound=is_bound)
+        click.echo(f"{Advice(f'Only this host reaches {address}', (step,))}.\n")
     click.echo(
         "To add a manager to this swarm, run 'swarmd swarm join-token manager' and follow the "
         "instructions."
@@ -182,7 +177,7 @@ def leave(session: Session, args: list[str], *, force: bool, dry_run: bool, json
     """
     del args
     session.pin_host()
-    from swarmd.cli.commands.swarm.leave_plan import check_leave, plan_leave  # noqa: PLC0415 - seldom used
+    from swarmd.cli.commands.swarm.leave_plan import advise_manager, check_leave, plan_leave  # noqa: PLC0415 - seldom used
 
     if dry_run:
         return plan_leave(session.client, force=force, is_json=json)
@@ -195,7 +190,9 @@ def leave(session: Session, args: list[str], *, force: bool, dry_run: bool, json
         answer = session.client.post("/swarm/leave", query={"force": "1"} if force else None)
     except ApiError as error:
         if error.code is ErrorCode.QUORUM_AT_RISK:  # Docker's text names only --force
-            raise ApiError(error.status, f"{error.message}\n{_KEEP_QUORUM}", error.code) from error
+            cause, steps = advise_manager(session.client)
+            advice = Advice(f"{error.message}\n{cause}", steps)
+            raise ApiError(error.status, str(advice), error.code, advice=advice) from error
         raise
     warnings = answer.get("Warnings", ()) if isinstance(answer, dict) else ()
     for warning in warnings:

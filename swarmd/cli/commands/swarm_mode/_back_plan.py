@@ -20,7 +20,14 @@ from swarmd.cli.commands.swarm_mode._record import (
 from swarmd.cli.commands.swarm_mode._refusals import DockerHost
 from swarmd.cli.commands.swarm_mode._slots import Inventory, Lists, PlacedService, Slot
 from swarmd.client.http import Json
+from swarmd.lib.advice import Advice, NextStep, chain_steps
 from swarmd.model.names import NAMESPACE_LABEL, short_image
+from swarmd.model.node_steps import (
+    advise_demoting,
+    advise_emptying,
+    advise_leaving,
+    advise_removing,
+)
 from swarmd.model.settings import home_label, is_sticky
 from swarmd.model.spec import SECOND
 from swarmd.model.storage.volumes import (
@@ -80,11 +87,8 @@ def check_nodes(record: Record, nodes: Sequence[Json]) -> Iterator[str]:
     for node in nodes:
         name = name_of(node)
         if node["ID"] not in former:
-            yield (
-                f"Node {name} has joined since the move, so Docker's swarm does not know it. Take it "
-                f"out: `swarmd node drain --move-data {node['ID']}`, `swarmd node demote {node['ID']}`, "
-                f"then `swarmd swarm leave` on that host, and `swarmd node rm {node['ID']}`."
-            )
+            cause = f"Node {name} has joined since the move, so Docker's swarm does not know it"
+            yield f"{Advice(cause, (_advise_taking_out(node),))}."
         elif node["Status"]["State"] != "ready":
             yield f"Node {name} is down: start it. If it is gone for good, see `swarmd status`."
     present = {node["ID"] for node in nodes}
@@ -94,6 +98,15 @@ def check_nodes(record: Record, nodes: Sequence[Json]) -> Iterator[str]:
             f"Docker's swarm has no quorum without {', '.join(gone)}. See 'Going back by hand' in "
             "docs/reference/from-swarm.md."
         )
+
+
+def _advise_taking_out(node: Json) -> NextStep:
+    steps = [advise_emptying(node["ID"], "take it out, with its data moved away first")]
+    if node["Spec"]["Role"] == "manager":
+        steps.append(advise_demoting(node["ID"], "demote it"))
+    steps.append(advise_leaving("let it leave", host=name_of(node)))
+    steps.append(advise_removing(node["ID"], "its entry"))
+    return chain_steps(*steps)
 
 
 def check_host(node: FormerNode, host: DockerHost) -> Iterator[str]:
@@ -118,10 +131,12 @@ def check_host(node: FormerNode, host: DockerHost) -> Iterator[str]:
         )
 
 
-def _advise_removal(name: str, change: str) -> str:
-    return (
-        f"run `swarmd service rm {name}`, which keeps its volumes. It then returns without tasks, and "
-        f"you give it {change} before you start it."
+def _advise_removal(name: str, purpose: str, change: str) -> NextStep:
+    return NextStep(
+        purpose,
+        ("swarmd", "service", "rm", name),
+        "its volumes stay, and it returns without tasks",
+        then=(NextStep(f"give it {change} in Docker's swarm, before you start it"),),
     )
 
 
@@ -275,11 +290,15 @@ class _Planner:
         for slot in placed.slots:
             has_data = slot.has_local_data or is_sticky(placed.labels)
             if slot.number and has_data and slot.node_id in excluded:
-                self._refusals.append(
+                cause = (
                     f"{placed.name}.{slot.former_number} has its data on "
-                    f"{self._hostnames[slot.node_id]}, which its former constraints exclude. To keep it "
-                    f"there, {_advise_removal(placed.name, 'other constraints')} Or move it back first."
+                    f"{self._hostnames[slot.node_id]}, which its former constraints exclude"
                 )
+                steps = (
+                    _advise_removal(placed.name, "keep it there", "other constraints"),
+                    NextStep("or move it back first"),
+                )
+                self._refusals.append(f"{Advice(cause, steps)}.")
         node_ids = ("" if node_id in excluded else node_id for node_id in placement.node_ids)
         return msgspec.structs.replace(placement, node_ids=tuple(node_ids))
 
@@ -289,12 +308,15 @@ class _Planner:
         if image == former.image or (image_ids and image_ids.issubset(former.image_ids)):
             return
         name = former.name
-        self._refusals.append(
+        cause = (
             f"{name} has run {short_image(image)} on its data, and Docker would start the former "
-            f"{short_image(former.image)} on it. To keep the new image, "
-            f"{_advise_removal(name, 'that image')} Or go back to the former image first, with data "
-            "that fits it."
+            f"{short_image(former.image)} on it"
         )
+        steps = (
+            _advise_removal(name, "keep the new image", "that image"),
+            NextStep("or go back to the former image first, with data that fits it"),
+        )
+        self._refusals.append(f"{Advice(cause, steps)}.")
 
     def _check_volumes(self, placed: PlacedService) -> None:
         """Refuse each slot whose node lacks its volumes.  Docker would create them, and start empty."""

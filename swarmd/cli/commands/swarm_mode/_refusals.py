@@ -17,6 +17,7 @@ from swarmd.cli.commands.swarm_mode._slots import (
     list_standalone,
 )
 from swarmd.client.http import Json
+from swarmd.lib.advice import Advice, NextStep, chain_steps
 
 _STARTED = ("assigned", "accepted", "preparing", "ready", "starting", "running")
 
@@ -105,11 +106,8 @@ def check_swarm(swarm: Json, lists: Lists, hosts: Sequence[DockerHost]) -> Itera
     for node in lists["nodes"]:
         name = name_of(node)
         if not is_well(node):
-            demotion = f"`docker node demote {node['ID']}` and " if "ManagerStatus" in node else ""
-            yield (
-                f"Node {name} is down: start it. If it is gone for good, remove it with {demotion}"
-                f"`docker node rm {node['ID']}`."
-            )
+            steps = (NextStep("start it"), _advise_removal(node))
+            yield f"{Advice(f'Node {name} is down', steps)}."
         elif node["ID"] not in named:
             yield f"Node {name} is missing from the command: all nodes move together."
     for host in hosts:
@@ -117,6 +115,17 @@ def check_swarm(swarm: Json, lists: Lists, hosts: Sequence[DockerHost]) -> Itera
             yield f"{host.login} was removed from Docker's swarm: leave it out."
     if swarm.get("RootRotationInProgress"):
         yield "Docker is rotating its root certificate: wait until `docker swarm ca` has ended."
+
+
+def _advise_removal(node: Json) -> NextStep:
+    """Return the step that removes a lost node from Docker's swarm."""
+    removal = NextStep("remove it, if it is gone for good", ("docker", "node", "rm", node["ID"]))
+    if "ManagerStatus" not in node:
+        return removal
+    demotion = NextStep(
+        "demote it, if it is gone for good", ("docker", "node", "demote", node["ID"])
+    )
+    return chain_steps(demotion, removal._replace(purpose="remove it"))
 
 
 def check_services(services: Sequence[PlacedService], lists: Lists) -> Iterator[str]:

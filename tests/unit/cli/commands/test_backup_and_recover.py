@@ -9,7 +9,7 @@ import pytest
 from swarmd.cli.main import run
 from swarmd.model.ids import Version
 from swarmd.wire.backup import SALT_BYTES, State, seal, unseal
-from swarmd.wire.errors import NO_LEADER_WARNING, NOT_LOST
+from swarmd.wire.errors import NO_LEADER_WARNING, NOT_LOST_ADVICE
 from swarmd.wire.packed import pack, unpack
 from tests.unit.cli.canned import Answer, serving
 from tests.unit.cli.conftest import Cli
@@ -171,7 +171,7 @@ def test_a_worker_is_not_promised_that_the_swarm_goes_on_with_it(cli: Cli) -> No
     ran = cli("recover", "--yes")
     assert (ran.code, ran.out) == (1, "")
     assert "this node is a worker" in ran.err
-    assert "run this on a remaining manager" in ran.err
+    assert "Run this on a remaining manager" in ran.err
 
 
 def test_a_locked_manager_is_not_taken_for_a_host_without_a_swarm(cli: Cli) -> None:
@@ -221,7 +221,8 @@ def test_a_backup_and_its_directory_are_synced(
 def test_a_healthy_swarm_gets_no_recovery_plan_unless_it_has_one_manager(cli: Cli) -> None:
     manager = {"ManagerStatus": {"Reachability": "reachable"}}
     cli.answers({"GET /info": {"Swarm": INFO}, "GET /nodes": Answer([manager, manager])})
-    assert cli("recover", "--yes") == (1, "", f"{NOT_LOST}\n")
+    refusal = f"{NOT_LOST_ADVICE.cause}\n  To continue with fewer managers: swarmd node demote NODE\n"
+    assert cli("recover", "--yes") == (1, "", refusal)
     cli.answers({"GET /nodes": Answer([manager, {}]), "POST /swarm/init": "n1"})
     assert cli("recover", "--yes").code == 0
 

@@ -167,7 +167,7 @@ def test_advice_fits_how_a_port_is_silent(error: str, advice: str) -> None:
 
 def test_a_manager_that_is_cut_off_gets_no_command_that_parts_it_from_the_swarm() -> None:
     (found,) = swarm_findings.findings([msgspec.structs.replace(node("a"), is_leaderless=True)])
-    assert "Only if they are lost for good" in found.text
+    assert "only if the others are lost for good" in found.text
     assert found.remedy == ""
 
 

@@ -181,7 +181,7 @@ def test_a_rotation_says_for_whom_it_waits(cli: Cli) -> None:
         }
     )
     said = cli("swarm", "ca", "--rotate").out
-    assert "  waits for: attic (down: start them, or remove them with" in said
+    assert "  waits for: attic (down: start them). To restore their data" in said
 
 
 def test_a_certificate_in_a_binary_format_is_refused_as_no_pem(cli: Cli, tmp_path: Path) -> None:

@@ -1,0 +1,90 @@
+"""The steps by which a person changes the swarm's members, or gets its state back.  Pure.
+
+A `reference` names a node in a command.  It is a word in capitals if only the reader knows the node.
+A `condition` is a clause that begins with a comma, such as ", if it is lost for good".
+"""
+
+from swarmd.lib.advice import NextStep, chain_steps
+
+LEAVING_COST = (
+    "it removes the swarm's containers on that host, with their logs and anonymous volumes; named "
+    "volumes and folders stay"
+)
+
+
+def advise_joining(host: str, condition: str = "", *, role: str = "worker") -> NextStep:
+    """The step for a host that is in no swarm.  `host` is its name, or words such as "this host"."""
+    show_command = NextStep(
+        f"join {host} to the swarm again{condition}",
+        ("swarmd", "swarm", "join-token", role),
+        needs_administrator=True,
+    )
+    return chain_steps(show_command, NextStep(f"run the printed command on {host}"))
+
+
+def advise_leaving(purpose: str, *, force: bool = False, host: str = "") -> NextStep:
+    """The step that takes a node out.  Without `force`, a manager and a slot's home refuse."""
+    flags = ("--force",) if force else ()
+    args = ("swarmd", "swarm", "leave", *flags)
+    return NextStep(purpose, args, LEAVING_COST, loses_data=True, host=host)
+
+
+def advise_promoting(
+    purpose: str = "add a manager, once `swarmd node ls` shows it as ready",
+) -> NextStep:
+    """The step that makes a manager of a node which the reader chooses."""
+    return NextStep(purpose, ("swarmd", "node", "promote", "NODE"), needs_administrator=True)
+
+
+def advise_demoting(reference: str, purpose: str) -> NextStep:
+    """The step that makes a worker of a node.  It leaves a worker as it is."""
+    return NextStep(purpose, ("swarmd", "node", "demote", reference), needs_administrator=True)
+
+
+def advise_emptying(reference: str, purpose: str) -> NextStep:
+    """The step that moves a node's tasks to other nodes, with their data."""
+    return NextStep(purpose, ("swarmd", "node", "drain", "--move-data", reference))
+
+
+def advise_removing(
+    reference: str, name: str, condition: str = "", *, is_manager: bool = False, loss: str = ""
+) -> NextStep:
+    """The step that removes a node which is down.  `name` is what the words call it.
+
+    With a `loss`, which says what is given up, the removal is forced.  Otherwise it refuses to give
+    up data.
+    """
+    flags = ("--force",) if loss else ()
+    removal = NextStep(
+        f"remove {name}{condition}",
+        ("swarmd", "node", "rm", *flags, reference),
+        loss,
+        loses_data=bool(loss),
+        needs_administrator=True,
+    )
+    if not is_manager:
+        return removal
+    demotion = advise_demoting(reference, f"demote {name}{condition}")
+    return chain_steps(demotion, removal._replace(purpose="remove it"))
+
+
+def advise_readdressing(purpose: str, *, is_bound: bool = False) -> NextStep:
+    """The step that gives a swarm's only node another address, and keeps its services and data.
+
+    `is_bound` says that it listens on one address, which has to change too.
+    """
+    args = ("swarmd", "swarm", "init", "--force-new-cluster", "--advertise-addr", "ADDRESS")
+    flags = ("--listen-addr", "ADDRESS") if is_bound else ()
+    return NextStep(purpose, (*args, *flags))
+
+
+def advise_continuing_alone(purpose: str) -> NextStep:
+    """The step for a manager that has lost the majority."""
+    cost = "it loses the changes that only the other managers have"
+    return NextStep(purpose, ("swarmd", "recover"), cost, loses_data=True)
+
+
+def advise_restoring_swarm(purpose: str) -> NextStep:
+    """The step that restores the swarm's state from a file, on a host that is in no swarm."""
+    cost = "it loses the later changes"
+    return NextStep(purpose, ("swarmd", "restore", "FILE"), cost, loses_data=True)
