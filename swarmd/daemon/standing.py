@@ -9,10 +9,8 @@ from swarmd.lib.advice import Advice
 from swarmd.model.node import Role
 from swarmd.node.node import Node
 from swarmd.wire.errors import (
-    HAS_EXPIRED,
     IS_LOCKED,
     IS_REMOVED,
-    MANAGER_HAS_EXPIRED,
     REMOVED_ADVICE,
     explain_expiry,
 )
@@ -92,10 +90,7 @@ def advise_on_refusal(node: Node) -> Advice | None:
 
 
 def explain_refusal(node: Node) -> str:
-    """Return the result of `advise_on_refusal` as a fixed text, which programs can compare."""
-    advice = advise_on_refusal(node)
-    if advice is None:
-        return ""
-    if advice is REMOVED_ADVICE:
+    """Return a message about why the other nodes refuse this one, or "" if they do not."""
+    if node.agent.is_removed:
         return IS_REMOVED
-    return HAS_EXPIRED if node.identity.role is Role.WORKER else MANAGER_HAS_EXPIRED
+    return str(advise_on_refusal(node) or "")

@@ -42,7 +42,9 @@ from swarmd.store.view import View
 from swarmd.usage.collector import Sampler
 from swarmd.volumes.restic import Restic
 from swarmd.volumes.volume_files import HostVolumeFiles
+from swarmd.wire.errors import explain_expiry
 
+MANAGER_HAS_EXPIRED = str(explain_expiry("NODE", is_manager=True))
 REJOIN = f"this manager must not act on what is left of the swarm's log: {REJOIN_STEPS}"
 
 

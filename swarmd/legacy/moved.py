@@ -665,6 +665,7 @@ OLD_NAMES = {
     "store.volume_requests:request_home": "store.old_rules:request_home",
     "usage.reports": "model.usage",
     "volumes.slots:name_of": "volumes.lookups:name_of",
+    "wire.errors:MANAGER_HAS_EXPIRED": "legacy.daemon:MANAGER_HAS_EXPIRED",
     "wire.errors:NOT_LOST": "legacy.cli:NOT_LOST",
     "wire.plain": "wire.standalone",
     "wire.templates:expand": "legacy.parsers:expand",

@@ -1,4 +1,4 @@
-"""Maps errors to the status codes and messages of Docker's API.
+"""Maps errors to the status codes and messages of Docker's API, and words a node's refusals.
 
 Docker's front end calls a control API over gRPC and passes its refusals on as
 "rpc error: code = <Name> desc = <text>"; what the front end itself refuses is plain.  Clients
@@ -38,32 +38,6 @@ from swarmd.model.node_steps import (
 
 _ON_A_MANAGER = ", on a manager"
 
-
-def explain_expiry(reference: str, *, is_manager: bool) -> Advice:
-    """Advise a node whose certificate has expired.  `reference` names it in a command."""
-    cause = "Swarm certificates have expired"
-    readmission = NextStep(
-        f"replace them{_ON_A_MANAGER}",
-        ("swarmd", "node", "readmit", reference),
-        needs_administrator=True,
-    )
-    if not is_manager:
-        leave = advise_leaving("let this node leave, only if that does not help")
-        join = advise_joining("this host", _ON_A_MANAGER)
-        return Advice(cause, (readmission, chain_steps(leave, join)))
-    # A manager that left at once might delete the last copy of the swarm's state.
-    rejoining = chain_steps(
-        advise_demoting(reference, "demote this node on another manager, if that does not help"),
-        advise_leaving("let this node leave, only if the demotion has succeeded", force=True),
-        advise_joining("this host", _ON_A_MANAGER, role="manager"),
-    )
-    recovery = chain_steps(
-        NextStep("check the clock, if no manager has a leader"),
-        advise_continuing_alone("continue alone, on the manager that ran last"),
-    )
-    return Advice(cause, (readmission, rejoining, recovery))
-
-
 #: Why a node cannot create or join a swarm.
 IN_SWARM = (
     'This node is already part of a swarm. Use "docker swarm leave" to leave this swarm and join '
@@ -86,8 +60,8 @@ IS_LOCKED = (
     "Swarm is encrypted and needs to be unlocked before it can be used. Please use "
     '"docker swarm unlock" to unlock it.'
 )
-HAS_EXPIRED = str(explain_expiry("NODE", is_manager=False))
-MANAGER_HAS_EXPIRED = str(explain_expiry("NODE", is_manager=True))
+#: The beginning of the error of a node whose certificate has expired.
+HAS_EXPIRED = "Swarm certificates have expired"
 _FORCED_LEAVE = advise_leaving("use this host again", force=True)
 REMOVED_ADVICE = Advice(
     "This node was removed from the swarm, which goes on without it",
@@ -157,6 +131,30 @@ _TABLE: dict[type[SwarmError], tuple[int, str]] = {
     WireError: (500, ""),
     SwarmError: (500, ""),
 }
+
+
+def explain_expiry(reference: str, *, is_manager: bool) -> Advice:
+    """Advise a node whose certificate has expired.  `reference` names it in a command."""
+    readmission = NextStep(
+        f"replace them{_ON_A_MANAGER}",
+        ("swarmd", "node", "readmit", reference),
+        needs_administrator=True,
+    )
+    if not is_manager:
+        leave = advise_leaving("let this node leave, only if that does not help")
+        join = advise_joining("this host", _ON_A_MANAGER)
+        return Advice(HAS_EXPIRED, (readmission, chain_steps(leave, join)))
+    # A manager that left at once might delete the last copy of the swarm's state.
+    rejoining = chain_steps(
+        advise_demoting(reference, "demote this node on another manager, if that does not help"),
+        advise_leaving("let this node leave, only if the demotion has succeeded", force=True),
+        advise_joining("this host", _ON_A_MANAGER, role="manager"),
+    )
+    recovery = chain_steps(
+        NextStep("check the clock, if no manager has a leader"),
+        advise_continuing_alone("continue alone, on the manager that ran last"),
+    )
+    return Advice(HAS_EXPIRED, (readmission, rejoining, recovery))
 
 
 def status_of(error: SwarmError) -> int:

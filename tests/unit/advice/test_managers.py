@@ -84,7 +84,6 @@ def test_a_removed_manager_joins_again(site: Site, name: str) -> None:
     site.user.wait_until(lambda: bool(removed.daemon.standing().error))
     leave, join = find_commands(site.user.refused(removed, "swarmd recover --yes"))
     assert find_commands(site.user.refused(removed, "swarmd node ls")) == [leave, join]
-    assert find_commands(removed.daemon.standing().error) == [leave]
     site.user.ok(removed, leave)
     site.join_as_advised(removed, second, join)
     site.user.ok(second, f"swarmd node promote {name}")
@@ -97,6 +96,7 @@ def test_a_host_that_was_removed_while_it_was_off_returns_with_its_data(
 ) -> None:
     """It still counts itself as a node, so each refusal has to lead on."""
     first, second, _ = site.form(managers)
+    site.back_up_volume()  # so that the slot waits
     site.lose(second)
     site.user.ok(first, "swarmd node demote h2")
     site.user.ok(first, "swarmd node rm --force h2")

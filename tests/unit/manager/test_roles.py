@@ -191,7 +191,7 @@ def test_a_node_that_was_away_until_its_certificate_ended_says_how_to_come_back(
         )
         assert third.daemon is not None
         assert third.daemon.standing().state == "error"
-        with pytest.raises(NotManagerError, match="certificates have expired.*node readmit"):
+        with pytest.raises(NotManagerError, match=r"certificates have expired.*node readmit"):
             third.daemon.require_manager()
 
     swarm.loop.run_until_complete(story())

@@ -96,7 +96,8 @@ def test_each_hint_brings_back_the_backup(story: Story, source: str) -> None:
     saved = story.scene.writes(story.home)
     story.lose(story.home)
     hint = HINTS[source](story)
-    assert find_commands(hint)[0] == RESTORE
+    rejoining = ["swarmd swarm join-token worker"] if "rm" in source else []
+    assert find_commands(hint)[: len(rejoining) + 1] == [*rejoining, RESTORE]
     assert re.search(r"backup of \S+Z" if source == "ps" else r"backup of \d+s ago", hint)
     story.check_waiting()
     story.follow(hint)

@@ -23,7 +23,7 @@ from swarmd.errors import (
     WireError,
     WrongKeyError,
 )
-from swarmd.wire.errors import NOT_IN_SWARM, message_of, status_of
+from swarmd.wire.errors import IS_REMOVED, NOT_IN_SWARM, message_of, status_of
 
 RPC = "rpc error: code = "
 
@@ -79,3 +79,10 @@ def test_every_error_has_dockers_status_and_words(
     error: SwarmError, status: int, message: str
 ) -> None:
     assert (status_of(error), message_of(error)) == (status, message)
+
+
+def test_a_removed_node_has_the_words_that_other_versions_compare() -> None:
+    assert IS_REMOVED == (
+        "This node was removed from the swarm, which goes on without it. To use it again, run "
+        '"swarmd swarm leave --force", then join.'
+    )

@@ -4,6 +4,7 @@ from contextlib import suppress
 
 import click
 
+from swarmd.cli.commands.hosts.turns import is_well
 from swarmd.cli.format.tables import Json
 from swarmd.cli.plan.run import show
 from swarmd.client.http import ApiError, Client, filters
@@ -38,8 +39,7 @@ def advise_manager(client: Client) -> Advice:
     demotions = [
         advise_demoting(refer_to_node(nodes, node["ID"]), "demote a manager that is down")
         for node in nodes
-        if node["ID"] != own_id
-        and (node.get("ManagerStatus") or {}).get("Reachability") == "unreachable"
+        if node["ID"] != own_id and node["Spec"]["Role"] == "manager" and not is_well(node)
     ]
     if not nodes:
         demotions = [advise_demoting("NODE", "demote each manager that is down")]

@@ -221,7 +221,9 @@ def test_a_backup_and_its_directory_are_synced(
 def test_a_healthy_swarm_gets_no_recovery_plan_unless_it_has_one_manager(cli: Cli) -> None:
     manager = {"ManagerStatus": {"Reachability": "reachable"}}
     cli.answers({"GET /info": {"Swarm": INFO}, "GET /nodes": Answer([manager, manager])})
-    refusal = f"{NOT_LOST_ADVICE.cause}\n  To continue with fewer managers: swarmd node demote NODE\n"
+    refusal = (
+        f"{NOT_LOST_ADVICE.cause}\n  To continue with fewer managers: swarmd node demote NODE\n"
+    )
     assert cli("recover", "--yes") == (1, "", refusal)
     cli.answers({"GET /nodes": Answer([manager, {}]), "POST /swarm/init": "n1"})
     assert cli("recover", "--yes").code == 0

@@ -259,7 +259,7 @@ def test_when_all_certificates_have_ended_the_swarm_is_begun_anew_and_the_nodes_
         assert await world.until(
             lambda: (
                 swarm.third.daemon is not None
-                and swarm.third.daemon.standing().error == HAS_EXPIRED
+                and swarm.third.daemon.standing().error.startswith(HAS_EXPIRED)
             ),
             60,
         )
@@ -386,7 +386,9 @@ def test_a_removed_node_that_comes_back_says_so_and_can_join_again(
         assert (section["LocalNodeState"], section["Error"]) == ("error", IS_REMOVED)
         assert NO_LEADER_WARNING not in str(section)
         assert not any(node.is_leaderless for node in await daemon.examine(is_local=False))
-        with pytest.raises(NotManagerError, match=r"was removed from the swarm.*volumes stay"):
+        with pytest.raises(
+            NotManagerError, match=r"was removed from the swarm.*volumes and folders stay"
+        ):
             daemon.require_manager()
         await daemon.leave()
         await swarm.join(swarm.third, role)

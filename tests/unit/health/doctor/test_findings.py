@@ -35,7 +35,7 @@ def of_engine(**changes: object) -> dict[str, object]:
         ({"engine": None, "engine_error": "refused"}, "does not answer: refused", "systemctl start docker"),
         (of_engine(engine_version="19.03.15"), "19.03.15: swarmd needs 20.10", "apt-get install docker.io"),
         (of_engine(swarm_state="active"), "`swarmd node add --take-over USER@HOST...`", ""),
-        (of_engine(swarm_state="active"), "then run `docker swarm leave`", ""),
+        (of_engine(swarm_state="active"), "run `docker swarm leave`", ""),
         (of_engine(security_options=("name=seccomp", "name=rootless")), "runs rootless", ""),
         ({"missing_commands": ("ip", "nft", "bridge")}, "missing: ip, nft, bridge", "apt-get install iproute2 nftables"),
         (of_engine(root_dir="/var/snap/docker/common/var-lib-docker"), "is Docker's snap", ""),
