@@ -63,5 +63,5 @@ function Step({ swarm, may, stack, step }) {
 }
 
 export const Steps = ({ swarm, may, stack, steps }) => steps.length > 0 && html`<div role="list" aria-label="Next steps">
-  ${steps.map((step) => html`<${Step} key=${step.command || step.text} ...${{ swarm, may, stack, step }} />`)}
+  ${steps.map((step) => html`<${Step} key=${step.text + step.command} ...${{ swarm, may, stack, step }} />`)}
 </div>`;

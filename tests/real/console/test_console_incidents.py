@@ -146,9 +146,10 @@ def test_a_problems_steps_are_buttons_that_ask_or_commands_to_copy(
     incident = page.get_by_role("article").filter(has_text="db.1 has started without the data")
     steps = incident.get_by_role("list", name="Next steps").get_by_role("listitem")
     expect(steps).to_contain_text(
-        ["Join h9", "To restore db.1 from its backup", "To go on without"]
+        ["To join h9", "To restore db.1 from its backup", "To go on without"]
     )
-    expect(steps.get_by_role("button")).to_have_text(["Restore", "Accept the loss"])
+    expect(steps.first).to_contain_text("swarmd swarm join-token worker")
+    expect(steps.get_by_role("button")).to_have_text(["Copy", "Restore", "Accept the loss"])
     press(page, "Restore")
     expect(page.get_by_role("dialog")).to_contain_text("30 h ago")
     press(page, "Cancel")

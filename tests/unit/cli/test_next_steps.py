@@ -10,8 +10,9 @@ import pytest
 from swarmd.cli.commands.status import problem_lines
 from swarmd.cli.main import run
 from swarmd.client import http
-from swarmd.lib.advice import Advice, NextStep, decode_advice, encode_advice
+from swarmd.lib.advice import Advice, NextStep, decode_advice, encode_advice, merge_steps
 from swarmd.model.grant_advice import advise_granting
+from swarmd.model.node_steps import advise_joining
 from tests.advice import parse_command
 
 RESTORE = NextStep(
@@ -120,3 +121,10 @@ def test_a_grant_goes_to_whoever_has_the_callers_rights(caller: str, command: st
     step = advise_granting(caller, ["bind=/a b"])
     parse_command(step.args)
     assert step.command == command
+
+
+def test_ways_that_begin_with_the_same_command_are_both_kept() -> None:
+    first = advise_joining("h2")
+    second = advise_joining("h3")
+    again = advise_joining("h2", ", if that host still has the data")
+    assert merge_steps([first, second, again]) == [first, second]

@@ -68,7 +68,7 @@ def test_the_doctor_prints_the_list_and_ends_like_status(shop: Shop, doctor: Doc
     shop.swarm.world.kill(shop.swarm.third, power=True)
     shop.wait(8)
     down, _ = examine(shop)
-    assert down.startswith("problem: h3 is down: start the host")
+    assert down.startswith("problem: h3 is down. Start the host")
     assert "`swarmd node rm --force " in down
     shop.ok("node update --availability drain h3")
     assert examine(shop)[0].startswith("warning: h3 is down")

@@ -9,6 +9,7 @@ from swarmd.health.doctor.facts import Answered, Examined, HostFacts
 from swarmd.model.node import NodeState
 from swarmd.model.spec import SECOND
 from swarmd.store.entry import PutNode
+from tests.advice import find_commands
 from tests.unit.api.fake_cluster import Api, manager, service, worker
 
 
@@ -17,9 +18,9 @@ async def test_a_node_that_is_down_is_not_passed_over(api: Api) -> None:
         status = msgspec.structs.replace(node.status, state=NodeState.DOWN, has_left=has_left)
         await api.cluster.commit(PutNode(record=msgspec.structs.replace(node, status=status)))
     texts = [finding.text for _, finding in down(api.cluster.view())]
-    assert [text.partition(":")[0] for text in texts] == ["host-n2 is down", "host-n3 is down"]
+    assert [text.partition(".")[0] for text in texts] == ["host-n2 is down", "host-n3 is down"]
     assert "`swarmd node rm --force n2`" in texts[0]
-    assert "`swarmd node demote n3`, then `swarmd node rm --force n3`" in texts[1]
+    assert find_commands(texts[1])[1:] == ["swarmd node demote n3", "swarmd node rm --force n3"]
 
 
 async def test_the_slots_that_wait_for_a_node_that_is_down_are_named(api: Api) -> None:
@@ -35,7 +36,7 @@ async def test_the_slots_that_wait_for_a_node_that_is_down_are_named(api: Api) -
     await api.cluster.settle()
     ((_, finding),) = down(api.cluster.view())
     assert finding.text.startswith(
-        f"host-n2 is down, and has the data of db.{slot}, which cannot run without it: start"
+        f"host-n2 is down, and has the data of db.{slot}, which cannot run without it. Start"
     )
 
 

@@ -4,6 +4,7 @@ import pytest
 
 from swarmd.cli.commands.swarm_mode._refusals import check_hosts
 from swarmd.cli.commands.swarm_mode._secrets import check_templates
+from tests.advice import find_commands
 from tests.unit.cli.commands.swarm_mode.helpers.listed import JOB, volume
 from tests.unit.daemon.helpers.arrival import make_id
 
@@ -66,13 +67,15 @@ def test_a_worker_is_down(swarm):
     del swarm.facts["h3"]
     refusal = get_refusal(swarm)
     assert "Node h3 is down" in refusal
-    assert f"with `docker node rm {make_id('h3')}`" in refusal
+    assert f"run `docker node rm {make_id('h3')}`" in refusal
 
 
 def test_a_manager_is_unreachable(swarm):
     swarm.add_node("h4", "manager")
     swarm.node("h4")["ManagerStatus"]["Reachability"] = "unreachable"
-    assert f"`docker node demote {make_id('h4')}` and `docker node rm" in get_refusal(swarm)
+    node_id = make_id("h4")
+    commands = find_commands(get_refusal(swarm))
+    assert commands == [f"docker node demote {node_id}", f"docker node rm {node_id}"]
 
 
 def test_a_host_was_removed(swarm):
