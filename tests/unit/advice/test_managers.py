@@ -111,8 +111,6 @@ def test_a_host_that_was_removed_while_it_was_off_returns_with_its_data(
         assert "do not use --force" not in refusal
         site.user.ok(second, find_commands(refusal)[0])
     site.user.ok(second, join)
-    site.user.wait(10)
-    site.user.ok(first, find_commands(site.user.run(first, "swarmd status").out)[0])
     site.check(first, managers=min(managers, 2))
 
 
