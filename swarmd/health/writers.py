@@ -90,10 +90,11 @@ def find_foreign_writers(view: View, service: Service, facts: Facts) -> Iterator
         if not conflicts:
             continue
         names = ", ".join(conflict.foreign.name for conflict in conflicts)
-        way = chain_steps(
+        stops = (
             advise_stopping_writer(conflict.foreign, writers, node.hostname)
             for conflict in conflicts
         )
+        way = chain_steps(*stops)
         effect = (
             "Two writers damage a database: end the container, then check the data"
             if any(writer.task_id == task.id and writer.is_running for writer in writers)

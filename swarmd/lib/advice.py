@@ -88,18 +88,18 @@ def join_commands(step: NextStep) -> str:
     return f"{line}  # on {quote_word(step.host)}" if step.host else line
 
 
-def chain_steps(steps: Iterable[NextStep]) -> NextStep:
-    """Return the one way that takes all of these steps in their order.  There must be one."""
+def chain_steps(*steps: NextStep) -> NextStep:
+    """Return the one step that takes all of these, in this order."""
     first, *later = (part._replace(then=()) for step in steps for part in (step, *step.then))
-    loses_data = any(part.loses_data for part in (first, *later))
-    return first._replace(loses_data=loses_data, then=tuple(later))
+    return first._replace(loses_data=any(step.loses_data for step in steps), then=tuple(later))
 
 
 def merge_steps(steps: Iterable[NextStep]) -> list[NextStep]:
-    """The steps of several causes: each command once, and those that lose data last."""
-    unique: dict[str, NextStep] = {}
+    """The steps of several causes: each way once, and those that lose data last."""
+    unique: dict[tuple[str, ...], NextStep] = {}
     for step in steps:
-        unique.setdefault(step.command or step.purpose, step)
+        way = tuple(part.command or part.purpose for part in (step, *step.then))
+        unique.setdefault(way, step)
     return sorted(unique.values(), key=lambda step: step.loses_data)
 
 

@@ -1,71 +1,64 @@
-"""Each message that advises a risky command has a row in advice.toml, which names its test."""
+"""A command that can touch data or the quorum is advised as a `NextStep`, never inside a sentence.
+
+Only a step states its cost, is parsed by `test_steps.py`, and is followed by the random tests.
+"""
 
 import ast
 import re
-import tomllib
 from collections.abc import Iterator
 from pathlib import Path
 
-from tests.house.tree import PRODUCT, ROOT, files, parsed
+import pytest
 
-#: What can touch data or the quorum.
+from tests.house.tree import PRODUCT, files, parsed
+
 _RISKY = re.compile(
-    r"swarm leave|leave the swarm|--force-new-cluster|swarmd (?:recover|restore|down)\b"
+    r"swarm leave|--force-new-cluster|swarmd (?:recover|restore|down)\b"
     r"|node (?:rm|demote|promote|drain|reboot)\b|--availability drain|--move-data|--label-rm"
     r"|volume (?:rm|restore|return|move|accept-loss)\b|--allow-empty|(?:stack|service) rm\b"
     r"|docker (?:(?!builder)\w+ prune|rm|stop|kill|update|compose -p)\b|down (?:-v|--volumes)|rm -r\b"
-    r"|(?:out of the|(?:move|delete) (?:its|the)) state directory|from its data root"
 )
-_TESTS = tomllib.loads(Path(__file__).with_name("advice.toml").read_text())
+#: These name commands without advising them: the simulator, the help, and the scripts that run them.
+_NO_ADVICE = ("sim", "cli/help", "cli/commands/swarm_mode/_scripts.py")
+#: Clients compare these with Docker's, word for word.
+_DOCKERS_TEXTS = {"IN_SWARM", "_LEAVING", "_RESTORE"}
 
 
-def find_advice(node: ast.AST, owner: str = "") -> Iterator[tuple[str, str]]:
-    """The risky commands in strings, each with the name of its function or constant."""
+def find_commands(node: ast.AST) -> Iterator[str]:
+    """The risky commands in sentences, each with its line."""
     match node:
         case ast.Expr(value=ast.Constant()):
             return  # a docstring
         case ast.Call(func=ast.Name(id="switch") | ast.Attribute(attr="option")):
             return  # the help of a flag
+        case ast.Assign(targets=[ast.Name(id=name)]) if name in _DOCKERS_TEXTS:
+            return
         case ast.Constant(value=str(text)) if " " in text:
-            yield from ((owner, command) for command in _RISKY.findall(text))
-        case (
-            ast.FunctionDef(name=name)
-            | ast.AsyncFunctionDef(name=name)
-            | ast.Assign(targets=[ast.Name(id=name)])
-            | ast.AnnAssign(target=ast.Name(id=name))
-        ):
-            owner = owner or name
+            yield from (f"{node.lineno}: {command}" for command in _RISKY.findall(text))
     for child in ast.iter_child_nodes(node):
-        yield from find_advice(child, owner)
+        yield from find_commands(child)
 
 
-def list_rows() -> Iterator[str]:
-    for file in files():
-        if not file.is_relative_to(PRODUCT / "sim"):
-            found = sorted(set(find_advice(parsed(file))))
-            for owner in dict(found):
-                commands = ", ".join(command for name, command in found if name == owner)
-                yield f"{file.relative_to(PRODUCT)} {owner}: {commands}"
-    for file in sorted((PRODUCT / "console" / "static").glob("*.js")):
-        if commands := ", ".join(sorted(set(_RISKY.findall(file.read_text())))):
-            yield f"{file.relative_to(PRODUCT)}: {commands}"
+def may_advise(file: Path) -> bool:
+    return not any(file.is_relative_to(PRODUCT / path) for path in _NO_ADVICE)
 
 
-def test_all_risky_advice_names_its_test() -> None:
-    found = set(list_rows())
-    named = {row for tests in _TESTS.values() for rows in tests.values() for row in rows}
-    assert not found - named, (
-        "follow this advice in a test (tests/advice.py), and name it in advice.toml"
-    )
-    assert not named - found, "this advice is gone or has changed: correct advice.toml"
+def test_no_sentence_advises_a_risky_command() -> None:
+    found = [
+        f"{file.relative_to(PRODUCT)}:{command}"
+        for file in filter(may_advise, files())
+        for command in find_commands(parsed(file))
+    ]
+    assert not found, "make a NextStep of each, and follow it in a test (tests/advice.py)"
 
 
-def test_the_named_tests_exist() -> None:
-    for file, tests in _TESTS.items():
-        defined = {getattr(node, "name", "") for node in parsed(ROOT / "tests" / file).body}
-        assert not tests.keys() - defined, file
-
-
-def test_advice_is_found_across_lines_but_not_in_a_docstring() -> None:
-    source = 'def check(x):\n "After swarm leave."\n return ("run `swarmd node "\n f"rm {x}`")'
-    assert list(find_advice(ast.parse(source))) == [("check", "node rm")]
+@pytest.mark.parametrize(
+    ("source", "found"),
+    [
+        ('def check(x):\n "After swarm leave."\n return ("run `swarmd node "\n f"rm {x}`")', 1),
+        ('NextStep("remove it", ("swarmd", "node", "rm", x))', 0),
+        ('NextStep("remove it with `swarmd node rm`")', 1),
+    ],
+)
+def test_a_command_is_found_across_lines_but_not_in_a_docstring(source: str, found: int) -> None:
+    assert len(list(find_commands(ast.parse(source)))) == found

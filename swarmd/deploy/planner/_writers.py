@@ -60,7 +60,7 @@ def check_writers(
         "These commands keep the named volumes:",
     ]
     remedies = dict.fromkeys(obstacle.remedy for obstacle in obstacles)
-    way = chain_steps((*remedies, NextStep("deploy again")))
+    way = chain_steps(*remedies, NextStep("deploy again"))
     raise PreconditionError("\n".join(map(one_line, lines))).with_steps(way)
 
 

@@ -173,7 +173,7 @@ def _word_stop_commands(name: str, commands: Iterable[Sequence[str]], host: str)
     for args in commands:
         purpose, cost = _STOP_WORDS.get(args[1], _STOP_WORDS["stop"])
         steps.append(NextStep(purpose.format(name), tuple(args), cost, host=host))
-    return chain_steps(steps)
+    return chain_steps(*steps)
 
 
 def describe_wait(
@@ -205,13 +205,13 @@ def advise_removing_containers(containers: Sequence[str], host: str) -> NextStep
     stop = NextStep(
         f"stop {names}, if that is no longer needed", ("docker", "stop", *containers), host=host
     )
-    return chain_steps((stop, removal))
+    return chain_steps(stop, removal)
 
 
 def advise_on_holders(containers: Sequence[str], host: str) -> Advice:
     """Explain why a volume cannot be removed, and what to do."""
     cause = f"it is attached to {' and '.join(containers)}, outside the swarm"
-    way = chain_steps((advise_removing_containers(containers, host), NextStep("try again")))
+    way = chain_steps(advise_removing_containers(containers, host), NextStep("try again"))
     return Advice(cause, [way])
 
 
@@ -224,7 +224,7 @@ def advise_stopping_compose(project: str, host: str) -> NextStep:
 def advise_freeing_network(network: str, project: str, host: str) -> NextStep:
     """Return the step that frees the name of a Compose network."""
     removal = NextStep("remove its network", ("docker", "network", "rm", network), host=host)
-    return chain_steps((advise_stopping_compose(project, host), removal))
+    return chain_steps(advise_stopping_compose(project, host), removal)
 
 
 def describe_taken_network(network: str, labels: Mapping[str, str]) -> str:

@@ -542,7 +542,7 @@ def _advise_removing_old_copy(client: Client, move: Json) -> NextStep:
     steps = name_administrator([NextStep("remove the old copy", args, needs_administrator=True)])
     if containers := _list_holders(client, move):
         steps.insert(0, advise_removing_containers(containers, move["Source"]))
-    return chain_steps(steps)
+    return chain_steps(*steps)
 
 
 def _refer_to_source(client: Client, move: Json) -> str:
