@@ -44,6 +44,7 @@ from swarmd.lib.printable import one_line, quote_word
 from swarmd.lib.sites import is_host
 from swarmd.model.deployment.project import Source
 from swarmd.model.names import APP_RECORD_LABEL
+from swarmd.model.need_words import describe_need
 from swarmd.model.settings import OPERATOR_SETTINGS, SHARE_IMAGE, shares_image
 from swarmd.model.storage.volumes import Spec
 
@@ -402,7 +403,8 @@ def _list_needs(needs: Sequence[Json], plan: ProjectPlan, choices: Choices) -> I
         is_chosen = kind == "host" and (is_below or host in choices.settings.values())
         if is_chosen or grant in _HARMLESS_GRANTS or (subject, grant) in inherited:
             continue
-        text = f"{subject} needs {grant}" if grant else f"{subject} may not have {need['Field']}"
+        words = describe_need(need["Field"], grant)
+        text = f"{subject} needs {grant}" if grant else f"{subject} may not have {words}"
         at = plan.specs.declared.get(subject)
         yield Need(grant, str(at.error(text)) if at else text)
 

@@ -32,6 +32,7 @@ from swarmd.deploy.wording import FileNames, word_differences, word_plan
 from swarmd.errors import BadRequestError, PreconditionError
 from swarmd.model.deployment.project import Source
 from swarmd.model.names import NAMESPACE_LABEL, STACK_IMAGE_LABEL
+from swarmd.model.need_words import describe_need
 from swarmd.model.settings import (
     BACKUP,
     BACKUP_COMMAND,
@@ -113,7 +114,8 @@ def _describe_deployment(
     differences = outcome["Differences"]
     # Somebody with fewer rights may have stored files that were never deployed.
     needs = (
-        f"{need['Object']} gets access beyond its stack: {need['Grant'] or need['Field']}"
+        f"{need['Object']} gets access beyond its stack: "
+        + (need["Grant"] or describe_need(need["Field"], ""))
         for need in outcome["Needs"]
     )
     worded = word_plan(plan, [*plan.list_warnings(), *warnings, *needs])

@@ -4,7 +4,9 @@ It runs the scheduler's own filters, so the reasons that it gives are those that
 """
 
 import re
+import shlex
 from collections.abc import Mapping, Sequence
+from itertools import groupby
 
 import msgspec
 
@@ -14,6 +16,7 @@ from swarmd.dispatcher.control.monitor import find_pending_check
 from swarmd.dispatcher.control.rollback import judge_rollback
 from swarmd.dispatcher.control.slots import Cleanliness, SlotKey, current_tasks, key_of
 from swarmd.dispatcher.scheduler.filters import Needs, candidate, own_counts, pipeline, priority_of
+from swarmd.dispatcher.scheduler.local_volumes import find_record, follows_volumes
 from swarmd.dispatcher.scheduler.quota import stack_of, summary, waiting_for_room
 from swarmd.dispatcher.scheduler.readiness import unmet
 from swarmd.dispatcher.scheduler.refusals import Gap, Refusal
@@ -21,6 +24,7 @@ from swarmd.dispatcher.scheduler.stateful import doubt, held_back, homes, is_res
 from swarmd.dispatcher.swarm_logins import login_of
 from swarmd.explain._ports import describe_port_holder
 from swarmd.lib.golang import duration_text
+from swarmd.lib.printable import quote_word
 from swarmd.model.containers.container_options import options_of
 from swarmd.model.names import STACK_IMAGE_LABEL, login_advice, short_image
 from swarmd.model.scheduling.autoscale import policy_of
@@ -45,6 +49,8 @@ _MAX_FAILURES = 5
 _SLOW_START = 5 * SECOND
 #: The most alternative changes that are suggested.
 _MAX_CHANGES = 3
+#: The most nodes that are named for a choice.
+_MAX_CHOICES = 5
 #: Matches the parts of an engine's error that differ from container to container: the task's name
 #: (`web.3.<id>`), ids, veth names, and the source port of a query.  Digests are kept, because they
 #: identify the image.
@@ -59,11 +65,26 @@ class NodeSays(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
 
     hostname: str
     refusals: tuple[Refusal, ...]
+    #: whether it has the data of the waiting task's slot
+    has_data: bool = False
 
     @property
     def cost(self) -> float:
         """How much has to change before the node takes the task."""
         return sum(sum(gap.cost for gap in refusal.gaps) or 1 for refusal in self.refusals)
+
+    @property
+    def unmet_constraints(self) -> set[str]:
+        """The constraints that the node does not meet."""
+        return {gap.constraint for refusal in self.refusals for gap in refusal.gaps} - {""}
+
+    @property
+    def commands(self) -> list[tuple[str, ...]]:
+        """The arguments of the commands after which it takes the task; none if no commands do."""
+        if not all(refusal.remedy for refusal in self.refusals):
+            return []
+        words = shlex.split(" && ".join(refusal.remedy for refusal in self.refusals))
+        return [tuple(part) for is_joint, part in groupby(words, "&&".__eq__) if not is_joint]
 
 
 class Failure(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
@@ -426,6 +447,7 @@ def refusing_nodes(view: View, service: Service, waiting: Sequence[Task]) -> tup
     filters = pipeline(view, task)
     needs = Needs.of(spec)
     task_counts = own_counts(view, service.id)
+    data_nodes = _find_data_nodes(view, service, task)
     found = []
     for node in view.nodes().values():
         if task.node_id in ("", node.id):
@@ -435,8 +457,18 @@ def refusing_nodes(view: View, service: Service, waiting: Sequence[Task]) -> tup
             refusals = tuple(
                 node_filter.tell(place) for node_filter in filters if not node_filter.passes(place)
             )
-            found.append(NodeSays(hostname=node.hostname or node.id, refusals=refusals))
+            name = node.hostname or node.id
+            found.append(NodeSays(hostname=name, refusals=refusals, has_data=node.id in data_nodes))
     return tuple(sorted(found, key=lambda says: (says.cost, says.hostname)))
+
+
+def _find_data_nodes(view: View, service: Service, task: Task) -> set[str]:
+    """Return the slot's homes, or else the node on which it has last written to its volumes."""
+    if bound := homes(view, task):
+        return {node.id for node in bound}
+    has_volumes = follows_volumes(view.spec(service))
+    record = find_record(view, service, task.slot) if has_volumes else None
+    return {record.node_id} if record and record.names and not record.is_remote else set()
 
 
 def _list_failures(view: View, service: Service, tasks: Sequence[Task]) -> tuple[Failure, ...]:
@@ -489,9 +521,36 @@ def _describe_change(says: NodeSays, gaps: Sequence[Gap]) -> str:
     return f"{says.hostname}{caution}: {change}"
 
 
+def choose_nodes_to_change(nodes: Sequence[NodeSays]) -> list[NodeSays]:
+    """Of nodes sorted by cost, return the one that commands should make eligible.
+
+    Only the node with the slot's data counts, if there is one.  Otherwise it is the one that lacks
+    least.  Several are returned if they lack the same labels: only the user knows which deserves them.
+    """
+    preferred = [says for says in nodes if says.has_data] or nodes
+    mendable = [says for says in preferred if says.commands]
+    if not (mendable and mendable[0].unmet_constraints):
+        return mendable[:1]
+    first = mendable[0]
+    return [
+        says
+        for says in mendable
+        if says.cost == first.cost and says.unmet_constraints == first.unmet_constraints
+    ]
+
+
+def format_choice(nodes: Sequence[NodeSays]) -> str:
+    """Name the nodes of which the user has to choose one."""
+    more = ", …" if nodes[_MAX_CHOICES:] else ""
+    return ", ".join(quote_word(says.hostname) for says in nodes[:_MAX_CHOICES]) + more
+
+
 def shortest_remedy(nodes: Sequence[NodeSays]) -> str:
-    """The commands that make a node eligible, for the node that needs fewest; empty if none."""
-    for says in nodes:
-        if says.refusals and all(refusal.remedy for refusal in says.refusals):
-            return " && ".join(refusal.remedy for refusal in says.refusals)
-    return ""
+    """The commands that make a node of `choose_nodes_to_change` eligible; empty if none do."""
+    chosen = choose_nodes_to_change(nodes)
+    if not chosen:
+        return ""
+    if len(chosen) == 1:
+        return " && ".join(refusal.remedy for refusal in chosen[0].refusals)
+    commands = " && ".join(shlex.join((*args[:-1], "NODE")) for args in chosen[0].commands)
+    return f"{commands}    # choose NODE from {format_choice(chosen)}"

@@ -12,6 +12,7 @@ from swarmd.health._image_copies import find_single_images
 from swarmd.health.answers import find_failed_answers
 from swarmd.health.branches import find_branch_problems
 from swarmd.health.clocks import find_wrong_clocks
+from swarmd.health.earlier_data import find_earlier_backups, find_renamed_projects
 from swarmd.health.expiries import find_stalled_expiries
 from swarmd.health.failovers import examine_failovers
 from swarmd.health.floating import find_floating_problems
@@ -120,6 +121,7 @@ def examine(view: View, facts: Facts, crypto: Crypto, now: Timestamp) -> Iterato
     yield from hosts.findings(view, facts, now)
     yield from find_losses(view, now)
     yield from find_left_data(view)
+    yield from find_renamed_projects(view, now)
     yield from find_lost_owners(view)
     yield from examine_failovers(view, now)
     yield from find_wrong_clocks(view, facts)
@@ -162,6 +164,7 @@ def examine(view: View, facts: Facts, crypto: Crypto, now: Timestamp) -> Iterato
     yield from find_branch_problems(view, now)  # a failed commit replaces its stack's problem
     yield from upkeep.backups(view, now)
     yield from upkeep.examine_last_backups(view, now)
+    yield from find_earlier_backups(view)  # this replaces the need for a new backup
     yield from upkeep.find_closed_repositories(view)
     yield from upkeep.find_twin(view, now)
     yield from upkeep.routes(view, crypto, now)

@@ -5,6 +5,7 @@ from enum import StrEnum
 
 import msgspec
 
+from swarmd.health.earlier_data import list_earlier_backups
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.node import Node
 from swarmd.model.service import Service
@@ -60,14 +61,16 @@ def list_protections(view: View, now: Timestamp) -> Iterator[Protection]:
         if slot <= max(1, view.spec(service).replicas, view.scaled_spec(service).replicas):
             homes.setdefault(service.name, []).append((service, slot, node))
     judged: dict[str, list[tuple[Level, str]]] = {}
-    earlier: dict[str, tuple[_EarlierBackup, ...]] = {}
+    earlier: dict[str, list[_EarlierBackup]] = {}
+    for backup in list_earlier_backups(view):
+        shown = _EarlierBackup(slot=backup.subject, time=rfc3339(backup.at))
+        earlier.setdefault(backup.service.name, []).append(shown)
     for spec in map(view.spec, view.services().values()):
         if is_one_off(spec.labels) or all(map(_is_of_system, list_data_mounts(spec))):
             continue
         owner_name = home_slot(spec.labels, spec.name, 1)[0]
         if owner_name not in judged:
             judged[owner_name] = [_judge(view, *home, now) for home in homes.get(owner_name, ())]
-            earlier[owner_name] = tuple(_list_earlier_backups(view, homes.get(owner_name, []), now))
         verdicts = list(judged[owner_name]) or [(Level.UNSAVED, "it has no backup")]
         verdicts += [
             (Level.UNSAVED, f"backups leave out {mount.target}, which is no named local volume")
@@ -83,17 +86,8 @@ def list_protections(view: View, now: Timestamp) -> Iterator[Protection]:
             level=level,
             reason=reason,
             schedule=view.spec(owner).labels.get(BACKUP, "") if owner and location_of(view) else "",
-            earlier_backups=earlier[owner_name],
+            earlier_backups=tuple(earlier.get(owner_name, ())),
         )
-
-
-def _list_earlier_backups(
-    view: View, homes: list[tuple[Service, int, Node]], now: Timestamp
-) -> Iterator[_EarlierBackup]:
-    for owner, slot, node in homes:
-        rebuild = forecast_recovery(view, owner, slot, node, now, disaster=Disaster.ALL_HOSTS_LOST)
-        if rebuild.copy and rebuild.is_of_earlier_volumes:
-            yield _EarlierBackup(slot=f"{owner.name}.{slot}", time=rfc3339(rebuild.copy.at))
 
 
 def _is_of_system(mount: Mount) -> bool:

@@ -4,7 +4,7 @@ import re
 from collections.abc import Sequence
 
 from swarmd.dispatcher.scheduler.refusals import Gap
-from swarmd.explain.service import NodeSays
+from swarmd.explain.service import NodeSays, choose_nodes_to_change, format_choice
 from swarmd.lib.advice import NextStep
 
 _WANTED_LABEL = re.compile(r"node\.labels\.(\S+?)\s*==\s*(.+)")
@@ -33,19 +33,35 @@ def advise_on_constraints(nodes: Sequence[NodeSays]) -> list[NextStep]:
     unmet = _list_unmet_constraints(nodes)
     if not unmet:
         return []
-    labels = filter(None, map(_WANTED_LABEL.fullmatch, unmet))
-    return [
-        NextStep("correct the constraint in the service's placement, and deploy it again"),
-        *(NextStep(f"or give a suitable node the label {label[1]}={label[2]}") for label in labels),
-    ]
+    correct = NextStep("correct the constraint in the service's placement, and deploy it again")
+    return [correct, *_advise_labelling(nodes, unmet)]
+
+
+def _advise_labelling(nodes: Sequence[NodeSays], unmet: Sequence[str]) -> list[NextStep]:
+    wanted = filter(None, map(_WANTED_LABEL.fullmatch, unmet))
+    labels = " and ".join(f"the label {label[1]}={label[2]}" for label in wanted)
+    if not labels:
+        return []
+    match choose_nodes_to_change(nodes):
+        case []:
+            with_data = [says.hostname for says in nodes if says.has_data]
+            where = f"{with_data[0]}, which has its data," if with_data else "a suitable node"
+            return [NextStep(f"or give {where} {labels}")]
+        case [node]:
+            reason = "has its data" if node.has_data else "lacks the least"
+            first, *later = node.commands
+            purpose = f"run it on {node.hostname}, which {reason}, if the constraint is right"
+            rest = tuple(
+                NextStep("meet its other needs", args, needs_administrator=True) for args in later
+            )
+            return [NextStep(purpose, first, needs_administrator=True, then=rest)]
+        case several:
+            return [NextStep(f"or choose one of {format_choice(several)}, and give it {labels}")]
 
 
 def _list_unmet_constraints(nodes: Sequence[NodeSays]) -> list[str]:
     """Return the constraints that all of these nodes fail."""
-    failed = [
-        {gap.constraint for refusal in node.refusals for gap in refusal.gaps} for node in nodes
-    ]
-    return sorted(set.intersection(*failed) - {""}) if failed else []
+    return sorted(set.intersection(*(node.unmet_constraints for node in nodes))) if nodes else []
 
 
 def _format_amount(gap: Gap) -> str:

@@ -26,6 +26,7 @@ has that value (`base`), and a new field is used only from the feature level tha
     login              logins at registries
     receiver           receivers of notifications, and what they were told
     user               users, tokens and their rights
+    need_words         the words for a field that needs a grant
     grant_advice       the command that gives a caller its missing grants
     node               a node's spec, description and status
     node_names         how a printed command names a node

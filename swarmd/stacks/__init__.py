@@ -28,6 +28,7 @@ Rollbacks and data:
     guard             decides which failures roll `swarmd up` back, and which services object
     partial_rollback  decides which services stay while the others are rolled back
     former_images     warns when data goes back to an image that it has left
+    unchanged_files   warns that the next deployment undoes a rollback by hand
     saves             decides which writes wait until data is saved or restored
     protection        finds a stack's protection
     kept_protection   decides how much protection a client's new spec keeps

@@ -57,8 +57,6 @@ from swarmd.volumes.slots import (
 )
 from swarmd.volumes.status import overdue
 
-_EARLIER_VOLUMES = "its last backup may be of earlier volumes"
-
 
 class Disaster(Enum):
     """What happens to the hosts."""
@@ -114,11 +112,6 @@ class Recovery(NamedTuple):
     outdated_backup: str = ""
     #: for a rebuild: the constraints of the slot's services that the first new host does not meet
     unmet_constraints: Sequence[str] = ()
-
-    @property
-    def is_of_earlier_volumes(self) -> bool:
-        """For a rebuild: whether the slot's volumes were made after the backup, and not from one."""
-        return self.outdated_backup == _EARLIER_VOLUMES
 
 
 class _Slot(NamedTuple):
@@ -356,16 +349,29 @@ def _list_backup_failures(view: View, slot: _Slot, backup: Backup) -> Iterator[s
         yield "the last trial of its copies has failed"
 
 
+def find_earlier_backup(view: View, service: Service, slot: int, home: Node) -> Backup | None:
+    """Return the slot's last backup if its volumes were made after that, and not from a backup."""
+    place = _Slot(service, slot, home)
+    operation = _find_operation(view, place, Action.BACKUP)
+    backup = last_good(view, operation) if operation else None
+    return backup if backup and _is_of_earlier_volumes(view, place, backup) else None
+
+
 def _describe_outdated_backup(view: View, slot: _Slot, backup: Backup) -> str:
     if names := _list_missing_volumes(view, slot, backup):
         return f"its last backup lacks volume {', '.join(names)}"
-    saved_at = to_logical_time(view.cluster, backup.at)
-    has_newer_volumes = any(
-        record.generation > saved_at for record in view.volumes_of_home(slot.label)
-    )
-    if backup.at < slot.service.meta.created_at and has_newer_volumes:
-        return "" if _was_restored(view, slot) else _EARLIER_VOLUMES
+    if _is_of_earlier_volumes(view, slot, backup):
+        return "its last backup may be of earlier volumes"
     return ""
+
+
+def _is_of_earlier_volumes(view: View, slot: _Slot, backup: Backup) -> bool:
+    if backup.at >= slot.service.meta.created_at or _was_restored(view, slot):
+        return False
+    saved_at = to_logical_time(view.cluster, backup.at)
+    records = view.volumes_of_home(slot.label)
+    has_newer_volumes = any(record.generation > saved_at for record in records)
+    return has_newer_volumes and not _list_missing_volumes(view, slot, backup)
 
 
 def _was_restored(view: View, slot: _Slot) -> bool:

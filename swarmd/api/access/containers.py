@@ -227,7 +227,7 @@ class CallerContainers:
         asked = read_json(request, msgspec.json.Decoder(_Exec).decode, _Exec())
         if asked.privileged and "privileged" not in caller.rights.grants:
             raise NotPermittedError(
-                f"{caller.name} lacks rights for this command: Privileged needs the grant privileged"
+                f"{caller.name} lacks rights for this command: --privileged needs the grant privileged"
             )
         self._check_exec(there.task, caller)
         await self._trace.reached(request, there.task.id)

@@ -27,6 +27,7 @@ from swarmd.errors import BadRequestError, NotPermittedError
 from swarmd.model.grant_advice import advise_granting
 from swarmd.model.ids import NodeID
 from swarmd.model.names import NAMESPACE_LABEL, registry_of
+from swarmd.model.need_words import describe_need
 from swarmd.model.network import Network
 from swarmd.model.node import Node, Role
 from swarmd.model.payload import Payload
@@ -367,7 +368,7 @@ class _Check:
                     needs += placement.placement_needs(view, spec)
                 for field, grant, is_dangling in needs:
                     if not is_dangling:
-                        yield Need(f"{service.name}: {field}", grant)
+                        yield Need(f"{service.name}: {describe_need(field, grant)}", grant)
 
     def task(self, task: Task) -> None:
         """Check that the caller may run a command in the task."""
@@ -584,15 +585,16 @@ class _Check:
         lacking = [need for need in needs if not covers(self._rights.grants, need.grant)]
         if len(set(lacking)) > _MAX_FIELDS:
             lacking = list({need.grant: need for need in lacking}.values())
+        worded = dict.fromkeys((describe_need(field, grant), grant) for field, grant, _ in lacking)
         lines = [
-            f"\n  {field} needs the grant {shlex.quote(grant)}"
+            f"\n  {subject} needs the grant {shlex.quote(grant)}"
             if grant
-            else f"\n  {field} needs the role administer"
-            for field, grant, _ in dict.fromkeys(lacking)
+            else f"\n  {subject} needs the role administer"
+            for subject, grant in worded
         ]
         if lines:
             more = f"\n  and {len(lines) - _MAX_GRANTS} more" if len(lines) > _MAX_GRANTS else ""
-            named = [need.grant for need in dict.fromkeys(lacking)][:_MAX_GRANTS]
+            named = [grant for _, grant in worded][:_MAX_GRANTS]
             grants = list(filter(str.isprintable, filter(None, named)))
             error = NotPermittedError(
                 f"{self._name} lacks rights for {what}:{''.join(lines[:_MAX_GRANTS])}{more}\n"

@@ -62,6 +62,7 @@ from swarmd.stacks.docker_socket import list_socket_warnings, with_docker_socket
 from swarmd.stacks.former_images import ImageReturn, judge_image_return
 from swarmd.stacks.kept_protection import KEPT_LABELS, Kept, find_protected_stack, keep_protection
 from swarmd.stacks.sources import describe_bypass
+from swarmd.stacks.unchanged_files import describe_unchanged_files
 from swarmd.store.find import find_service
 from swarmd.store.view import View
 from swarmd.wire.codec import parse, unknown_keys
@@ -305,6 +306,7 @@ async def update(call: Call) -> Response:
         new = restore_version(view, service, before, is_manual=True).spec
         warnings += list_data_warnings(view, service, before)
         warnings += describe_kept_data_settings(before.spec, new)
+        warnings += describe_unchanged_files(view, view.spec(service), new)
     image_return = judge_image_return(view, service, spec) if replaces_tasks else None
     if image_return:
         warnings.append(image_return.warning)
@@ -403,6 +405,7 @@ async def roll_back(call: Call) -> Response:
         warnings += describe_kept_data_settings(good.spec, restored)
         warnings += describe_lost_protection(call.view.spec(service), restored)
         warnings += describe_displaced_routes(call.view, restored)
+        warnings += describe_unchanged_files(call.view, call.view.spec(service), restored)
     await call.write(decide_service.return_to_last_good(service.id, version))
     return respond.json({"Warnings": warnings or None})
 

@@ -32,9 +32,10 @@ from swarmd.errors import (
     PreconditionError,
     SwarmError,
 )
+from swarmd.health.earlier_data import list_earlier_backups
 from swarmd.health.protection import Protection, list_protections
 from swarmd.health.stranded import assess_slots, is_coming_back
-from swarmd.lib.advice import NextStep
+from swarmd.lib.advice import Advice, NextStep, encode_advice
 from swarmd.model.deployment.project import is_compose
 from swarmd.model.features import (
     ARCHIVES_LEVEL,
@@ -77,6 +78,7 @@ from swarmd.volumes.slots import (
     split_slot,
 )
 from swarmd.volumes.status import list_unsaved_services, problems, shown, shown_mirror
+from swarmd.wire.times import rfc3339
 
 
 async def list_operations(call: Call) -> Response:
@@ -115,10 +117,17 @@ async def list_operations(call: Call) -> Response:
         for service in unsaved_services
         if is_seen(service.name) and stack_of(view.spec(service)) not in view.expiries()
     ]
-    outdated = []
-    if call.request.flag("unsaved") and location_of(view):
-        protections = await _list_seen_protections(view, now, is_seen)
-        outdated = [protection for protection in protections if protection.earlier_backups]
+    earlier_backups = list_earlier_backups(view) if call.request.flag("unsaved") else ()
+    earlier = [
+        {
+            "Slot": backup.subject,
+            "Stack": stack_of(view.spec(backup.service)),
+            "Time": rfc3339(backup.at),
+            **encode_advice(Advice(backup.remark, backup.steps)),
+        }
+        for backup in earlier_backups
+        if is_seen(backup.service.name)
+    ]
     mirrors = [
         shown_mirror(view, mirror, now)
         for _, mirror in sorted(view.mirrors().items())
@@ -137,7 +146,7 @@ async def list_operations(call: Call) -> Response:
             ],
             **({"Mirrors": mirrors} if mirrors else {}),
             **({"Unsaved": unsaved, "HasRepository": bool(location_of(view))} if unsaved else {}),
-            **({"Outdated": outdated} if outdated else {}),
+            **({"EarlierBackups": earlier} if earlier else {}),
         }
     )
 

@@ -13,6 +13,7 @@ from swarmd.dispatcher.control.migrations import list_data_warnings
 from swarmd.dispatcher.control.versions import way_back
 from swarmd.model.service import Service
 from swarmd.model.storage.homes import describe_lost_protection
+from swarmd.stacks.unchanged_files import describe_unchanged_files
 from swarmd.store.find import find_service
 from swarmd.store.view import View
 
@@ -26,6 +27,7 @@ def _list_abort_warnings(view: View, service: Service) -> list[str]:
         *list_data_warnings(view, service, to),
         *describe_kept_data_settings(to.spec, restored),
         *describe_lost_protection(view.spec(service), restored),
+        *describe_unchanged_files(view, view.spec(service), restored),
     ]
 
 

@@ -56,6 +56,7 @@ from swarmd.stacks.content import Key, content_at, live, members, written_since
 from swarmd.stacks.guard import find_risks
 from swarmd.stacks.manual_settings import find_kept_settings
 from swarmd.stacks.protection import find_protection, list_last_specs
+from swarmd.stacks.unchanged_files import describe_unchanged_files
 from swarmd.stacks.uploads import find_mounted, is_upload
 from swarmd.store.entry import Change, Delete, Kind, PutService, PutSpec, level_of
 from swarmd.store.find import find_newest
@@ -380,6 +381,8 @@ class RollbackDecision:
                 f"service {member.name}: {text}" for text in describe_openings(current, spec)
             ]
             self.warnings += describe_lost_protection(current, spec)
+            if not self._is_automatic:
+                self.warnings += describe_unchanged_files(self._before, current, spec)
         self.warnings += describe_displaced_routes(self._view, spec)
         if _choose_working(self._view, member) is not member:
             self.warnings.append(f"service {member.name} never worked in this revision")

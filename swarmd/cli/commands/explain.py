@@ -128,7 +128,7 @@ def _describe_obstacles(found: Json) -> Iterator[str]:
     if found["Remedy"]:
         yield ""
         if " --label-" in found["Remedy"]:
-            yield "If the constraint is right, and this node's labels are wrong:"
+            yield "If the constraint is right, and a node's labels are wrong:"
         yield f"Try: {found['Remedy']}"
 
 

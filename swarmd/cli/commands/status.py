@@ -13,7 +13,7 @@ from swarmd.cli.format.problems import describe_incident
 from swarmd.cli.format.tables import Json, age, json_text, utc_now
 from swarmd.client.http import Client
 from swarmd.client.operations import OPERATIONS
-from swarmd.lib.advice import Advice, NextStep
+from swarmd.lib.advice import decode_advice
 from swarmd.lib.golang import size_text
 from swarmd.lib.printable import one_line, quote_word
 from swarmd.model.node_names import choose_reference
@@ -56,7 +56,7 @@ def status(
                 reference = choose_reference(node_id, names)
                 for line in _describe_old_copies(own, reference, is_whole=everything):
                     click.echo(line)
-        if hint := describe_missing_backups(client):
+        if hint := _describe_unsaved(_fetch_unsaved(client), ""):
             click.echo(f"\n{hint}")
         query = {"kind": "service,node,swarm", "limit": str(_MAX_CHANGES), "skip-routine": "1"}
         if events := client.get("/swarmd/history", query)["Events"]:
@@ -106,38 +106,24 @@ def _describe_old_copies(volumes: Sequence[Json], node: str, *, is_whole: bool) 
 
 def describe_missing_backups(client: Client, stack: str = "") -> str:
     """Describe the data without a backup, in one stack or all, or return "" if there is none."""
-    listed = client.find(OPERATIONS, {"unsaved": "1"}) or {}
+    listed = _fetch_unsaved(client)
     lines = (_describe_unsaved(listed, stack), *_describe_earlier_backups(listed, stack))
     return "\n".join(filter(None, lines))
 
 
+def _fetch_unsaved(client: Client) -> Json:
+    return client.find(OPERATIONS, {"unsaved": "1"}) or {}
+
+
 def _describe_earlier_backups(listed: Json, stack: str) -> list[str]:
     """Name the backups from before their slots' volumes were made, as after `down --volumes`."""
-    lines: dict[str, str] = {}
-    for protection in listed.get("Outdated", ()):
-        if stack in ("", protection["Stack"]):
-            for backup in protection.get("EarlierBackups", ()):
-                lines[backup["Slot"]] = one_line(str(_advise_on_earlier_backup(protection, backup)))
-    return list(lines.values())[:_MAX_UNSAVED]
-
-
-def _advise_on_earlier_backup(protection: Json, backup: Json) -> Advice:
-    slot = backup["Slot"]
-    cause = (
-        f"The last backup of {slot} was made {age(backup['Time'], utc_now()).lower()}, "
-        "before its present volumes"
-    )
-    restore = NextStep(
-        "bring that backup back, if data is missing",
-        ("swarmd", "volume", "restore", slot),
-        "it replaces what was written since",
-        loses_data=True,
-    )
-    if protection["Schedule"]:
-        return Advice(cause, (restore,))
-    name = protection["Stack"] or protection["Service"]
-    protect = NextStep("start the backups again, after any restore", ("swarmd", "protect", name))
-    return Advice(f"{cause}, and no further one is scheduled", (restore, protect))
+    lines = []
+    for backup in listed.get("EarlierBackups", ()):
+        if stack in ("", backup["Stack"]) and (advice := decode_advice(backup)):
+            when = age(backup["Time"], utc_now()).lower()
+            cause = f"The last backup of {backup['Slot']} was made {when}, {advice.cause}"
+            lines.append(one_line(str(advice._replace(cause=cause))))
+    return lines[:_MAX_UNSAVED]
 
 
 def _describe_unsaved(listed: Json, stack: str) -> str:

@@ -5,7 +5,7 @@ import { Alert, Badge, byName, href, html, includes, useFirst } from "./ui.js";
 /** From the worst to the best. */
 const LEVELS = {
   unsaved: ["no backup", "warn"], earlier: ["backup of earlier data", "warn"],
-  ageing: ["backup ageing", "warn"], saved: ["backed up", "plain"], protected: ["protected", "good"],
+  off: ["backups off", "warn"], ageing: ["backup ageing", "warn"], saved: ["backed up", "plain"], protected: ["protected", "good"],
 };
 /** A browser cannot talk to these. */
 const OTHER_PORTS = [21, 22, 25, 53, 143, 465, 587, 993, 1883, 2222, 3306, 5432, 5672, 6379, 11211, 27017];
@@ -17,7 +17,10 @@ export const useProtections = (swarm) =>
   useLoaded("/protections", { stamp: swarm.services.map((service) => service.stamp[0]), everyMs: 5000 });
 
 export const Level = ({ level }) => html`<${Badge} text=${LEVELS[level][0]} tone=${LEVELS[level][1]} />`;
-export const levelOf = (protection) => (protection.EarlierBackups?.length ? "earlier" : protection.Level);
+export function levelOf(protection) {
+  if (protection.EarlierBackups?.length) return "earlier";
+  return protection.Level === "ageing" && protection.Schedule === "" ? "off" : protection.Level;
+}
 export const findWorst = (protections) => Object.keys(LEVELS).find((level) => protections.some((found) => levelOf(found) === level));
 
 export function DataState({ stack, protections: { data, error } }) {

@@ -46,7 +46,7 @@ function Why({ service, may }) {
   ] : [], 6);
   if (!lines.length && !data?.Remedy) return null;
   const hasConstraint = data.Nodes.some((node) => node.Refusals.some((one) => one.Gaps?.some((gap) => gap.Constraint)));
-  const condition = data.Remedy.includes(" --label-") ? "If the constraint is right, and this node's labels are wrong:" : "This would help:";
+  const condition = data.Remedy.includes(" --label-") ? "If the constraint is right, and a node's labels are wrong:" : "This would help:";
   return html`<section class="card" aria-label="Why">
     <h2>Why</h2>
     <${Lines} lines=${lines} />${more}

@@ -59,7 +59,7 @@ def test_a_token_deploys_once_it_has_the_grant_that_the_refusal_names(
 ) -> None:
     deploy = ("stack", "deploy", "--detach=false", "-c", str(people.folder / "shop.yml"), "shop")
     status, said = people.run(*deploy, "--resolve-image=never", token=ci)
-    assert (status, "Ports[0] needs the grant port=8011" in said) == (1, True), said
+    assert (status, "port 8011 needs the grant port=8011" in said) == (1, True), said
     assert people.run("secret", "ls", "-q", token=ci) == (0, ""), "nothing was half deployed"
     assert people.run("secret", "create", "x", "-", given="x", token=ci)[0] == 1
     people.root("token", "update", "--grant-add", "port=8000-8099", "ci")

@@ -83,3 +83,15 @@ def test_a_waiting_deployment_warns_once_of_the_services_that_it_changes(
         assert deploy("v1") == []
         shop.swarm.third.engine.warnings = ()
         assert deploy("v2") == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("verbs", [["restart"], ["stop", "start"]])
+def test_a_start_warns_once_of_the_new_containers(tmp_path, verbs: list[str]) -> None:
+    file = tmp_path / "shop.yml"
+    with simulated(1, tmp_path) as shop:
+        shop.write({"web": {"deploy": {"placement": {"constraints": ["node.hostname==h3"]}}}})
+        shop.ok(UP.format(file))
+        shop.swarm.third.engine.warnings = (DISCARDED,)
+        told = "".join(shop(f"-p shop -f {file} {verb}").err for verb in verbs)
+        assert told.count(f"Warning of the engine about web: {DISCARDED}\n") == 1, told

@@ -77,7 +77,7 @@ def test_each_node_says_all_that_it_has_against_a_task_and_the_shortest_way_out_
         "  in the service's placement, correct or drop the constraint node.labels.zone==east",
         "  host-n3: activate the node",
         "",
-        "If the constraint is right, and this node's labels are wrong:",
+        "If the constraint is right, and a node's labels are wrong:",
     ]
 
 

@@ -38,7 +38,10 @@ async def test_the_cause_names_what_is_lacking(
 @pytest.mark.parametrize(
     ("constraint", "others"),
     [
-        ("node.labels.disk==ssd", ["or give a suitable node the label disk=ssd"]),
+        (
+            "node.labels.disk==ssd",
+            ["run it on host-n1, which lacks the least, if the constraint is right"],
+        ),
         ("node.hostname==elsewhere", []),
     ],
 )

@@ -86,10 +86,28 @@ def test_a_backup_of_removed_volumes_is_named_until_it_is_restored(one_host: Blo
     assert hint in blog.up(db=DB)
     blog.user.wait(90)
     assert judge() == ("unsaved", "its last backup may be of earlier volumes")
-    restore, protect = find_commands(blog.run("swarmd status").partition(hint)[2].split("\n")[0])
+    status = blog.run("swarmd status")
+    assert "Nothing is wrong" not in status
+    restore, protect, *_ = find_commands(status.partition(hint)[2])
     blog.run(restore)
     assert "a row" in blog.read("db", "data")
     assert hint not in blog.run("swarmd status")
     assert judge() == ("ageing", "no further backup is scheduled")
     blog.run(f"{protect} --yes")
     assert judge()[0] == "saved"
+
+
+def test_volumes_that_were_removed_on_purpose_end_the_problem_with_a_backup(one_host: Blog) -> None:
+    blog = one_host
+    blog.up(db=DB)
+    blog.write("db", "data", "a row")
+    blog.run(PROTECT)
+    blog.run("swarmd down --volumes --yes")
+    said = blog.up(db=DB)
+    blog.user.wait(90)
+    title = "blog_db.1 may lack the data of its last backup"
+    _, _, keep, *_ = find_commands(blog.run("swarmd status").partition(title)[2])
+    assert keep in find_commands(said)
+    blog.run(keep)
+    assert "Nothing is wrong" in blog.run("swarmd status")
+    assert "last backup" not in blog.up(db=DB)

@@ -7,8 +7,10 @@ from typing import Any
 import click
 
 from swarmd import compose
+from swarmd.cli.board import Board
 from swarmd.cli.command import Function, Session, command, switch
 from swarmd.cli.commands.daily.target import Target, get_container_id, has_ended, warn
+from swarmd.cli.warning_log import WarningLog
 from swarmd.client.http import ApiError, Client, Json, filters, path
 from swarmd.client.nodes import list_down_nodes
 from swarmd.client.polling import Deadline, poll
@@ -244,6 +246,8 @@ def _wait_until_started(target: Target, services: Sequence[Json], timeout_s: int
     """Print each change of the leader's verdict.  Raises PreconditionError if that is a failure."""
     waiting = {service["ID"]: target.shorten(service) for service in services}
     shown = set()
+    warnings = WarningLog()
+    board = Board(is_quiet=True)
     deadline = Deadline(timeout_s or math.inf)
     answers = poll(
         lambda: target.client.get(path("swarmd", "stacks", target.project.name, "progress")),
@@ -266,6 +270,7 @@ def _wait_until_started(target: Target, services: Sequence[Json], timeout_s: int
                 raise PreconditionError(
                     f"{name} was stopped meanwhile: see `swarmd history {verdict['Name']}`"
                 )
+            warnings.print_new(board, name, verdict.get("EngineWarnings", ()))
             has_failed = verdict["State"] == "failed"
             if has_failed and not _wait_for_replicas(target.client, service_id, deadline):
                 advice = f"see `swarmd service explain {verdict['Name']}`"

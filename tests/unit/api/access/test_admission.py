@@ -1,5 +1,7 @@
 """Deploying is not root: each door, the grant that opens it, and the ways around it."""
 
+import re
+
 import msgspec
 import pytest
 from msgspec.structs import replace
@@ -49,39 +51,59 @@ _PREVIEWED = {
     "swarmd.canary-preview": "next.test",
 }
 DOORS = [
-    ("bind=/etc", "Mounts[0]", _with(**BIND)),
-    ("bind=/etc:ro", "Mounts[0]", _mount(Type="bind", Source="/etc/", ReadOnly=True)),
-    ("bind=/a privileged", "Propagation", _mount(Type="bind", Source="/a", BindOptions=SHARED)),
-    ("volume-driver=local", "DriverConfig", _mount(Source="shop_x", VolumeOptions=BINDING)),
-    ("volume-driver=local", "DriverConfig", _mount(VolumeOptions=BINDING)),
-    ("volume=bank_data", "Source", _mount(Source="bank_data")),
+    ("bind=/etc", "the bind mount /etc needs", _with(**BIND)),
+    (
+        "bind=/etc:ro",
+        "the bind mount /etc needs",
+        _mount(Type="bind", Source="/etc/", ReadOnly=True),
+    ),
+    (
+        "bind=/a privileged",
+        "shared propagation",
+        _mount(Type="bind", Source="/a", BindOptions=SHARED),
+    ),
+    ("volume-driver=local", "the driver local", _mount(Source="shop_x", VolumeOptions=BINDING)),
+    ("volume-driver=local", "the driver local", _mount(VolumeOptions=BINDING)),
+    ("volume=bank_data", "the volume bank_data", _mount(Source="bank_data")),
     ("image=4", "add a tag", _with(Image="4")),
     ("image=sha256:4c9f", "add a tag", _with(Image="sha256:4c9f")),
-    ("volume=data", "Source", _mount(Source="data")),
-    ("volume=*", "Source", _mount(Source='{{"bank_data"}}')),
-    ("capability=CAP_SYS_ADMIN", "CapabilityAdd", _with(CapabilityAdd=["sys_admin"])),
-    ("capability=ALL", "CapabilityAdd", _with(CapabilityAdd=["ALL"])),
-    ("privileged", "swarmd.privileged", _with(Labels={"swarmd.privileged": "yes"})),
-    ("privileged", "OomScoreAdj", _with(OomScoreAdj=-1000)),
-    ("device=/dev/sda", "swarmd.devices", _with(Labels={"swarmd.devices": "/dev/sda"})),
-    ("gpus", "swarmd.gpus", _with(Labels={"swarmd.gpus": "all"})),
-    ("gpus", "GenericResources", spec(template={"Resources": {"Reservations": GPU}})),
+    ("volume=data", "the volume data", _mount(Source="data")),
+    ("volume=*", "the volume", _mount(Source='{{"bank_data"}}')),
+    ("capability=CAP_SYS_ADMIN", "the added capability", _with(CapabilityAdd=["sys_admin"])),
+    ("capability=ALL", "the added capability", _with(CapabilityAdd=["ALL"])),
+    ("privileged", "a privileged container", _with(Labels={"swarmd.privileged": "yes"})),
+    ("privileged", "oom_score_adj", _with(OomScoreAdj=-1000)),
+    ("device=/dev/sda", "the device /dev/sda", _with(Labels={"swarmd.devices": "/dev/sda"})),
+    ("gpus", "GPUs", _with(Labels={"swarmd.gpus": "all"})),
+    ("gpus", "a reserved GPU", spec(template={"Resources": {"Reservations": GPU}})),
     ("discover", "swarmd.api", _with(Labels={"swarmd.api": "discover"})),
     ("unconfined", "Seccomp", _with(Privileges={"Seccomp": {"Mode": "unconfined"}})),
     ("unconfined", "AppArmor", _with(Privileges={"AppArmor": {"Mode": "disabled"}})),
-    ("unconfined", "SELinuxContext", _with(Privileges={"SELinuxContext": {"Type": "spc_t"}})),
-    ("sysctl=kernel.shmmax", "Sysctls", _with(Sysctls={"kernel.shmmax": "1"})),
-    ("ulimit=rtprio", "Ulimits", _with(Ulimits=[{"Name": "rtprio", "Soft": 9, "Hard": 9}])),
-    ("log-driver=syslog", "LogDriver", spec(template={"LogDriver": {"Name": "syslog"}})),
-    ("port=22", "Ports[0]", spec(EndpointSpec={"Ports": [{"TargetPort": 1, "PublishedPort": 22}]})),
-    ("network=host", "Networks[0]", _in("host")),
-    ("network=bridge", "Networks[0]", _in("bridge")),
-    ("network=bank_net", "Networks[0]", _in("bank_net")),
-    ("network=proxy alias=bankdb", "Aliases", _in("proxy", "bankdb")),
-    ("network=proxy alias=pypi.org", "Aliases", _in("proxy", "pypi.org")),
-    ("network=proxy alias=a.b", "Hostname", _in("proxy", container={"Hostname": "a.b"})),
-    ("alias=tasks.BANK_db", "Aliases", _in("shop_net", "tasks.BANK_db")),
-    ("service=bank_web", "Name", spec("bank_web", labels={NAMESPACE_LABEL: "shop"})),
+    ("unconfined", "an SELinux label", _with(Privileges={"SELinuxContext": {"Type": "spc_t"}})),
+    ("sysctl=kernel.shmmax", "the sysctl kernel.shmmax", _with(Sysctls={"kernel.shmmax": "1"})),
+    (
+        "ulimit=rtprio",
+        "the ulimit rtprio",
+        _with(Ulimits=[{"Name": "rtprio", "Soft": 9, "Hard": 9}]),
+    ),
+    (
+        "log-driver=syslog",
+        "the log driver syslog",
+        spec(template={"LogDriver": {"Name": "syslog"}}),
+    ),
+    (
+        "port=22",
+        "the published port 22",
+        spec(EndpointSpec={"Ports": [{"TargetPort": 1, "PublishedPort": 22}]}),
+    ),
+    ("network=host", "the network", _in("host")),
+    ("network=bridge", "the network", _in("bridge")),
+    ("network=bank_net", "the network", _in("bank_net")),
+    ("network=proxy alias=bankdb", "the network alias", _in("proxy", "bankdb")),
+    ("network=proxy alias=pypi.org", "the network alias", _in("proxy", "pypi.org")),
+    ("network=proxy alias=a.b", "the hostname a.b", _in("proxy", container={"Hostname": "a.b"})),
+    ("alias=tasks.BANK_db", "the network alias", _in("shop_net", "tasks.BANK_db")),
+    ("service=bank_web", "the name bank_web", spec("bank_web", labels={NAMESPACE_LABEL: "shop"})),
     (
         "label=swarmd.volumes-from service=bank_db",
         "volumes-from",
@@ -90,35 +112,39 @@ DOORS = [
     ("label=* service=later", "network-of", _with(Labels={"swarmd.network-of": "later"})),
     (
         "service=bank_db label=swarmd.network-of",
-        "Labels",
+        "label swarmd.",
         _with(Labels={"swarmd.network-of": "bank_db"}),
     ),
     ("label=* service=bank_db", "pid-of", _with(Labels={"swarmd.pid-of": "bank_db"})),
     ("label=* service=bank_db", "ipc-of", _with(Labels={"swarmd.ipc-of": "bank_db"})),
     ("privileged", "post-start", _with(Labels={"swarmd.post-start": _PRIVILEGED_HOOK})),
     ("privileged", "pre-stop", _with(Labels={"swarmd.pre-stop": _PRIVILEGED_HOOK})),
-    ("privileged", "swarmd.ipc", _with(Labels={"swarmd.ipc": "host"})),
-    ("privileged", "swarmd.pid", _with(Labels={"swarmd.pid": "host"})),
-    ("network=proxy alias=postgres", "Aliases", _in("proxy", "postgres")),
-    ("service=bank_db", "depends-on", spec(labels={"swarmd.depends-on": "bank_db"})),
-    ("service=bank_db", "Constraints", _on("node.hostname NEAR bank_db")),
-    ("service=BANK_db", "Constraints", _on("node.hostname APART BANK_db")),
-    ("service=bank_later", "Constraints", _on("node.hostname NEAR bank_later")),
+    ("privileged", "the host's ipc", _with(Labels={"swarmd.ipc": "host"})),
+    ("privileged", "the host's pid", _with(Labels={"swarmd.pid": "host"})),
+    ("network=proxy alias=postgres", "the network alias", _in("proxy", "postgres")),
+    ("service=bank_db", "the dependency on bank_db", spec(labels={"swarmd.depends-on": "bank_db"})),
+    ("service=bank_db", "the placement", _on("node.hostname NEAR bank_db")),
+    ("service=BANK_db", "the placement", _on("node.hostname APART BANK_db")),
+    ("service=bank_later", "the placement", _on("node.hostname NEAR bank_later")),
     ("service=bank_db", "placement", _on("Node.Labels.swarmd.home.bank_db.1==yes")),
     ("volume=bank_data", "placement", _on("node.labels.swarmd.old-copy.bank_data!=yes")),
     ("service=bank_db", "placement", spec(labels={"swarmd.prefer": _AT_BANK})),
-    ("host=*.shop.test", "route", spec(labels={"swarmd.route": "*.shop.test:80"})),
-    ("host=a.test", "traefik", spec(labels={"Traefik.http.routers.a.Rule": "Host(`a.test`)"})),
-    ("host=shop.test", "route", spec(labels={"swarmd.route": "Shop.test/api:80"})),
-    ("host=shop.test host=next.test", "route", spec(labels=_PREVIEWED)),
-    ("host=a.test host=b.test", "route", spec(labels=_REDIRECTED)),
+    ("host=*.shop.test", "the route for", spec(labels={"swarmd.route": "*.shop.test:80"})),
+    (
+        "host=a.test",
+        "the route for a.test",
+        spec(labels={"Traefik.http.routers.a.Rule": "Host(`a.test`)"}),
+    ),
+    ("host=shop.test", "the route for", spec(labels={"swarmd.route": "Shop.test/api:80"})),
+    ("host=shop.test host=next.test", "the route for", spec(labels=_PREVIEWED)),
+    ("host=a.test host=b.test", "the route for", spec(labels=_REDIRECTED)),
     ("secret=bank_key", "route-auth", spec(labels={"swarmd.route-auth": "bank_key"})),
     ("secret=later", "route-certificate", spec(labels={"swarmd.route-certificate": "key,later"})),
-    ("label=swarmd.priority", "Labels", spec(labels={"swarmd.priority": "9"})),
-    ("label=swarmd.tolerate", "Labels", spec(labels={"swarmd.tolerate": "*"})),
-    ("label=swarmd.future", "Labels", _with(Labels={"swarmd.future": "yes"})),
-    ("managers", "Constraints", _on("node.role == Manager")),
-    ("managers", "Constraints", _on("node.hostname==host-n1")),
+    ("label=swarmd.priority", "label swarmd.", spec(labels={"swarmd.priority": "9"})),
+    ("label=swarmd.tolerate", "label swarmd.", spec(labels={"swarmd.tolerate": "*"})),
+    ("label=swarmd.future", "label swarmd.", _with(Labels={"swarmd.future": "yes"})),
+    ("managers", "the placement", _on("node.role == Manager")),
+    ("managers", "the placement", _on("node.hostname==host-n1")),
 ]
 
 
@@ -130,6 +156,7 @@ async def test_a_door_opens_only_with_its_grant(
     others, _, last = grants.rpartition(" ")
     message = await root.of(grants=others).refused(CREATE, body)
     assert any(field in line and last.rstrip("*") in line for line in message.split("\n")), message
+    assert not re.search(r"TaskTemplate|EndpointSpec|Labels", message)
     await root.of(grants=grants).ok(CREATE, body)
 
 
@@ -141,7 +168,9 @@ async def test_a_file_of_another_stack_needs_its_grant(root: Client, kind: str) 
     body = _with(
         **{f"{noun}s": [{f"{noun}ID": identity, f"{noun}Name": name, "File": {"Name": "f"}}]}
     )
-    assert f"{noun}s needs the grant {kind}={name}" in await root.of().refused(CREATE, body)
+    assert f"the {kind} {name} needs the grant {kind}={name}" in await root.of().refused(
+        CREATE, body
+    )
     await root.of(grants=f"{kind}={name}").ok(CREATE, body)
 
 
@@ -153,8 +182,11 @@ async def test_a_file_of_another_stack_needs_its_grant(root: Client, kind: str) 
         ("two registries", _with(Image=f"docker.io/swarmd.invalid/bank/web:amd64-{'0' * 64}")),
         ("two registries", _with(Image="index.docker.io/r.test/bank/app:1")),
         ("names another stack", _with(Labels={NAMESPACE_LABEL: "bank"})),
-        ("Mounts[0] needs the role", _mount(Type="bind", Source="/{{.Node.ID}}")),
-        ("Mounts[0].Type needs the role", _mount(Type="image", Source="web:1")),
+        (
+            "a template or :ro in its path needs the role",
+            _mount(Type="bind", Source="/{{.Node.ID}}"),
+        ),
+        ("no volume, bind mount or tmpfs needs the role", _mount(Type="image", Source="web:1")),
         (
             "outside your stacks",
             spec(labels={"swarmd.sticky": "yes", "swarmd.shared-home": "bank_db"}),
@@ -237,7 +269,7 @@ async def test_an_administrator_is_warned_who_drops_the_constraint(root: Client)
     await root.of().ok(CREATE, spec())
     (warning,) = (await root.ok(UPDATE, spec(), version=root.version))["Warnings"]
     assert "so ci can no longer deploy its stack" in warning
-    assert "shop_web: TaskTemplate.Placement" in await root.of().refused(CREATE, spec("shop_x"))
+    assert "shop_web: the placement" in await root.of().refused(CREATE, spec("shop_x"))
 
 
 async def test_a_rollback_to_before_the_quota_gets_its_default_limits(root: Client) -> None:
@@ -458,7 +490,7 @@ async def test_data_is_moved_only_for_the_callers_stack_and_not_to_a_manager(roo
         (
             "networks",
             owned("shop_n", IPAM={"Config": [{"Subnet": "192.168.7.0/24"}]}),
-            "IPAM needs",
+            "IPAM options needs",
         ),
         ("networks", owned("shop_n", Options={"x": "y"}), "grant network-options"),
         ("networks", owned("bank_n"), "network bank_n is not in it"),

@@ -32,7 +32,7 @@ async def test_an_image_behind_a_login_needs_a_grant(
 ) -> None:
     await root.ok(LOGINS, login(scope))
     message = await root.of("deploy").refused("POST /services/create", using(image))
-    assert f"Image needs the grant {grant}\n" in message
+    assert f"the image {grant.removeprefix('image=')} needs the grant {grant}\n" in message
     view = root.api.cluster.view()
     given = caller(grants=grant[:-2] + "*")
     assert usable_login(view, caller().rights, image) is None
