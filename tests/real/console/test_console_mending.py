@@ -38,6 +38,16 @@ def test_a_backup_of_earlier_volumes_leads_to_its_restore(
     expect(page.get_by_role("dialog")).to_contain_text("Restore db.1")
 
 
+@pytest.mark.parametrize(("schedule", "mark"), [("", "backups off"), ("@daily", "backup ageing")])
+def test_backups_that_are_off_are_not_called_ageing(
+    swarm: Simulated, page: Page, schedule: str, mark: str
+) -> None:
+    listed = [PROTECTION | {"Level": "ageing", "Schedule": schedule}]
+    page.route("**/protections", lambda route: route.fulfill(json=listed))
+    deploy_project(swarm.host)
+    follow(page, mark)
+
+
 def test_an_unmet_constraint_leads_to_the_files(
     swarm: Simulated, page: Page, tmp_path: Path
 ) -> None:

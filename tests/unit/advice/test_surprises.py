@@ -10,6 +10,7 @@ from swarmd.health import earlier_data
 from swarmd.sim.fakes.engine_state import volume_path
 from tests.advice import find_commands
 from tests.unit.advice.conftest import ROW, Site
+from tests.unit.advice.helpers.chores import connect
 from tests.unit.advice.helpers.projects import UP, write_project
 
 pytestmark = pytest.mark.slow
@@ -119,6 +120,16 @@ def test_a_rollback_says_that_the_files_still_name_the_image(site: Site, command
     write_project(web={"image": re.search(r"Write (\S+) or", said)[1], "deploy": deploy})
     run(site, UP)
     assert read_image(site).startswith("busybox:1")
+
+
+def test_the_plan_of_an_abort_which_the_console_shows_has_that_warning(site: Site) -> None:
+    for image in ("busybox:1", "busybox:2"):
+        write_project(web={"image": image, "deploy": {"labels": {"swarmd.canary": "10%"}}})
+        run(site, f"{UP} --detach")
+        site.user.wait(30)
+    request = {"Method": "POST", "Path": "/swarmd/services/blog_web/abort", "Body": {}}
+    (answer,) = connect().post("/swarmd/plan", {"Requests": [request]})["Answers"]
+    assert "still name busybox:2" in answer["Body"]["Warnings"][-1]
 
 
 def test_a_rollback_warns_only_if_it_leaves_what_the_files_have(site: Site) -> None:
