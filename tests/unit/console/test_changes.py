@@ -178,7 +178,8 @@ async def test_a_rollback_needs_its_images(daemon: Daemon, page: Page) -> None:
         await page.ok("/api/stacks/apply", files | {"version": planned["version"]})
     asked = {"stack": "shop", "to": 1}
     daemon.engine_paths = {"/distribution/busybox:latest/json"}
-    assert (await page.ok("/api/revert/plan", asked))["notes"] == ""
+    (note,) = (await page.ok("/api/revert/plan", asked))["notes"].splitlines()
+    assert note.startswith("the files of shop still name nginx")
     daemon.engine_paths = {"/images/busybox:latest/json"}
     planned = await page.ok("/api/revert/plan", asked)
     assert "Only nodes that have it" in planned["notes"]
