@@ -114,6 +114,8 @@ class RollbackDecision:
         self._before = view
         self._view = self._write.view
         self._problems: list[str] = []
+        #: These come last, after the risks to data.
+        self._file_warnings: list[str] = []
         self.retired_networks: list[str] = []
         self.images: list[str] = []
 
@@ -150,6 +152,7 @@ class RollbackDecision:
             )
         for risk in self._list_migrations():
             self._warn_of_migration(risk)
+        self.warnings += self._file_warnings
         return self._write.changes
 
     def _list_migrations(self) -> list[str]:
@@ -382,7 +385,7 @@ class RollbackDecision:
             ]
             self.warnings += describe_lost_protection(current, spec)
             if not self._is_automatic:
-                self.warnings += describe_unchanged_files(self._before, current, spec)
+                self._file_warnings += describe_unchanged_files(self._before, current, spec)
         self.warnings += describe_displaced_routes(self._view, spec)
         if _choose_working(self._view, member) is not member:
             self.warnings.append(f"service {member.name} never worked in this revision")

@@ -146,8 +146,10 @@ def test_a_release_and_its_rollback_are_told_in_the_words_of_the_file(screen: Sc
     assert "web has started the new image shop:2 on ./media, and" in back
     assert "Updating file a.css\n" in second
     listed = screen.run("stack rollback --dry-run --json shop", 2)
-    warning, _, document = listed.partition("\n")
+    warning, _, rest = listed.partition("\n")
     assert "may have migrated that data" in warning
+    of_files, document = re.split(r"(?m)^(?=\[)", rest, maxsplit=1)
+    assert "the files of shop still name shop:2" in of_files
     assert "shop_web" in [found["Name"] for found in json.loads(document)]
     assert "deploy.labels.swarmd.port-wait" in listed
     for text in (first, second, screen.run("stack rollback shop")):
