@@ -11,8 +11,10 @@ from swarmd.dispatcher.scheduler.lost_data import explain_loss
 from swarmd.dispatcher.scheduler.misplaced_data import advise_on_doubt
 from swarmd.errors import ConflictError, InvalidArgumentError, PreconditionError
 from swarmd.lib.advice import NextStep
+from swarmd.model.deployment.project import is_compose
 from swarmd.model.features import DUMP_FILES_LEVEL, DUMPED_PARTS_LEVEL, REPOSITORY_CHECKS_LEVEL
 from swarmd.model.ids import NO_NODE
+from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.node import Node, NodeState, PoolState
 from swarmd.model.service import Service
 from swarmd.model.settings import (
@@ -23,6 +25,7 @@ from swarmd.model.settings import (
     mirror_interval,
     value,
 )
+from swarmd.model.storage.homes import list_local_volumes
 from swarmd.model.storage.operation import (
     CHECK_PARTS,
     KEPT_SUFFIX,
@@ -34,6 +37,7 @@ from swarmd.model.storage.operation import (
     SlotVolume,
     operation_id,
 )
+from swarmd.model.storage.protection import is_protected
 from swarmd.model.storage.volumes import SHARED_HOME
 from swarmd.ports import Timestamp
 from swarmd.store.entry import level_of
@@ -58,6 +62,9 @@ from swarmd.volumes.slots import (
     volume_mounts,
 )
 from swarmd.volumes.stamps.switches import check_current
+
+#: These actions give a slot new volumes.
+_REPLACING = (Action.MOVE, Action.RESTORE, Action.IMPORT)
 
 
 class Request(
@@ -143,7 +150,7 @@ def requested(view: View, request: Request, run: str, now: Timestamp) -> Operati
         raise InvalidArgumentError(f"the {operation.title} runs on the slot's home: name no node")
     _check_no_conflict(view, operation)
     try:
-        planned(view, operation)
+        _check_one_home(view, planned(view, operation))
     except WaitError:
         if not request.if_lost:  # such a restore waits for a new node, or briefly for a silent host
             raise
@@ -195,7 +202,34 @@ def _request_archive(view: View, request: Request, run: str, now: Timestamp) -> 
     if archive_requests.reads_old_copy(view, operation):
         # In any other mode, it would keep the slot from starting at its home.
         operation = msgspec.structs.replace(operation, is_unmounted=True, mode=Mode.LIVE)
-    return planned(view, operation)
+    operation = planned(view, operation)
+    _check_one_home(view, operation)
+    return operation
+
+
+def _check_one_home(view: View, operation: Operation) -> None:
+    """Raise if a service at another protected home runs with a volume that would be replaced.
+
+    A stack file can make two homes share a volume, because it updates one service at a time.
+    """
+    home = view.node(operation.source)
+    service = view.service_named(operation.service)
+    if not (operation.action in _REPLACING and service and home) or absence(home):
+        return
+    stack = view.spec(service).labels.get(NAMESPACE_LABEL, "")
+    names = {volume.name for volume in operation.volumes}
+    for task in view.tasks_on(home.id).values():
+        other = view.service(task.service_id)
+        if other is None or other is service or other.name in operation.sharers:
+            continue
+        spec = view.spec(other)
+        is_joinable = is_protected(spec.labels) and not is_compose(spec)
+        shared = names & list_local_volumes(spec) if task.is_wanted and task.is_running else ()
+        if shared and is_joinable and spec.labels.get(NAMESPACE_LABEL) == stack:
+            raise PreconditionError(
+                f"{other.name} uses volume {min(shared)} too, but does not share the home of "
+                f"{service.name}"
+            ).with_steps(NextStep("keep them together", ("swarmd", "protect", stack)))
 
 
 def _plan_archive(view: View, operation: Operation) -> Operation:
@@ -216,8 +250,7 @@ def _plan_archive(view: View, operation: Operation) -> Operation:
 
 def _is_pooled(view: View, operation: Operation, service: Service) -> bool:
     """Return whether the operation's new volumes belong in the pool."""
-    replaces_data = operation.action in (Action.MOVE, Action.RESTORE, Action.IMPORT)
-    return replaces_data and mirror_interval(view.spec(service).labels) is not None
+    return operation.action in _REPLACING and mirror_interval(view.spec(service).labels) is not None
 
 
 def _parse_backup(request: Request, slot: int) -> Backup:

@@ -31,6 +31,7 @@ from swarmd.model.storage.protection import (
     Settings,
     is_protected,
     protect_specs,
+    strip_added_settings,
 )
 from swarmd.model.storage.volumes import PROTECTED, REPLICA_SUFFIX, SHARED_HOME
 from swarmd.ports import Timestamp
@@ -97,6 +98,8 @@ def give_homes(name: str, homes: Sequence[NewHome]) -> Decide:
                 spec = add_labels(view.spec(service), {NAMESPACE_LABEL: stack})
                 spec = add_named_volumes(spec, [_make_mount(stack, volume) for volume in named])
                 spec = put_at_home(spec, owner if home.is_shared else "")
+                if service.name != owner:  # it may have owned a protected home until now
+                    spec = replace(spec, labels=strip_added_settings(spec.labels))
                 write.add(list(_relabel(write.view, service, spec, now)))
             for slot, node_id in enumerate(home.nodes, 1):
                 _bind(write, owner, slot, find_node(write.view, node_id))

@@ -57,7 +57,12 @@ def _read_settings(labels: _Labels, key: str) -> set[str]:
 
 def strip_protection(labels: _Labels) -> dict[str, str]:
     """Return the labels without those that the protection has added."""
-    added = {PROTECTED, _ADDED_LABEL, *_read_settings(labels, _ADDED_LABEL)}
+    return {key: text for key, text in strip_added_settings(labels).items() if key != PROTECTED}
+
+
+def strip_added_settings(labels: _Labels) -> dict[str, str]:
+    """Return the labels without the settings that the protection gives the owner of a home."""
+    added = {_ADDED_LABEL, *_read_settings(labels, _ADDED_LABEL)}
     return {key: text for key, text in labels.items() if key not in added}
 
 
