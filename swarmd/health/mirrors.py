@@ -27,7 +27,7 @@ from swarmd.store.data_location import find_awaited_volume
 from swarmd.store.find import refer_to_node
 from swarmd.store.view import View
 from swarmd.volumes.lookups import absence, describe_idle_pool, name_of, sharers
-from swarmd.volumes.mirrors.plan import find_move_into_pool
+from swarmd.volumes.mirrors.plan import find_move_into_pool, is_repetition
 from swarmd.volumes.slots import is_home_serving, list_read_only_volumes
 from swarmd.wire.times import rfc3339
 
@@ -263,5 +263,7 @@ def _advise_on_move(view: View, mirror: Mirror, home: Node) -> Advice:
     if move and move.phase is Phase.FAILED:
         cause = f"its volumes could not move into the pool ({move.problem})"
         return Advice(cause, (step._replace(purpose="try again, when that is mended"),))
+    if move and is_repetition(view, mirror, move):
+        return Advice("its volumes have to move into the pool again", (step,))
     cause = "its volumes will move into the pool when its tasks have been ready for a minute"
     return Advice(cause, (_WAIT, step))

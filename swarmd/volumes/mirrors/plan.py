@@ -235,10 +235,8 @@ def _move_into_pool(
     earlier = find_move_into_pool(view, mirror)
     if earlier and (earlier.phase is Phase.FAILED and earlier.has_stopped):
         return  # each attempt is an outage
-    if earlier and now - earlier.since < _MOVE_RETRY_DELAY:
-        has_new_volume = set(mirror.volumes) - {volume.name for volume in earlier.volumes}
-        if not (earlier.phase is Phase.DONE and has_new_volume):
-            return
+    if earlier and now - earlier.since < _MOVE_RETRY_DELAY and is_repetition(view, mirror, earlier):
+        return
     for member, slot in slots_at_home(view, service, mirror.slot):
         for task in tasks_in(view, member, slot):
             is_settled = task.is_ready and now - task.running_at >= _MIN_TASK_UPTIME
@@ -246,6 +244,19 @@ def _move_into_pool(
                 return
     move = queued(view, Action.MOVE, service.name, mirror.slot, id_from(mirror.run, now), now)
     yield PutOperation(record=replace(move, node_id=home.id, is_requested=True))
+
+
+def is_repetition(view: View, mirror: Mirror, earlier: Operation) -> bool:
+    """Return whether another move into the pool would only repeat this one, and so is delayed.
+
+    It would not if the slot has got a new volume since, as by an import into one of several.
+    """
+    if earlier.phase is not Phase.DONE:
+        return True
+    imported = view.operations().get(operation_id(mirror.service, mirror.slot, Action.IMPORT))
+    if imported and imported.phase is Phase.DONE and imported.since > earlier.since:
+        return False
+    return set(mirror.volumes) <= {volume.name for volume in earlier.volumes}
 
 
 def find_move_into_pool(view: View, mirror: Mirror) -> Operation | None:
