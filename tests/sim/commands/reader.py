@@ -64,7 +64,8 @@ _FINAL_REFUSALS = (
     r"the data of revision \d+ is not saved",
     # It is so already, or must not be.
     "is in the pool of this node already",
-    "choose another --name",
+    "[Cc]hoose another --name",
+    "was handed back already",
     "keep one replica",
     # Data stays, unless the user no longer wants it.
     "If that is no longer needed",
