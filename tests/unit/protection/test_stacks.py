@@ -1,5 +1,7 @@
 """Any stack or service can be protected, and the `docker` command's requests do not end that."""
 
+import io
+import tarfile
 from functools import partial
 from pathlib import Path
 
@@ -194,6 +196,34 @@ def test_a_home_whose_owner_does_not_return_is_named_and_mended(stack: Blog) -> 
     assert "Nothing is wrong" in blog.run("swarmd status")
     blog.lose(blog.find_host("web"))
     assert "an upload" in blog.read("web", "files")
+
+
+def test_two_homes_that_come_to_share_a_volume_are_joined(hosts: Blog) -> None:
+    blog = hosts
+    deploy(blog, db=DB)
+    blog.write("db", "data", "a row")
+    blog.run(f"{PROTECT} blog")
+    here = {"deploy": {"placement": {"constraints": [f"node.id=={blog.find_host('db').node_id}"]}}}
+    deploy(blog, db=DB, web=WEB | here)
+    blog.write("web", "files", "an upload")
+    deploy(blog, db=DB | {"volumes": [*DB["volumes"], *WEB["volumes"]]}, web=WEB)
+    refusal = blog.run("swarmd volume move blog_web", 1)
+    assert "blog_db uses volume blog_files too" in refusal
+    blog.run(f"{find_commands(refusal)[0]} --yes")
+    blog.run("swarmd volume move blog_web")
+    blog.survive()
+
+
+def test_the_mirror_goes_on_after_an_import_into_one_of_its_volumes(stack: Blog) -> None:
+    blog = stack
+    blog.run(f"{PROTECT} blog")
+    with tarfile.open("files.tar", "w") as archive:
+        archive.addfile(tarfile.TarInfo("imported"), io.BytesIO())
+    blog.run("swarmd volume import --replace blog_web:/files files.tar")
+    blog.user.wait(20)
+    assert "Wait until the mirror has its copy" in blog.run("swarmd status")
+    blog.user.wait(130)
+    assert "Nothing is wrong" in blog.run("swarmd status")
 
 
 def test_a_deployment_covers_new_volumes_and_starts_no_second_writer(stack: Blog) -> None:
