@@ -20,7 +20,8 @@ def confirm_replacement(stack: str, deployed: DeployedProject, *, is_given: bool
     """Return once the user has agreed, by the flag or on a terminal.  Raises PreconditionError."""
     if is_given:
         return
-    usual = "commit them" if deployed.source is Source.BRANCH else "use `swarmd app upgrade`"
+    is_branch = deployed.source is Source.BRANCH
+    usual = "commit them" if is_branch else f"use `swarmd app upgrade {stack}`"
     problem = one_line(
         f"project {stack} {deployed.describe_source()}, and this would replace its services, which "
         f"then have its data. For changes, {usual}. For another project, choose a name with -p"

@@ -75,7 +75,7 @@ _FINAL_REFUSALS = (
 _ENDS_WITH_TIME = re.compile("This is listed until|That ends by itself")
 #: A command has stopped waiting.  `status` says for what.
 _TIMEOUT = "has passed"
-_QUESTION = re.compile(r"add:? (--yes|--discard-changes|--abandon-data)\.?$")
+_QUESTION = re.compile(r"add:? (--yes|--discard-changes|--abandon-data|--replace)\.?$")
 _NEEDLESS_FLAG = re.compile(r"leave out( --[\w-]+)$", re.MULTILINE)
 _REMOVED_HOST = re.compile(r"join (\w+) to the swarm again, if that host still has the data")
 _HANDED_BACK = re.compile(r"Docker Compose on (\w+), which has its data: let Compose create")

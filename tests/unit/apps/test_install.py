@@ -11,6 +11,7 @@ from swarmd.api.message import Request
 from swarmd.client.http import ApiError
 from swarmd.model.names import APP_RECORD_LABEL, NAMESPACE_LABEL
 from swarmd.model.user import Caller, Rights, UserRole
+from tests.advice import find_commands
 from tests.unit.stacks.simulated import simulated
 
 pytestmark = pytest.mark.slow
@@ -85,6 +86,13 @@ def test_passwords_stay_and_show_nowhere(shop):
     assert "keeps its value" not in shop("app upgrade wiki --set admin=another").err
     assert read_passwords(shop) == ("another", passwords[1])
     assert "generates no new password" in shop("app upgrade --dry-run wiki --unset admin").err
+
+
+def test_other_files_are_refused_with_the_command_that_changes_the_app(shop):
+    shop.ok(write(shop))
+    (shop.folder / "other.yaml").write_text("services: {web: {image: 'app:2'}}")
+    (command,) = find_commands(shop(f"up -d -p wiki -f {shop.folder}/other.yaml").err)
+    shop.ok(command.removeprefix("swarmd "))
 
 
 def test_rollbacks_take_the_parameters_back(shop):
