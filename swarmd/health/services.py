@@ -389,7 +389,11 @@ def _advise_on_wait(view: View, service: Service, task: Task, now: Timestamp) ->
     if old_copies(view, task):
         loss = view.losses().get(label_of(view, service, task.slot))
         recovery_steps = advise_recovering(view, loss, now).steps if loss else ()
-        return merge_steps((NextStep("add a host that can run it"), *recovery_steps))
+        add = NextStep("add a host that can run it")
+        if loss and not (loss.is_accepted or loss.awaits_restore):
+            add = add._replace(cost="it starts there without its data", loses_data=True)
+            return merge_steps((*recovery_steps, add))
+        return merge_steps((add, *recovery_steps))
     for home in homes(view, task):
         if server := find_other_server(view, task, home.id):
             args = ("swarmd", "service", "scale", f"{service.name}=0")

@@ -146,6 +146,17 @@ def test_without_a_backup_each_hint_says_so_and_an_old_copy_must_be_named(story:
     assert "Nothing is wrong" in story.read_status()
 
 
+def test_a_new_host_on_which_a_lost_slot_starts_empty_is_the_last_advice(story: Story) -> None:
+    story.lose(story.home)
+    story.run("swarmd node rm --force h3")
+    story.user.wait(20)
+    before, found, _ = story.read_status().partition(
+        "Add a host that can run it (it starts there without its data)"
+    )
+    assert found
+    assert "swarmd volume return db.1 h2" in before
+
+
 @pytest.mark.parametrize(
     "release",
     [

@@ -206,7 +206,7 @@ def restore_lost(client: Client, at: str, node: str = "", **how: bool) -> None:
             requests.append(request)
     if not (requests or problems):
         if losses:
-            raise PreconditionError("nothing was restored: name each of the slots above")
+            raise PreconditionError("nothing was restored: the warnings above say how to go on")
         click.echo("No slot waits for a node that is down.")
     if requests:
         click.echo("A copy lacks the writes after its time.")
