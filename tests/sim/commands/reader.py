@@ -75,7 +75,10 @@ _FINAL_REFUSALS = (
 _ENDS_WITH_TIME = re.compile("This is listed until|That ends by itself")
 #: A command has stopped waiting.  `status` says for what.
 _TIMEOUT = "has passed"
-_QUESTION = re.compile(r"add:? (--yes|--discard-changes|--abandon-data|--replace)\.?$")
+_QUESTION = re.compile(
+    r"add:? (--yes|--discard-changes|--abandon-data|(?<=replace it, add )--replace)\.?$"
+)
+_SWARMS_DATA = re.compile(r"Compose for good, and deploy with (--ignore-node \w+) and without")
 _NEEDLESS_FLAG = re.compile(r"leave out( --[\w-]+)$", re.MULTILINE)
 _REMOVED_HOST = re.compile(r"join (\w+) to the swarm again, if that host still has the data")
 _HANDED_BACK = re.compile(r"Docker Compose on (\w+), which has its data: let Compose create")
@@ -171,6 +174,9 @@ class Reader(User):
         """Follow a refusal's first advice, and return the command to type again."""
         if flag := _NEEDLESS_FLAG.search(refusal):
             return re.sub(f"{flag[1]}( never)?", "", command)  # --pull has a value
+        if flag := _SWARMS_DATA.search(refusal):
+            self.do_stop_compose()
+            return command.replace("--take-over", flag[1])
         if _QUESTION.search(refusal):
             self._log("the user says yes")
         elif self._steps:
