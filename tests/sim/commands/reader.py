@@ -352,6 +352,7 @@ class Reader(User):
         self.type("stop")
         for attempt in range(6):
             ran = self.type(self._up)
+            steps = self._steps
             self._terminal.wait(SETTLE_S)
             if ran.code == 0 and any(self.judge.list_writers(DATA)):
                 return
@@ -360,6 +361,8 @@ class Reader(User):
                 self._write_project()
             elif host := _HANDED_BACK.search(ran.err):  # the swarm has forgotten a take-over
                 self._take_over_again(host[1])
+            elif steps and not self._list_incidents():  # `status` is silent about a removed project
+                self._take_step(steps[0])
             else:
                 self.do_advice(str(attempt // 3))
             self._terminal.wait(SETTLE_S)
