@@ -530,7 +530,7 @@ class _Placing:
         )
         match refusal.obstacle:
             case Obstacle.UNDECIDED_LOSS:
-                advice = self._advise_on_loss(nodes)
+                advice = self._advise_on_loss(refusal.nodes)
             case Obstacle.SEVERAL_COPIES:
                 advice = self._advise_on_copies(volume, nodes)
             case Obstacle.ONLY_OLD_COPIES:
@@ -559,11 +559,11 @@ class _Placing:
         may_pass = refusal.obstacle in (Obstacle.UNSEARCHED, Obstacle.SILENT_NODE)
         return error.with_code(ErrorCode.UNAVAILABLE) if may_pass else error
 
-    def _advise_on_loss(self, nodes: set[str]) -> Advice:
+    def _advise_on_loss(self, nodes: Sequence[str]) -> Advice:
         slot = f"{self._owner}.1"
         cause = (
             f"{slot} has lost its node, and has no backup. A copy, which may be old, is on "
-            f"{self._swarm.names(nodes)}"
+            f"{self._swarm.names(set(nodes))}"
         )
         accept = NextStep(
             "go on without the data",
@@ -571,7 +571,7 @@ class _Placing:
             "it gives that data up, but deletes nothing",
             loses_data=True,
         )
-        return Advice(cause, (*map(self._advise_starting_on, sorted(nodes)), accept))
+        return Advice(cause, (*map(self._advise_starting_on, nodes), accept))
 
     def _advise_starting_on(self, node_id: str) -> NextStep:
         swarm = self._swarm

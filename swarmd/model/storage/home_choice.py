@@ -251,7 +251,10 @@ class _Chooser:
         """
         nodes = {node_id for volume in group.volumes for node_id in self._copies[volume.name]}
         if nodes and f"{group.owner}.1" in self._undecided_slots:
-            yield Refusal(Obstacle.UNDECIDED_LOSS, sorted(nodes))
+            # The data may have gone on under another name.  Its current copy is offered first.
+            current = set[str]().union(*(self._recorded[volume.name] for volume in group.volumes))
+            ranked = [*sorted(nodes & current), *sorted(nodes - current)]
+            yield Refusal(Obstacle.UNDECIDED_LOSS, ranked)
 
     def _check_volumes(self, group: DataGroup, found: Mapping[str, set[str]]) -> Iterator[Refusal]:
         external = {volume.name for volume in group.volumes if volume.is_external}

@@ -193,6 +193,12 @@ CASES = {
         make_list({"n1": "orphan"}, UndecidedSlots=["s_db.1"], **LOST),
         Refusal(Obstacle.UNDECIDED_LOSS, ["n1"]),
     ),
+    "the recorded copy of a lost slot before the others": (
+        make_query(),
+        make_state(),
+        make_list(TWO_COPIES, recorded="n2", UndecidedSlots=["s_db.1"], **LOST),
+        Refusal(Obstacle.UNDECIDED_LOSS, ["n2", "n1"]),
+    ),
 }
 
 
