@@ -65,7 +65,8 @@ _FINAL_REFUSALS = (
     r"the data of revision \d+ is not saved",
     # It is so already, or must not be.
     "is in the pool of this node already",
-    "choose another --name",
+    "[Cc]hoose another --name",
+    "was handed back already",
     "keep one replica",
     # Data stays, unless the user no longer wants it.
     "if that is no longer needed",
@@ -75,7 +76,10 @@ _FINAL_REFUSALS = (
 _ENDS_WITH_TIME = re.compile("This is listed until|That ends by itself")
 #: A command has stopped waiting.  `status` says for what.
 _TIMEOUT = "has passed"
-_QUESTION = re.compile(r"add:? (--yes|--discard-changes|--abandon-data)\.?$")
+_QUESTION = re.compile(
+    r"add:? (--yes|--discard-changes|--abandon-data|(?<=replace it, add )--replace)\.?$"
+)
+_SWARMS_DATA = re.compile(r"Compose for good, and deploy with (--ignore-node \w+) and without")
 _NEEDLESS_FLAG = re.compile(r"leave out( --[\w-]+)$", re.MULTILINE)
 _REMOVED_HOST = re.compile(r"join (\w+) to the swarm again, if that host still has the data")
 _HANDED_BACK = re.compile(r"Docker Compose on (\w+), which has its data: let Compose create")
@@ -171,6 +175,9 @@ class Reader(User):
         """Follow a refusal's first advice, and return the command to type again."""
         if flag := _NEEDLESS_FLAG.search(refusal):
             return re.sub(f"{flag[1]}( never)?", "", command)  # --pull has a value
+        if flag := _SWARMS_DATA.search(refusal):
+            self.do_stop_compose()
+            return command.replace("--take-over", flag[1])
         if _QUESTION.search(refusal):
             self._log("the user says yes")
         elif self._steps:
@@ -356,6 +363,7 @@ class Reader(User):
         self.type("stop")
         for attempt in range(6):
             ran = self.type(self._up)
+            steps = self._steps
             self._terminal.wait(SETTLE_S)
             if ran.code == 0 and any(self.judge.list_writers(DATA)):
                 return
@@ -364,6 +372,8 @@ class Reader(User):
                 self._write_project()
             elif host := _HANDED_BACK.search(ran.err):  # the swarm has forgotten a take-over
                 self._take_over_again(host[1])
+            elif steps and not self._list_incidents():  # `status` is silent about a removed project
+                self._take_step(steps[0])
             else:
                 self.do_advice(str(attempt // 3))
             self._terminal.wait(SETTLE_S)
