@@ -13,7 +13,7 @@ from swarmd.cli.format.problems import describe_incident
 from swarmd.cli.format.tables import Json, age, json_text, utc_now
 from swarmd.client.http import Client
 from swarmd.client.operations import OPERATIONS
-from swarmd.lib.advice import Advice, NextStep, decode_advice, format_step
+from swarmd.lib.advice import NextStep, decode_advice, format_step
 from swarmd.lib.golang import size_text
 from swarmd.lib.printable import one_line
 from swarmd.model.node_names import choose_reference
