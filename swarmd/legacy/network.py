@@ -45,7 +45,8 @@ def init_quota_entry(self: QuotaEntry) -> None:
     def take(quota: Quota, who: str) -> bool:
         self.leave()
         is_full = (
-            len(quota._entries.get(who, ())) >= quota._most_of_one or quota._total == quota._most
+            len(quota._entries.get(who, ())) >= quota._max_per_peer
+            or quota._total == quota._max_total
         )
         return not is_full and QuotaEntry.take(self, quota, who)
 
