@@ -2,42 +2,55 @@
 
 The package is pure: the disk and the swarm reach it only as arguments.  Its invariant is that a
 service finds the same data as before, or else the plan says so or refuses.  Volumes get names that
-follow from the files alone (`mounts`), so every client finds them again.  `layout` gives paths that
-lie in one another a single volume, and leaves a deployed path as it is.  `data` keeps all services
-that share a volume on the node that has it.
+follow from the files alone (`mounts`), so every client finds them again.  `layout` gives nested
+paths a single volume, and leaves a deployed path as it is.  `data` keeps all services that share a
+volume on the node that has it.
 
-Modules:
+The modules use these terms:
+    client     the machine on which `swarmd up` runs, and which has the project's folder
+    upload     a read-only copy of a mounted path, made of one config or secret for each file
+    payload    a secret or a config
+    tree       a mounted path together with the mounted paths that are nested in it
+    part       a nested path that is mounted as a subpath of the outer path's volume
+    store      a second volume beside a folder's volume, which holds the files sent from the client
+    home       the node that has a service's data, and on which its tasks therefore run
+    take-over  the move of a project and its data from Docker Compose to the swarm
 
-    mounts   finds and names the `./paths` that services mount
-    binds    which of them stay bind mounts of a node
-    trees    gathers all paths of a project, and groups those that lie in one another
-    layout   whether each tree is sent, shared or kept as data
-    carry    rewrites the mounts accordingly, and names anonymous volumes
-    folders  mounts the version of a folder that is a volume
-    versions  the next version of such a folder's files
-    data     which services stay with which data, and what the leader says of their node
-    tasks    the replicas, node and labels of services
-    hosts    warns of services that use their host, but whose node the swarm chooses
-    rollout  the labels that make updates safe
-    backups  which services a scheduled backup stops
-    protection  keeps what `swarmd protect` has set, and extends it to new data
-    risks    the data and the protection that a deployment leaves behind
+These modules deal with the paths that a project mounts:
+    mounts           finds and names the `./paths` that services mount
+    binds            decides which of those paths stay bind mounts on a node
+    trees            gathers all paths of a project, and groups the nested ones
+    layout           decides whether each tree is uploaded or becomes a volume
+    path_facts       answers the questions of `layout` about a single path
+    deployed_mounts  tells how the deployed services mount a path
+    _ties            tells whether services can stay on the node that has a volume
+    _conflicts       words the errors and notes about nested paths that cannot share their files
+    carry            rewrites the mounts as `layout` has decided, and names anonymous volumes
+    versions         computes the next version of the files of a folder that is a volume
+    folders          mounts that version
+    finder_files     keeps a `.DS_Store` that an earlier release has uploaded
+    private_files    turns a config into a secret if its file holds private variables
+    payload_modes    warns of a secret or config that does not keep its file's mode
+    tmpfs            makes a tmpfs world-writable, since it cannot get the requested owner
 
-    path_facts       what `layout` knows of a single path
-    deployed_mounts  how the deployed services mount a path
-    _ties            whether services can stay with a volume
-    _conflicts       the words for two paths that cannot be reconciled
+These modules deal with data:
+    data           groups the services that share data, and asks the leader for each group's node
+    _old_managers  chooses that node on the client if the leader is too old to answer
+    image_volumes  names the volumes that images declare with `VOLUME`
+    adoption       decides which anonymous volumes of deployed tasks are kept, and which start empty
+    backups        tells which services a scheduled backup stops
+    protection     keeps what `swarmd protect` has set, and extends it to new data
+    risks          warns of the data that a deployment abandons, and of the protection that it drops
 
-    image_volumes  names the volumes that images declare
-    adoption       what becomes of the anonymous volumes of deployed tasks; what starts empty
-    reservations   leaves out the reservations that no node could fit
-    departures     where tasks will not behave as Compose's containers do
-    take_over      what becomes of the data of Docker Compose's containers
-    shared_networks  which networks are bridges that the project shares with others on a host
-    inheritance    what services keep of Compose's containers after a take-over
-    private_files  makes secrets of the configs that have a commit's given variables
-    payload_modes  warns of a secret or config that does not keep its file's mode
-    tmpfs          keeps a tmpfs writable for the owner that it cannot have
-    _old_managers  chooses the node for data if the leader is too old to do so
-    finder_files   keeps a `.DS_Store` that an earlier version has uploaded
+These modules deal with a take-over:
+    take_over        decides what becomes of the data of Compose's containers
+    shared_networks  finds the bridges that the project shares with other projects on its host
+    inheritance      decides what a service keeps of Compose's container, such as its host name
+
+These modules deal with the other settings of services:
+    tasks         sets the replicas, the node and the labels of services
+    rollout       adds the labels that make updates safe
+    reservations  leaves out the reservations that no node could fit
+    hosts         warns of services that depend on their host, but may run on any node
+    departures    lists where tasks will not behave as Compose's containers do
 """

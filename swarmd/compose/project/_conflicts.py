@@ -33,12 +33,12 @@ def refuse_own_volumes(loaded: Loaded, trees: Sequence[Tree]) -> ComposeError:
     )
     for tree in others:
         text += f". The same holds for {_describe_path(loaded, tree)}: {_advise(loaded, tree)}"
-    return _find_use(first).at.refusal(text)
+    return _find_first_use(first).at.refusal(text)
 
 
 def refuse_copy(loaded: Loaded, tree: Tree, root: Tree) -> ComposeError:
     """Return the error for a writable path inside a folder that can only be uploaded."""
-    return _find_use(tree).at.refusal(
+    return _find_first_use(tree).at.refusal(
         f"{_describe_nesting(loaded, tree)}, and takes writes that the upload of "
         f"{show_path(loaded, root.path)}, outside the project, would lack: {_advise(loaded, tree)}"
     )
@@ -46,7 +46,7 @@ def refuse_copy(loaded: Loaded, tree: Tree, root: Tree) -> ComposeError:
 
 def refuse_inside_file(loaded: Loaded, tree: Tree) -> ComposeError:
     """Return the error for a path that lies below a file."""
-    return _find_use(tree).at.refusal(
+    return _find_first_use(tree).at.refusal(
         f"{_describe_nesting(loaded, tree)}, which is a file: correct one of the paths"
     )
 
@@ -75,7 +75,8 @@ def note_copy(loaded: Loaded, tree: Tree, reason: Obstacle | str) -> Note:
         f"to {show_path(loaded, root.path)}, because {reason}"
     )
     has_remedy = isinstance(reason, Obstacle)
-    text += ". Once deployed, it stays a copy until `down`" if has_remedy else ""
+    if has_remedy:
+        text += ". Once deployed, it stays a copy until `down`"
     return replace(tree.uses[0].at.remark(Severity.DIFFERENT, text), has_remedy=has_remedy)
 
 
@@ -94,14 +95,16 @@ def note_profile(loaded: Loaded, tree: Tree, profile: str, obstacle: Obstacle | 
 def note_link(loaded: Loaded, tree: Tree, target: str, other: Tree, *, has_data: bool) -> Note:
     """Return the note on a path that shares files with `other` only by a symbolic link to `target`.
 
-    If the path has data in a volume of its own, another mount would leave that behind.
+    The note advises mounting the link's target, unless the path already has data in a volume of
+    its own.  Changing the mount would then abandon that data.
     """
     shown = show_path(loaded, tree.path)
     text = (
         f"{shown} leads through a symbolic link, which the swarm does not follow, so it shares no "
         f"writes with {_describe_path(loaded, other)}"
     )
-    text += "" if has_data else f": write {show_path(loaded, target)} instead"
+    if not has_data:
+        text += f": write {show_path(loaded, target)} instead"
     return replace(tree.uses[0].at.remark(Severity.DIFFERENT, text), has_remedy=not has_data)
 
 
@@ -123,23 +126,25 @@ def _describe_nesting(loaded: Loaded, tree: Tree) -> str:
 
 def _describe_path(loaded: Loaded, tree: Tree) -> str:
     shown = show_path(loaded, tree.path)
-    return f"{shown} ({_name_line(tree.uses[0])})" if tree.uses else f"{shown} (mounted earlier)"
+    return f"{shown} ({_locate_mount(tree.uses[0])})" if tree.uses else f"{shown} (mounted earlier)"
 
 
-def _name_line(use: Use) -> str:
+def _locate_mount(use: Use) -> str:
     """Return `FILE:LINE` of the mount, or of its list if the mount cannot be found there."""
     at = use.at
     entries: object = at.document.values
     for key in at.path:
         entries = entries.get(key) if isinstance(entries, dict) else None
     for index, entry in enumerate(entries if isinstance(entries, list) else ()):
-        words = [entry.get("target")] if isinstance(entry, dict) else str(entry).split(":")[1:]
-        if use.mount.get("target") in words:
+        possible_targets = (
+            [entry.get("target")] if isinstance(entry, dict) else str(entry).split(":")[1:]
+        )
+        if use.mount.get("target") in possible_targets:
             at = use.at / index
     return f"{at.document.name}:{at.document.line(at.path)}"
 
 
-def _find_use(tree: Tree) -> Use:
+def _find_first_use(tree: Tree) -> Use:
     return next(use for inner in tree.walk() for use in inner.uses)
 
 

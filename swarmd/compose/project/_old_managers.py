@@ -1,4 +1,4 @@
-"""Finds the places of data and chooses homes on the client, as managers before 0.6 cannot.
+"""Finds where data is and chooses its node on the client, because managers before 0.6 cannot.
 
 No other part of a plan reads the nodes' labels of homes and old copies.
 """

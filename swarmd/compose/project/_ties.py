@@ -26,20 +26,20 @@ class Obstacle(NamedTuple):
 
 
 class Ties:
-    """Answers these questions for the services of one project."""
+    """Tells what would keep the services of one project from being tied to a volume's node."""
 
     def __init__(self, stack: str, swarm: Swarm) -> None:
         self._stack = stack
         self._swarm = swarm
-        #: The cached result of `_name_mobility` for each service.
-        self._mobility: dict[str, str] = {}
+        #: The cached result of `_find_key_against_home` for each service.
+        self._keys_against_home: dict[str, str] = {}
 
     def explain_mobility(self, uses: Iterable[Use]) -> Obstacle | None:
         """Return why one of these services has no single home, or None if each has one."""
         for use in uses:
-            if use.name not in self._mobility:
-                self._mobility[use.name] = _name_mobility(use.service)
-            if key := self._mobility[use.name]:
+            if use.name not in self._keys_against_home:
+                self._keys_against_home[use.name] = _find_key_against_home(use.service)
+            if key := self._keys_against_home[use.name]:
                 return Obstacle(f"{use.name} cannot stay with a volume", f"remove its {key}")
         return None
 
@@ -53,11 +53,13 @@ class Ties:
 
     def explain_no_subpath(self, remedy: str) -> Obstacle | None:
         """Return why a node could not mount a subpath, or None if all can."""
-        cause = f"the engine of {self._old_node} is older than {SUBPATH_ENGINE}"
-        return Obstacle(cause, remedy, is_for_subpaths=True) if self._old_node else None
+        cause = f"the engine of {self._node_without_subpaths} is older than {SUBPATH_ENGINE}"
+        return (
+            Obstacle(cause, remedy, is_for_subpaths=True) if self._node_without_subpaths else None
+        )
 
     @functools.cached_property
-    def _old_node(self) -> str:
+    def _node_without_subpaths(self) -> str:
         for key, node in self._swarm.nodes.items():
             version = node.get("Description", {}).get("Engine", {}).get("EngineVersion", "")
             if lacks_subpaths(version):
@@ -71,10 +73,12 @@ class Ties:
         for use in uses:
             name = name_in(self._stack, use.name)
             labels = self._swarm.services[name]["Labels"] if name in self._swarm.services else {}
-            homes |= self._swarm.homes(home_slot(labels, name, 1)[0])
+            home_owner, _ = home_slot(labels, name, 1)
+            homes |= self._swarm.homes(home_owner)
             placement = use.service.get("deploy", {}).get("placement", {})
             constraints.add(frozenset(placement.get("constraints", ())))
-        return len(homes) > 1 or len(constraints - {frozenset()}) > 1
+        constraints.discard(frozenset())  # a service without constraints can follow the others
+        return len(homes) > 1 or len(constraints) > 1
 
 
 def is_spread(service: model.Service) -> bool:
@@ -84,7 +88,7 @@ def is_spread(service: model.Service) -> bool:
     return deploy.get("replicas", 1) > 1 or is_autoscaled(labels) or bool(labels.get(CANARY))
 
 
-def _name_mobility(service: model.Service) -> str:
+def _find_key_against_home(service: model.Service) -> str:
     """Return the key that keeps a service from having one home, or "" if there is none."""
     deploy = service.get("deploy", {})
     labels = deploy.get("labels", {})

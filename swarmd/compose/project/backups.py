@@ -12,17 +12,26 @@ from swarmd.model.storage.volumes import MIRROR, PROTECTED, SHARED_HOME
 def describe_backup_stops(
     specs: StackSpecs, deployed: Mapping[str, api.ServiceSpec]
 ) -> Iterator[str]:
-    """Yield a line for each home of these services whose scheduled backups stop its tasks."""
+    """Yield a line for each group of services that is stopped during its scheduled backups.
+
+    Services that share a home are backed up together, with the settings of the home's owner.
+    """
     labels = {name: spec["Labels"] for name, spec in {**deployed, **specs.services}.items()}
-    owners = {name: own.get(SHARED_HOME) or name for name, own in labels.items()}
+    owners = {name: labels[name].get(SHARED_HOME) or name for name in labels}
     for owner in sorted({owners[name] for name in specs.services} & labels.keys()):
-        own = labels[owner]
-        is_copied_live = value(own, BACKUP_COMMAND) or value(own, BACKUP_MODE) != Mode.STOPPED
-        has_snapshots = own.get(MIRROR) and not own.get(BACKUP_MODE)
-        if own.get(BACKUP) and not (is_copied_live or has_snapshots):
+        owner_labels = labels[owner]
+        is_copied_live = (
+            value(owner_labels, BACKUP_COMMAND) or value(owner_labels, BACKUP_MODE) != Mode.STOPPED
+        )
+        has_snapshots = owner_labels.get(MIRROR) and not owner_labels.get(BACKUP_MODE)
+        if owner_labels.get(BACKUP) and not (is_copied_live or has_snapshots):
             names = sorted(name for name in owners if owners[name] == owner)
             short_names = ", ".join(name.removeprefix(f"{specs.stack}_") for name in names)
-            when = f"{own[BACKUP]}, and before a new image" if PROTECTED in own else own[BACKUP]
+            when = (
+                f"{owner_labels[BACKUP]}, and before a new image"
+                if PROTECTED in owner_labels
+                else owner_labels[BACKUP]
+            )
             yield (
                 f"each backup ({when}) stops {short_names} while it copies. To avoid that, "
                 f"set {BACKUP_COMMAND}, or {BACKUP_MODE}=live if the data is no database"

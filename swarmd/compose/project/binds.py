@@ -1,7 +1,8 @@
 """Decides which of a project's paths stay bind mounts, and where those are.
 
-The files name such a path as the client sees it.  Its node and its place there are known from
-Compose's container, and later from the deployed service.
+The files give such a path as the client sees it, which may differ from its path on the node.  At a
+take-over, the node and the path on it are read from Compose's container.  Later deployments read
+them from the deployed service.
 """
 
 import copy
@@ -38,7 +39,8 @@ from swarmd.errors import PreconditionError
 from swarmd.lib.advice import NextStep
 from swarmd.model.storage.writers import is_system_path, is_within
 
-#: This label is no setting.  Its JSON maps a path's name to its host and the target of its mount.
+#: An internal label, which users do not set.  Its JSON maps a path's name to its host and the
+#: target of its mount.
 _BINDS_LABEL = "io.swarmd.project.binds"
 
 
@@ -57,20 +59,23 @@ Locations = Mapping[str, Location | None]
 def read_locations(specs: Iterable[api.ServiceSpec]) -> Locations:
     """Return the locations that these deployed services remember.
 
-    The path and its mode come from the mount, for which its author needed a grant.  By a label alone,
-    any deployer could choose what an administrator's next `up` mounts.
+    The path on the node and its read-only flag are taken from the mount, and not from the label.
+    Creating the mount required a grant, while anyone who may deploy can edit a label.  If the label
+    were trusted, such a user could choose what an administrator's next `up` mounts.
     """
-    found: dict[str, Location | None] = {}
+    locations: dict[str, Location | None] = {}
     for spec in specs:
         if _BINDS_LABEL not in spec["Labels"]:
             continue
         mounts = spec["TaskTemplate"]["ContainerSpec"].get("Mounts", ())
         binds = {mount["Target"]: mount for mount in mounts if mount["Type"] == "bind"}
         for name, (host, target) in _read_label(spec).items():
-            earlier = found.setdefault(name, None)
-            if (mount := binds.get(target)) and not (earlier and earlier.is_writable):
-                found[name] = Location(host, mount["Source"], not mount.get("ReadOnly"))
-    return found
+            earlier = locations.setdefault(name, None)
+            has_writable_location = earlier is not None and earlier.is_writable
+            mount = binds.get(target)
+            if mount and not has_writable_location:
+                locations[name] = Location(host, mount["Source"], not mount.get("ReadOnly"))
+    return locations
 
 
 def _read_label(spec: api.ServiceSpec) -> dict[str, tuple[str, str]]:
@@ -86,19 +91,21 @@ def _read_label(spec: api.ServiceSpec) -> dict[str, tuple[str, str]]:
 
 def find_locations(loaded: Loaded, origin: Origin) -> Locations:
     """Return the locations at which Compose's containers mount the project's paths."""
-    found = {}
+    locations = {}
     for uses in find_all_uses(loaded).values():
         mounts = [
-            old.mount
+            compose_use.mount
             for use in uses
-            for old in origin.list_uses([use.name])
-            if old.mount.target == posixpath.normpath(use.mount.get("target", ""))
-            if old.mount.source.startswith("/") and not old.mount.is_in_container
+            for compose_use in origin.list_uses([use.name])
+            if compose_use.mount.target == posixpath.normpath(use.mount.get("target", ""))
+            if compose_use.mount.source.startswith("/") and not compose_use.mount.is_in_container
         ]
         if len({mount.source for mount in mounts}) == 1:
             is_writable = any(mount.is_writable for mount in mounts)
-            found[name_path(loaded, uses)] = Location(origin.host, mounts[0].source, is_writable)
-    return found
+            locations[name_path(loaded, uses)] = Location(
+                origin.host, mounts[0].source, is_writable
+            )
+    return locations
 
 
 def list_candidates(loaded: Loaded) -> set[str]:
@@ -116,16 +123,16 @@ def choose_binds(
     use it too.
     """
     paths = find_all_uses(loaded)
-    tops = read_bound_paths(loaded)
+    bound_paths = read_bound_paths(loaded)
     for path, uses in paths.items():
         name = name_path(loaded, uses)
-        is_known = name in remembered or (name in taken_over and _is_written(uses))
-        if is_known and not is_within(path, posixpath.normpath(loaded.folder)):
-            tops.append(path)
+        has_location = name in remembered or (name in taken_over and _is_written(uses))
+        if has_location and not is_within(path, posixpath.normpath(loaded.folder)):
+            bound_paths.append(path)
     return {
         name_path(loaded, uses): uses
         for path, uses in paths.items()
-        if any(is_within(path, top) for top in tops)
+        if any(is_within(path, bound_path) for bound_path in bound_paths)
     }
 
 
@@ -148,8 +155,10 @@ class Binds:
 
     def find_node(self, swarm: Swarm) -> str | None:
         """Return the id of the node that has these paths, or None if it is unknown."""
-        found = (key for bind in self.mounts for key in swarm.find_named(bind.location.host))
-        return next(found, None)
+        node_ids = (
+            node_id for bind in self.mounts for node_id in swarm.find_named(bind.location.host)
+        )
+        return next(node_ids, None)
 
     def pin_services(self, loaded: Loaded) -> Loaded:
         """Constrain the mounts' services to their node, and record the locations in a label."""
@@ -157,7 +166,8 @@ class Binds:
             return loaded
         loaded = replace(loaded, model=copy.deepcopy(loaded.model))
         labels: dict[str, dict[str, tuple[str, str]]] = {}
-        # Of a service's mounts of one path, the last is remembered.
+        # The label records only the last of a service's mounts of one path, so the writable
+        # mounts are sorted to the end.
         for name, location, use in sorted(self.mounts, key=lambda bind: _is_written([bind.use])):
             deploy = loaded.model["services"][use.name].setdefault("deploy", {})
             constraints = deploy.setdefault("placement", {}).setdefault("constraints", [])
@@ -186,11 +196,12 @@ class Binds:
                         f"constraints. {advice}"
                     )
             for group in groups:
-                if spec["Name"] in group.services and hostnames.get(group.node_id, host) != host:
+                data_host = hostnames.get(group.node_id, host)
+                if spec["Name"] in group.services and data_host != host:
                     target = swarm.name_argument(swarm.find_named(host)[0])
                     move = ("swarmd", "volume", "move", f"{group.owner}.1", target)
                     raise use.at.refusal(
-                        f"{where}, but the data of {use.name} is on {hostnames[group.node_id]}. {advice}"
+                        f"{where}, but the data of {use.name} is on {data_host}. {advice}"
                     ).with_steps(
                         NextStep(
                             f"bring the data to {host}",
@@ -209,22 +220,32 @@ class Binds:
 def keep_binds(
     loaded: Loaded, remembered: Locations, of_compose: Locations, *, is_take_over: bool
 ) -> tuple[Loaded, Binds]:
-    """Give the mounts that stay their sources on the node.  Raises ComposeError."""
+    """Set the source of each mount that stays a bind mount to its path on the node.
+
+    `remembered` has the locations in the deployed services, and `of_compose` those in Compose's
+    containers.  Raises ComposeError.
+    """
     loaded = replace(loaded, model=copy.deepcopy(loaded.model))
-    written = [name for name, found in of_compose.items() if found and found.is_writable]
-    chosen = choose_binds(loaded, remembered, written if is_take_over else ())
+    writable_names = [
+        name
+        for name, compose_location in of_compose.items()
+        if compose_location and compose_location.is_writable
+    ]
+    chosen = choose_binds(loaded, remembered, writable_names if is_take_over else ())
     warnings = []
     mounts = []
     for path, uses in find_all_uses(loaded).items():
         if (name := name_path(loaded, uses)) not in chosen:
-            _check_apart(Folder(path, name, covered=find_covered(uses)), chosen)
+            _check_no_bind_inside(Folder(path, name, covered=find_covered(uses)), chosen)
             if former := remembered.get(name):
                 warnings.append(
                     f"{name} is no longer {former.path} on {former.host}, whose files stay behind: "
                     f"to go on with them, list it in {BIND_KEY}"
                 )
-    sources = (of_compose, remembered) if is_take_over else (remembered, of_compose)
-    locations = {name: sources[0].get(name) or sources[1].get(name) for name in chosen}
+    if is_take_over:
+        locations = {name: of_compose.get(name) or remembered.get(name) for name in chosen}
+    else:
+        locations = {name: remembered.get(name) or of_compose.get(name) for name in chosen}
     loaded = note_copies(loaded, chosen, locations)
     for name, uses in chosen.items():
         location = locations[name]
@@ -251,21 +272,20 @@ def note_copies(
     The bind mounts are the writable paths of the node, and the `chosen` mounts, whose sources must
     not have been replaced by their `locations` yet.
     """
-    travelling = find_all_uses(loaded)
+    client_paths = find_all_uses(loaded)
     bound: dict[str, Location | None] = {}
     for use in list_uses(loaded):
         path = posixpath.normpath(use.mount.get("source", ""))
         is_data = _is_written([use]) and not is_system_path(path)
-        if use.mount.get("type") == "bind" and is_data and path not in travelling:
+        if use.mount.get("type") == "bind" and is_data and path not in client_paths:
             bound[path] = None
     for name, uses in chosen.items():
         bound[posixpath.normpath(uses[0].mount["source"])] = locations.get(name)
-    notes = [
-        _note_copy(loaded, use, folder, bound[folder])
-        for path, uses in find_payload_uses(loaded).items()
-        if (folder := next((p for p in (path, *list_ancestors(path)) if p in bound), ""))
-        for use in uses
-    ]
+    notes = []
+    for path, uses in find_payload_uses(loaded).items():
+        bound_folders = (folder for folder in (path, *list_ancestors(path)) if folder in bound)
+        if nearest := next(bound_folders, ""):
+            notes += [_note_copy(loaded, use, nearest, bound[nearest]) for use in uses]
     return replace(loaded, notes=(*loaded.notes, *notes))
 
 
@@ -281,7 +301,7 @@ def _note_copy(loaded: Loaded, use: Use, folder: str, location: Location | None)
     return use.at.remark(Severity.DIFFERENT, text)
 
 
-def _check_apart(outer: Folder, chosen: Mapping[str, Sequence[Use]]) -> None:
+def _check_no_bind_inside(outer: Folder, chosen: Mapping[str, Sequence[Use]]) -> None:
     for name, uses in chosen.items():
         if outer.overlaps(posixpath.normpath(uses[0].mount["source"])):
             raise uses[0].at.refusal(

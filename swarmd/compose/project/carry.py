@@ -39,7 +39,7 @@ from swarmd.model.storage.folders import STORE_SUFFIX
 from swarmd.model.storage.writers import is_within
 
 #: A config cannot be empty, but its template can expand to nothing.
-_NOTHING = b'{{""}}'
+_EMPTY_TEMPLATE = b'{{""}}'
 _FOR_WRITES = "If the service writes there, add :rw"
 
 
@@ -136,7 +136,7 @@ class _Carrier:
         """Mount the secrets or configs whose files are in a volume, and do not create them."""
         shared = set()
         for name, service in self._loaded.model["services"].items():
-            kept = []
+            unshared_references = []
             for reference in service.get(section, ()):
                 mount = mount_payload(self._loaded, section, reference)
                 if place := layout.payloads.get(mount.get("source", "")):
@@ -145,11 +145,12 @@ class _Carrier:
                     service.setdefault("volumes", []).append(mount)
                     shared.add(reference["source"])
                 else:
-                    kept.append(reference)
+                    unshared_references.append(reference)
             if section in service:
-                service[section] = kept
+                service[section] = unshared_references
         declared = self._loaded.model[section]
-        for name in shared - {get_key_name(entry) for entry in declared.values()}:
+        signing_keys = {get_key_name(entry) for entry in declared.values()}
+        for name in shared - signing_keys:
             del declared[name]
 
     def _note_ownership(self, service: str, section: Section, reference: model.Reference) -> None:
@@ -180,14 +181,16 @@ class _Carrier:
             brief = "without files, and mounted as an empty directory"
             self._lines.append(Remark(f"{shown} {EMPTY_MOUNT}", brief, shown))
             return
-        is_open = is_within(path, self._folder) and not self._is_private(path)
-        is_open = is_open and not any(use.mount.get("read_only") is False for use in uses)
+        is_eligible = is_within(path, self._folder) and not self._is_private(path)
+        has_explicit_rw = any(use.mount.get("read_only") is False for use in uses)
+        would_rw_help = is_eligible and not has_explicit_rw
         is_written = not all(use.mount.get("read_only") for use in uses)
         size = size_text(sum(len(file.data) for file in files))
         line = f"{shown} is uploaded ({size}), and is read-only"
         brief = "uploaded, and read-only"
         if is_written:
-            advice = f"{_FOR_WRITES if is_open else FOR_DATA}; if not, add :ro"
+            advice_for_writers = _FOR_WRITES if would_rw_help else FOR_DATA
+            advice = f"{advice_for_writers}; if not, add :ro"
             line += f". {advice}"
             brief += f" ({advice[0].lower()}{advice[1:]})"
         self._lines.append(Remark(line, brief, shown))
@@ -196,15 +199,20 @@ class _Carrier:
     def _upload(self, path: str, files: Sequence[LocalFile], use: Use, targets: set[str]) -> None:
         """Replace a mount by the secrets and configs of its files.
 
-        `targets` are all that the service has, and hide the files at or below them.  The mount of a
-        folder becomes a tmpfs.  That of a single file is emptied, for the caller to remove.
+        `targets` are the targets of all the service's mounts, secrets and configs.  A file is
+        skipped if a deeper target hides it.  The mount of a folder becomes a tmpfs.  The mount of a
+        single file is cleared to an empty dict, which the caller removes.
         """
         target = get_target(use.mount)
         for file in files:
-            place = posixpath.normpath(posixpath.join(target, file.name))
-            around = (other for other in (place, *list_ancestors(place)) if other in targets)
-            if next(around, target) == target:
-                self._add(use.service, posixpath.join(path, file.name).rstrip("/"), file, place)
+            file_target = posixpath.normpath(posixpath.join(target, file.name))
+            covering = (
+                other for other in (file_target, *list_ancestors(file_target)) if other in targets
+            )
+            nearest_target = next(covering, target)
+            if nearest_target == target:
+                source = posixpath.join(path, file.name).rstrip("/")
+                self._add_payload(use.service, source, file, file_target)
         is_folder = not files or files[0].name
         mode = self._choose_mode(path, use) if is_folder else None
         cast("dict[str, object]", use.mount).clear()
@@ -214,10 +222,10 @@ class _Carrier:
         if mode is not None:
             use.mount["tmpfs"] = {"mode": mode}
 
-    def _add(self, service: model.Service, path: str, file: LocalFile, target: str) -> None:
+    def _add_payload(self, service: model.Service, path: str, file: LocalFile, target: str) -> None:
         kind = classify_upload(file)
         name = name_upload(self._stack, self._folder, path)
-        self._data[path] = file.data or _NOTHING
+        self._data[path] = file.data or _EMPTY_TEMPLATE
         entry: model.FileObject = (
             {"file": path} if file.data else {"file": path, "template_driver": "golang"}
         )
@@ -226,7 +234,8 @@ class _Carrier:
         if kind == "secret":
             use |= {"uid": str(file.uid), "gid": str(file.gid), "mode": file.mode & 0o550}
         else:
-            use["mode"] = 0o555 if file.mode & 0o100 else 0o444
+            is_executable = file.mode & 0o100
+            use["mode"] = 0o555 if is_executable else 0o444
         service.setdefault(SECTIONS[kind], []).append(use)
 
 

@@ -27,7 +27,11 @@ def describe_departures(
     services: Mapping[str, api.ServiceSpec],
     known: Mapping[str, api.ServiceSpec],
 ) -> Iterator[str]:
-    """Yield the plan's lines.  What already holds for a service's spec in `known` is not repeated."""
+    """Yield the plan's lines on the differences from Compose.
+
+    `known` has earlier specs of the services.  A difference that already applied to a service's
+    earlier spec is not reported again.
+    """
     affected: dict[str, list[str]] = {}
     for short_name, written in sorted(loaded.written["services"].items()):
         if (name := name_in(stack, short_name)) in services:
@@ -57,22 +61,25 @@ def _check_service(stack: str, written: model.Service, spec: api.ServiceSpec) ->
     has_own_policy = "restart" in written or "restart_policy" in written.get("deploy", {})
     check = container.get("Healthcheck", {})
     directory = f"{stack}_{DATA_DIRECTORY}"
+    restarts_on_failure = template.get("RestartPolicy", {}).get("Condition") == "on-failure"
+    has_enabled_check = bool(check) and check.get("Test") != ["NONE"]
+    has_fixed_hostname = (
+        spec["Labels"].get(COMPOSE) == "yes"
+        and not written.keys() & {"hostname", "network_mode"}
+        and DOCKER_PATH not in map(normalize_path, sources)
+    )
     return {
         "volumes without a name outlast `down`": any(
             source.startswith(f"{stack}_{UNNAMED}") for source in sources
         ),
         _EDITS: any(source.startswith((directory, f"{stack}_file.")) for source in sources),
         _WRITES: any(source.startswith(directory) for source in writable),
-        "a failed task restarts even without `restart`": not has_own_policy
-        and template.get("RestartPolicy", {}).get("Condition") == "on-failure",
-        "an unhealthy task gets no connections, and is replaced": bool(check)
-        and check.get("Test") != ["NONE"],
+        "a failed task restarts even without `restart`": restarts_on_failure and not has_own_policy,
+        "an unhealthy task gets no connections, and is replaced": has_enabled_check,
         # The plan is shown before images are pulled.
         "an unhealthy task is replaced, if its image has a HEALTHCHECK": not check,
         "published ports answer on every node": has_ingress_port,
-        "the host name never changes": spec["Labels"].get(COMPOSE) == "yes"
-        and not written.keys() & {"hostname", "network_mode"}
-        and DOCKER_PATH not in map(normalize_path, sources),
+        "the host name never changes": has_fixed_hostname,
         "the host name has several addresses": has_ingress_port
         or bool(option(spec["Labels"], ROUTE)),
         "the engine's socket shows no labels of Compose": any(map(is_engine_socket, sources)),

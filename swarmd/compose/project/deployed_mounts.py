@@ -34,8 +34,8 @@ class DeployedMounts:
             self._mounts[_Target(service, get_target({"target": mount["Target"]}))] = mount
             if subpath := mount.get("VolumeOptions", {}).get("Subpath"):
                 self._parts.add((mount.get("Source", ""), subpath))
-        secrets = [found.get("File", {}).get("Name", "") for found in container.get("Secrets", ())]
-        configs = [found.get("File", {}).get("Name", "") for found in container.get("Configs", ())]
+        secrets = [use.get("File", {}).get("Name", "") for use in container.get("Secrets", ())]
+        configs = [use.get("File", {}).get("Name", "") for use in container.get("Configs", ())]
         self._payloads.update(_Target(service, locate_payload("secrets", name)) for name in secrets)
         self._payloads.update(_Target(service, locate_payload("configs", name)) for name in configs)
         for name in (*secrets, *configs):

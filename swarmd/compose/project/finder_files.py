@@ -30,9 +30,8 @@ def keep_finder_files(
             for reference in uses[section]:
                 source = reference.get("SecretName") or reference["ConfigName"]
                 file = reference.get("File") or {}
-                if source.startswith(f"{stack}_file.") and _is_kept_finder_file(
-                    service, file.get("Name", "")
-                ):
+                is_upload = source.startswith(f"{stack}_file.")
+                if is_upload and _is_kept_finder_file(service, file.get("Name", "")):
                     loaded.model[section][source] = {"external": True, "name": source}
                     use: model.Reference = {"source": source, "target": file["Name"]}
                     use |= {"uid": file["UID"], "gid": file["GID"], "mode": file["Mode"]}
@@ -44,8 +43,10 @@ def _is_kept_finder_file(service: model.Service, target: str) -> bool:
     """Return whether `target` is a `.DS_Store` whose nearest mount is still an uploaded folder."""
     if posixpath.basename(target) != FINDER_FILE:
         return False
-    files = (use.get("target") for section in SECTIONS.values() for use in service.get(section, []))
-    if any(path and is_within(target, path) for path in files):
+    payload_targets = (
+        use.get("target") for section in SECTIONS.values() for use in service.get(section, [])
+    )
+    if any(path and is_within(target, path) for path in payload_targets):
         return False
     mounts = {posixpath.normpath(m.get("target", "")): m for m in service.get("volumes", ())}
     nearest = max((path for path in mounts if is_within(target, path)), key=len, default="")

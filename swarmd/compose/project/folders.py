@@ -17,6 +17,9 @@ def mount_versions(
 ) -> Loaded:
     """Mount the store beside each volume that has a version.
 
+    The store is a second volume, which holds the files that the client has sent for the folder.
+    The version of those files is part of the mount's target.
+
     Set `nocopy` on those volumes and on `uncopied`, so that Docker copies neither files nor their
     owner from the image.
     """
@@ -44,9 +47,16 @@ def mount_versions(
 def find_owner(loaded: Loaded, stack: str, folder: Folder) -> tuple[int, int]:
     """Return the uid and gid of the volume's first writer with a numeric `user`, or else root's."""
     for service in loaded.model["services"].values():
-        written = (mount for mount in service.get("volumes", ()) if not mount.get("read_only"))
+        writable_mounts = (
+            mount for mount in service.get("volumes", ()) if not mount.get("read_only")
+        )
         user = re.fullmatch("([0-9]{1,9})(?::([0-9]{1,9})|:.+)?", str(service.get("user", "")))
-        is_writer = any(f"{stack}_{mount.get('source')}" == folder.volume for mount in written)
-        if is_writer and user and int(user[1]):
-            return int(user[1]), int(user[2] or 0)
+        is_writer = any(
+            f"{stack}_{mount.get('source')}" == folder.volume for mount in writable_mounts
+        )
+        if is_writer and user:
+            uid = int(user[1])
+            gid = int(user[2] or 0)
+            if uid != 0:
+                return uid, gid
     return 0, 0

@@ -17,7 +17,8 @@ from swarmd.model.storage.writers import is_within
 
 #: A mount of any path in these folders shows the state of the host.
 _WATCHED_TREES = ("/proc", "/sys", "/var/lib/docker", "/var/lib/containerd", "/var/log")
-#: A mount of exactly these paths does too.  One below them, such as /dev/net/tun, works anywhere.
+#: A mount of exactly one of these paths also shows the host's state.  A mount of a path below them,
+#: such as /dev/net/tun, works on any node.
 _WATCHED_PATHS = ("/", "/dev", "/run", "/var/run")
 #: A container mounts this to run its own systemd or Docker.
 _CGROUPS = "/sys/fs/cgroup"
@@ -31,7 +32,7 @@ _VIRTUAL_DEVICES = ("/dev/net/tun", "/dev/fuse", "/dev/null", "/dev/random", "/d
 def warn_of_host_use(
     services: Mapping[str, api.ServiceSpec], groups: Sequence[Group], swarm: Swarm
 ) -> Iterator[str]:
-    """Yield at most one warning, which names all such services that nothing keeps on a known node."""
+    """Yield one warning for all services that use their host but are not tied to a node."""
     if len(swarm.nodes) <= 1:
         return
     links = [(name, other) for name, spec in services.items() for other in list_partners(spec)]
@@ -39,22 +40,23 @@ def warn_of_host_use(
     placed = {name for group in groups if group.node_id for name in group.services}
     deployed = {name: spec for name, spec in swarm.services.items() if name in partners}
     placed |= {name for name, spec in {**deployed, **services}.items() if _is_placed(spec)}
-    uses = {
+    host_uses = {
         name: use
         for name, spec in sorted(services.items())
         if placed.isdisjoint(partners.get(name, [name])) and (use := _find_host_use(spec))
     }
-    if not uses:
+    if not host_uses:
         return
-    named = ", ".join(f"{name} ({use})" for name, use in uses.items())
-    constrained = sorted({member for name in uses for member in partners.get(name, [name])})
+    described_uses = ", ".join(f"{name} ({use})" for name, use in host_uses.items())
+    to_constrain = sorted({member for name in host_uses for member in partners.get(name, [name])})
     text = (
-        f"These services use their host, but the swarm picks their node: {named}. To choose the "
-        f"host, add `node.hostname==NODE` to deploy.placement.constraints of {', '.join(constrained)}"
+        f"These services use their host, but the swarm picks their node: {described_uses}. "
+        "To choose the host, add `node.hostname==NODE` to deploy.placement.constraints of "
+        f"{', '.join(to_constrain)}"
     )
     watchers = [
         name
-        for name, use in uses.items()
+        for name, use in host_uses.items()
         if _may_watch(use) and name not in partners and _can_be_global(services[name], swarm)
     ]
     if watchers:
@@ -89,7 +91,7 @@ def _find_host_use(spec: api.ServiceSpec) -> str:
 
 
 def _may_watch(use: str) -> bool:
-    """Return whether monitors use their host in this way."""
+    """Return whether this use of the host is typical of a monitoring agent."""
     return use.startswith("/") or use in (_HOST_NETWORK, _HOST_PID)
 
 

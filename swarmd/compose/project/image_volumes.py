@@ -1,7 +1,8 @@
 """Names the volumes that images declare, and the anonymous volumes of several replicas.
 
-Compose hands such a volume from a container to its successor.  A task finds it by a name, which
-follows from its service, its path and its slot.  From then on it is a named volume like any other.
+When Compose recreates a container, it passes these volumes on to the new container.  A new task
+would get new, empty volumes instead.  So each volume gets a name that is derived from its service,
+its path and the task's slot.  From then on it is a named volume like any other.
 """
 
 import posixpath
@@ -35,7 +36,8 @@ class Naming(NamedTuple):
 def make_source(stack: str, spec: api.ServiceSpec, path: str) -> str:
     """Return the name of the volume that keeps this path of the service."""
     name = name_anonymous_volume(spec["Name"].removeprefix(f"{stack}_"), path)
-    # Also for one replica: `service scale` must not start a second server on its files.
+    # The suffix gives each replica its own volume.  A single replica gets it too, so that a later
+    # `service scale` does not start a second server on the same files.
     return f"{stack}_{name}" + (REPLICA_SUFFIX if "Replicated" in spec["Mode"] else "")
 
 
@@ -56,20 +58,22 @@ def plan_names(
     `declared` has the `VOLUME` paths of each service's image.
     """
     services = specs.services
-    kept = {}
+    paths_to_name = {}
     warnings = {}
     for name, spec in services.items():
         paths = sorted(_find_unnamed(name, services, declared))
         if not paths or spec["Labels"].get(COMPOSE) != "yes":
             continue
-        named = find_kept(specs.stack, deployed[name]).keys() & paths if name in deployed else set()
+        already_named = (
+            find_kept(specs.stack, deployed[name]).keys() & paths if name in deployed else set()
+        )
         obstacle = _explain_obstacle(name, services)
-        if obstacle and named:
+        if obstacle and already_named:
             raise specs.declared[f"service {name}"].refusal(
-                f"it would start without its data at {min(named)}, because {obstacle}: undo that. "
+                f"it would start without its data at {min(already_named)}, because {obstacle}: undo that. "
                 "If it keeps nothing there, mount a tmpfs at that path"
             )
-        if name in completed and not named:
+        if name in completed and not already_named:
             obstacle = "a new mount would run it again"
         if obstacle:
             warnings[name] = (
@@ -77,8 +81,8 @@ def plan_names(
                 "If it keeps data there, mount a named volume"
             )
         else:
-            kept[name] = paths
-    return Naming(kept, warnings)
+            paths_to_name[name] = paths
+    return Naming(paths_to_name, warnings)
 
 
 def list_lost_paths(
@@ -86,8 +90,8 @@ def list_lost_paths(
 ) -> list[str]:
     """Return the paths where a service would lose data if it got a new image without `plan_names`.
 
-    `former` are the paths of its former image.  `plan_names` has already warned of those among them
-    that it cannot keep.
+    `former` are the `VOLUME` paths of its former image.  If the service cannot keep its volumes
+    anyway, these paths are left out, because `plan_names` has already warned of them.
     """
     paths = _find_unnamed(name, services, declared)
     if _explain_obstacle(name, services) or services[name]["Labels"].get(ONE_SHOT) == "yes":
@@ -142,21 +146,22 @@ def _find_unnamed(name: str, services: Mapping[str, api.ServiceSpec], declared: 
     spec = services[name]
     container = spec["TaskTemplate"]["ContainerSpec"]
     files = container.get("Configs", []) + container.get("Secrets", [])
-    covered = {*map(_get_path, _get_mounts(spec)), *(f.get("File", {}).get("Name") for f in files)}
+    covered = {file.get("File", {}).get("Name") for file in files}
+    covered.update(map(_get_path, _get_mounts(spec)))
     for lender in _list_lenders(name, services):
         covered.update(declared.get(lender, ()), map(_get_path, _get_mounts(services[lender])))
     anonymous = (volume for volume in volumes(spec) if volume.is_writable and not volume.name)
-    written = {posixpath.normpath(volume.target) for volume in anonymous}
-    return written | (set(declared.get(name, ())) - covered)
+    anonymous_paths = {posixpath.normpath(volume.target) for volume in anonymous}
+    return anonymous_paths | (set(declared.get(name, ())) - covered)
 
 
 def _list_lenders(name: str, services: Mapping[str, api.ServiceSpec]) -> Iterator[str]:
     """Yield the services whose volumes a service gets by `volumes_from`, directly or not."""
-    found = [name]
-    for borrower in found:
+    reached = [name]
+    for borrower in reached:
         for lender in list_partners(services[borrower], [VOLUMES_FROM]):
-            if lender in services and lender not in found:
-                found.append(lender)
+            if lender in services and lender not in reached:
+                reached.append(lender)
                 yield lender
 
 
@@ -164,16 +169,25 @@ def _explain_obstacle(name: str, services: Mapping[str, api.ServiceSpec]) -> str
     """Return why a service's task cannot hand a volume to its successor, or "" if it can."""
     if obstacle := _explain_own_obstacle(services[name]):
         return f"it {obstacle}"
-    pairs = [{key, other} for key, spec in services.items() for other in list_partners(spec)]
+    pairs = [
+        {key, other}
+        for key, partner_spec in services.items()
+        for other in list_partners(partner_spec)
+    ]
     linked = {name}
-    while more := set[str]().union(*(pair for pair in pairs if pair & linked)) - linked:
-        linked |= more
-    # Partners are kept together only by a shared home.
+    while newly_linked := set[str]().union(*(pair for pair in pairs if pair & linked)) - linked:
+        linked |= newly_linked
+    # The linked services must run on the same node, which only a shared home can guarantee.
     for other in sorted((linked - {name}) & services.keys()):
-        spec = services[other]
-        own = services[name]
-        is_alike = spec["Mode"].keys() == own["Mode"].keys()
-        if _explain_own_obstacle(spec) or has_replicas(spec) or has_replicas(own) or not is_alike:
+        partner_spec = services[other]
+        own_spec = services[name]
+        has_same_mode = partner_spec["Mode"].keys() == own_spec["Mode"].keys()
+        if (
+            _explain_own_obstacle(partner_spec)
+            or has_replicas(partner_spec)
+            or has_replicas(own_spec)
+            or not has_same_mode
+        ):
             return f"it cannot be tied to one node with its partner {other}"
     return ""
 

@@ -17,7 +17,7 @@ from swarmd.compose.project.take_over import Origin
 from swarmd.model.deployment.project import TAKEN_FROM_LABEL
 from swarmd.model.settings import PREFER, SHARE_IMAGE
 
-#: This is no setting: only the command line reads it.
+#: An internal label with the inherited host name.  Only the command line reads it.
 _HOSTNAME_LABEL = "io.swarmd.project.hostname"
 
 
@@ -31,16 +31,19 @@ def inherit(loaded: Loaded, stack: str, swarm: Swarm, origin: Origin | None) -> 
             _keep_hostname(service, labels.get(_HOSTNAME_LABEL, ""))
             if TAKEN_FROM_LABEL not in labels:
                 continue
-            running = deployed["TaskTemplate"]["ContainerSpec"]["Image"]
-            if image in (labels.get(IMAGE_LABEL), running):
+            running_image = deployed["TaskTemplate"]["ContainerSpec"]["Image"]
+            if image in (labels.get(IMAGE_LABEL), running_image):
                 replicas = deployed["Mode"].get("Replicated", {}).get("Replicas")
-                stays = PREFER in labels and replicas == _count_replicas(service)
-                _keep_image(service, running, labels[TAKEN_FROM_LABEL], stays=stays)
+                prefers_host = PREFER in labels and replicas == _count_replicas(service)
+                _keep_image(
+                    service, running_image, labels[TAKEN_FROM_LABEL], prefers_host=prefers_host
+                )
         elif former := swarm.former.get(name_in(stack, name)):
             image_id = former["TaskTemplate"]["ContainerSpec"]["Image"]
-            _keep_image(service, image_id, former["Labels"][TAKEN_FROM_LABEL], stays=False)
+            _keep_image(service, image_id, former["Labels"][TAKEN_FROM_LABEL], prefers_host=False)
         elif origin and (containers := origin.list_replicas(name)):
-            _keep_image(service, image, origin.host, stays=_count_replicas(service) is not None)
+            is_replicated = _count_replicas(service) is not None
+            _keep_image(service, image, origin.host, prefers_host=is_replicated)
             has_data = any(use.has_data for use in origin.list_uses([name]))
             if has_data and containers[0].has_default_hostname:
                 _keep_hostname(service, containers[0].hostname)
@@ -63,10 +66,10 @@ def _keep_hostname(service: model.Service, hostname: str) -> None:
         service.setdefault("deploy", {}).setdefault("labels", {})[_HOSTNAME_LABEL] = hostname
 
 
-def _keep_image(service: model.Service, image: str, host: str, *, stays: bool) -> None:
+def _keep_image(service: model.Service, image: str, host: str, *, prefers_host: bool) -> None:
     labels = service.setdefault("deploy", {}).setdefault("labels", {})
     labels[TAKEN_FROM_LABEL] = host
     if image.startswith("sha256:"):
         labels.setdefault(SHARE_IMAGE, "yes")
-    if stays:
+    if prefers_host:
         labels.setdefault(PREFER, f"node.hostname=={host}")

@@ -1,20 +1,25 @@
 """Decides once for each tree of a project's paths whether it is sent, shared or kept as data.
 
+A tree is a mounted path together with the mounted paths that are nested in it.
+
     kept as data   the outermost path becomes a volume
     shared         the paths inside it are *parts* of that volume, and are mounted as subpaths
     sent           each path is a read-only copy: an upload, or a volume if it is too large for one
 
-**Invariant: what a service can write at a path, every service that names this path sees.**  So a tree
-with a written volume has no second one, and no copy.  The plan names the two exceptions: a single
-file that stays a copy, and folders outside the project that only one service mounts.  Any other tree
-is refused, with the lines of both paths.  Where a symbolic link, or a service of a disabled profile,
-writes to a path that another service has a copy of, the plan warns.
+**Invariant: what a service can write at a path, every service that names this path sees.**  So if
+services write to a tree's volume, no path of that tree gets a second volume or a copy.  There are
+two exceptions, which the plan mentions: a single file that stays a copy, and folders outside the
+project that only one service mounts.  Any other tree that would break the invariant is refused,
+with the lines of both paths.  The plan only warns if a service has a copy of a path that is written
+to through a symbolic link, or by a service of a disabled profile.
 
-**Data never changes its volume, and a deployed copy stays one.**  A path that has a volume keeps it,
-also if the folder around it is mounted later, or no longer.  A new client thus restarts nothing.
+**Data never moves to another volume, and a path that is deployed as a copy stays a copy.**  A path
+keeps its volume even if a later deployment starts or stops mounting the folder around it.  So
+deploying from another client restarts nothing.
 
-A volume takes writes and may be large, but it keeps its services on one node.  So a tree that can be
-uploaded is sent where nothing shows that it is written, and where that tie would cost much.
+A volume accepts writes and may be large, but it ties its services to one node.  So a tree that can
+be uploaded is uploaded if there is no sign that services write to it.  It is also uploaded if
+services only might write to it, and tying them to one node would be costly (see `_is_costly`).
 """
 
 import functools
@@ -80,7 +85,7 @@ def decide_layout(
     return _Decider(loaded, PathFacts(loaded, stack, swarm, disk, has_volume)).decide()
 
 
-def _list_around(tree: Tree) -> list[Tree]:
+def _list_outer_trees(tree: Tree) -> list[Tree]:
     """Return trees without mounts for the folders around a path, from the nearest one up."""
     names = itertools.takewhile(lambda name: not name.endswith(".."), list_ancestors(tree.name))
     return [Tree(path, name) for path, name in zip(list_ancestors(tree.path), names, strict=False)]
@@ -93,7 +98,7 @@ class _Decider:
         self._loaded = loaded
         self._facts = facts
         self._layout = Layout()
-        #: For a path, the folder around it whose volume has its files already.
+        #: Maps a path to its holder: the outer folder whose volume already has the path's files.
         self._holders: dict[Tree, Tree] = {}
         self._list_awaited = functools.cache(
             lambda name: chosen(loaded, [name], with_dependencies=True) - {name}
@@ -104,76 +109,87 @@ class _Decider:
         folders = {tree.path: tree for tree in paths if not tree.is_payload}
         for tree in paths:
             if holder := self._find_holder(tree, folders):
-                self._holders[tree] = folders[holder.path] = holder
+                self._holders[tree] = holder
+                folders[holder.path] = holder
         unmounted = [tree for tree in folders.values() if not tree.uses]
         roots = group_paths([*paths, *unmounted], self._holders)
         holders = {holder.path for holder in self._holders.values()}
         while roots:
-            roots = [
-                apart
-                for root in roots
-                if not root.is_payload
-                for apart in self._decide_tree(root, holders)
-            ]
+            # Deciding on a tree may split off inner trees, which are decided in the next round.
+            split_off: list[Tree] = []
+            for root in roots:
+                if not root.is_payload:
+                    split_off += self._decide_tree(root, holders)
+            roots = split_off
         self._note_links(paths)
         return self._layout
 
     def _note_links(self, paths: Sequence[Tree]) -> None:
-        """Note the paths that only a symbolic link puts in one another, if one of them takes writes."""
+        """Note the paths that are nested only through a symbolic link, if either is written."""
         resolved = {tree: self._facts.resolve(tree) for tree in paths}
         folders: dict[str, list[Tree]] = {}
         for tree, path in resolved.items():
             if not tree.is_payload:
                 folders.setdefault(path, []).append(tree)
-        others: dict[Tree, Tree] = {}
+        counterparts: dict[Tree, Tree] = {}
         for tree, path in resolved.items():
-            for around in (path, *list_ancestors(path)):
-                for outer in folders.get(around, ()):
-                    seen = outer.path + path.removeprefix(around)
-                    if not outer.shows(seen) or not self._are_parted(tree, outer):
+            for ancestor in (path, *list_ancestors(path)):
+                for outer in folders.get(ancestor, ()):
+                    path_through_outer = outer.path + path.removeprefix(ancestor)
+                    if not outer.shows(path_through_outer) or not self._miss_each_others_writes(
+                        tree, outer
+                    ):
                         continue
                     if path != tree.path:
-                        others.setdefault(tree, outer)
+                        counterparts.setdefault(tree, outer)
                     else:
-                        others.setdefault(outer, tree)
-        for link, other in others.items():
+                        counterparts.setdefault(outer, tree)
+        for link, other in counterparts.items():
             has_data = self._facts.has_own_volume(link)
             note = _conflicts.note_link(
                 self._loaded, link, resolved[link], other, has_data=has_data
             )
             self._layout.notes.append(note)
 
-    def _are_parted(self, tree: Tree, outer: Tree) -> bool:
+    def _miss_each_others_writes(self, tree: Tree, outer: Tree) -> bool:
         """Return whether two paths of different trees miss each other's writes."""
         if is_within(tree.path, outer.path):
             return False
         layout = self._layout
         places = layout.payloads if tree.is_payload else layout.mounts
-        found = (places.get(tree.path), layout.mounts.get(outer.path))
-        written = [place.folder.volume for place in found if place and place.folder.is_written]
-        return len(written) == 1 or len(set(written)) > 1
+        both_places = (places.get(tree.path), layout.mounts.get(outer.path))
+        written_volumes = [
+            place.folder.volume for place in both_places if place and place.folder.is_written
+        ]
+        # Either only one of the two is in a writable volume, or they are in different ones.
+        return len(written_volumes) == 1 or len(set(written_volumes)) > 1
 
     def _find_holder(self, tree: Tree, folders: Mapping[str, Tree]) -> Tree | None:
         """Return the outer folder whose volume has a path's files, even if nothing mounts it now."""
         facts = self._facts
-        around = [folders.get(outer.path, outer) for outer in _list_around(tree)]
-        for outer in around:
+        outer_trees = [folders.get(outer.path, outer) for outer in _list_outer_trees(tree)]
+        for outer in outer_trees:
             if facts.is_deployed_part(tree, outer):
                 return outer
         profile = facts.find_writing_profile(tree)
         if facts.is_deployed(tree) or ((tree.is_written or profile) and facts.has_own_volume(tree)):
             return None
-        holder = next(filter(facts.has_folder_volume, around), None)
+        holder = next(filter(facts.has_folder_volume, outer_trees), None)
         if holder is None or facts.explain_no_part(tree):
             return None
         may_be_data = tree.find_explicit() or (tree.is_written and not facts.is_file(tree))
-        if not may_be_data and facts.has_content(tree):
-            # It is meant as a copy, unless a service of another profile writes there.
-            return holder if not holder.uses and self._find_profile(tree, holder) else None
-        return holder
+        if may_be_data or not facts.has_content(tree):
+            return holder
+        # The path is meant as a copy, unless a service of a disabled profile writes there.
+        if not holder.uses and self._find_profile(tree, holder):
+            return holder
+        return None
 
     def _find_profile(self, tree: Tree, holder: Tree) -> str:
-        """Return a disabled profile whose writes to the volume of `holder` a path would show, or ""."""
+        """Return a disabled profile that writes to this path in the volume of `holder`, or "".
+
+        Its service may mount the path itself, a path in it, or a folder around it.
+        """
         writes = self._loaded.left_out_writes
         around = (path for path in list_ancestors(tree.path) if is_within(path, holder.path))
         profiles = (writes[path] for path in around if path in writes)
@@ -183,9 +199,11 @@ class _Decider:
         """Decide on a tree, and return the trees inside it that need decisions of their own."""
         members = [tree for tree in root.walk() if not tree.is_payload]
         is_costly = functools.cache(lambda: self._is_costly(members))
+        has_nested_paths = len(members) > 1
         for tree in members:
-            is_written = tree.is_written and not (members[1:] and self._is_settled(tree))
-            if tree.path in holders or (is_written and self._takes_writes(tree, root, is_costly)):
+            is_written = tree.is_written and not (has_nested_paths and self._stays_upload(tree))
+            is_holder = tree.path in holders
+            if is_holder or (is_written and self._gets_writable_volume(tree, root, is_costly)):
                 if not self._facts.can_be_volume(root):
                     raise _conflicts.refuse_copy(self._loaded, tree, root)
                 return self._share(root, holders)
@@ -201,7 +219,8 @@ class _Decider:
     def _takes_left_out_writes(self, root: Tree, is_costly: Callable[[], bool]) -> bool:
         """Return whether a path is a volume because a service of a disabled profile writes there.
 
-        A path with files waits until that service has run, since many profiles never do.
+        A path that has files on the client becomes a volume only once that service has been
+        deployed, since many profiles are never enabled.
         """
         facts = self._facts
         if not facts.find_writing_profile(root) or facts.explain_no_volume(root):
@@ -210,7 +229,7 @@ class _Decider:
             return facts.is_deployed_volume(root)
         return facts.has_own_volume(root) or not (facts.has_content(root) or is_costly())
 
-    def _is_settled(self, tree: Tree) -> bool:
+    def _stays_upload(self, tree: Tree) -> bool:
         """Return whether a nested path is deployed as an upload, and stays one for lack of `:rw`."""
         facts = self._facts
         is_upload = facts.is_upload(tree) and not facts.has_own_volume(tree)
@@ -226,7 +245,7 @@ class _Decider:
             return True
         return any(is_spread(use.service) for use in uses) or self._facts.ties.are_apart(uses)
 
-    def _takes_writes(self, tree: Tree, root: Tree, is_costly: Callable[[], bool]) -> bool:
+    def _gets_writable_volume(self, tree: Tree, root: Tree, is_costly: Callable[[], bool]) -> bool:
         """Whether a path with a writable mount needs a volume, or is worth one."""
         facts = self._facts
         if facts.has_own_volume(tree) or not facts.has_content(tree):
@@ -239,8 +258,12 @@ class _Decider:
             return False
         if facts.has_database(tree):
             return True
-        is_likely = not facts.is_public_text(tree) or (tree is root and facts.has_other_data(tree))
-        return is_likely and not (facts.is_upload(tree) or is_costly())
+        # A world-readable text file is usually configuration.  It still gets a volume if other
+        # data ties its service to a node anyway.
+        is_worth_volume = not facts.is_public_text(tree) or (
+            tree is root and facts.has_other_data(tree)
+        )
+        return is_worth_volume and not facts.is_upload(tree) and not is_costly()
 
     def _honours_rw(self, tree: Tree, use: Use) -> bool:
         """Return whether `:rw` makes a path a volume.
@@ -279,12 +302,13 @@ class _Decider:
                 self._check_still_tied(tree)
                 parts.append(tree)
             elif has_data and facts.has_own_volume(tree):
-                (apart if self._may_stay_apart(tree, root) else refused).append(tree)
+                separate_trees = apart if self._may_have_own_volume(tree, root) else refused
+                separate_trees.append(tree)
                 continue
             elif facts.is_file(tree):
                 parts += [tree] if self._shares_file(tree, root) else []
             elif obstacle := self._explain_obstacle(tree, root):
-                self._check_may_stay_apart(tree, root, obstacle)
+                self._check_may_have_own_volume(tree, root, obstacle)
                 apart.append(tree)
                 continue
             elif not tree.is_payload or self._may_have_payload(tree, root):
@@ -297,7 +321,8 @@ class _Decider:
         )
         self._add_volume(root, parts, is_written=True)
         if root.path not in holders and self._may_be_upload(root, holders):
-            self._layout.uploadable.add(facts.locate(root, root)[0])
+            volume, _ = facts.locate(root, root)
+            self._layout.uploadable.add(volume)
         return apart
 
     def _may_be_upload(self, root: Tree, holders: set[str]) -> bool:
@@ -324,16 +349,16 @@ class _Decider:
             return Obstacle("a link leads out of that folder", "name the link's target instead")
         return facts.explain_no_part(tree) or facts.explain_no_volume(root)
 
-    def _check_may_stay_apart(self, tree: Tree, root: Tree, obstacle: Obstacle) -> None:
-        if not self._may_stay_apart(tree, root):
+    def _check_may_have_own_volume(self, tree: Tree, root: Tree, obstacle: Obstacle) -> None:
+        if not self._may_have_own_volume(tree, root):
             may_nest = obstacle.is_for_subpaths and not tree.is_payload
             raise _conflicts.refuse_part(self._loaded, tree, obstacle, may_nest=may_nest)
 
-    def _may_stay_apart(self, tree: Tree, root: Tree) -> bool:
+    def _may_have_own_volume(self, tree: Tree, root: Tree) -> bool:
         """Return whether a path may be a second volume in the tree of `root`.
 
-        Only folders outside the project may part, for one service.  They begin empty, and it needs
-        no two mounts to share files.
+        That is allowed only for folders outside the project that a single service mounts.  Such
+        folders start empty, and one service does not need two mounts to exchange files with itself.
         """
         is_outside = not (self._facts.is_inside(root) or self._facts.is_inside(tree))
         services = {use.name for use in (*root.uses, *tree.uses)}
@@ -347,7 +372,10 @@ class _Decider:
         needs_sharing |= bool(tree.find_explicit()) and not (obstacle and facts.is_upload(tree))
         if obstacle and needs_sharing:
             raise _conflicts.refuse_part(self._loaded, tree, obstacle)
-        if not (reason := "" if needs_sharing else self._explain_copy(tree, root, obstacle)):
+        if needs_sharing:
+            return True
+        reason = self._explain_copy(tree, root, obstacle)
+        if not reason:
             return True
         self._layout.notes.append(_conflicts.note_copy(self._loaded, tree, reason))
         if not tree.is_payload:
@@ -360,7 +388,8 @@ class _Decider:
         if facts.is_private(tree):
             return "it has the given variables"
         if root.name == "." and not tree.is_written:
-            # Such a mount is for the sources, and its store would show them all to the reader.
+            # A mount of the whole project holds its source code.  Sharing the file would mount the
+            # volume's store, and so show all of that code to a service that only reads one file.
             return "that is the whole project"
         if obstacle is None and facts.ties.are_apart([*root.uses[:1], *tree.uses]):
             obstacle = Obstacle("their services are on different nodes", "bring them to one")
@@ -401,7 +430,8 @@ class _Decider:
             if former := facts.find_former_subpath(tree, root):
                 layout.notes.append(_conflicts.note_other_part(self._loaded, tree, root, *former))
             places = layout.payloads if tree.is_payload else layout.mounts
-            places[tree.path] = InVolume(folder, facts.locate(tree, root)[1])
+            _, subpath = facts.locate(tree, root)
+            places[tree.path] = InVolume(folder, subpath)
         if parts and not file_name:
             described = (self._describe_part(tree, root) for tree in parts)
             layout.parts[volume] = list({part.subpath: part for part in described}.values())
@@ -416,7 +446,8 @@ class _Decider:
         if self._is_ambiguous(tree, root):
             raise _conflicts.refuse_unknown_kind(self._loaded, tree)
         is_file = tree.is_payload or (has_extension(tree.path) and self._may_be_generated(tree))
-        return Part(self._facts.locate(tree, root)[1], is_file and self._facts.is_missing(tree))
+        _, subpath = self._facts.locate(tree, root)
+        return Part(subpath, is_generated=is_file and self._facts.is_missing(tree))
 
     def _is_ambiguous(self, tree: Tree, root: Tree) -> bool:
         """Whether a part of a new volume is as likely a generated file as a folder."""
@@ -436,8 +467,8 @@ class _Decider:
     def _note_left_out_writes(self, tree: Tree) -> None:
         """Note an upload that lacks what a service of a disabled profile has written to a volume."""
         facts = self._facts
-        around = [] if facts.is_file(tree) else _list_around(tree)
-        holder = next(filter(facts.has_folder_volume, around), None)
+        outer_trees = [] if facts.is_file(tree) else _list_outer_trees(tree)
+        holder = next(filter(facts.has_folder_volume, outer_trees), None)
         if facts.has_own_volume(tree):
             holder = tree
         if holder and (profile := self._find_profile(tree, holder)):

@@ -67,7 +67,7 @@ class Folder(NamedTuple):
     covered: Collection[str] = ()
 
     def overlaps(self, inner: str) -> bool:
-        """Whether a service sees that other path through this one."""
+        """Whether `inner` is nested in this folder, and visible to a service that mounts it."""
         is_hidden = any(is_within(inner, f"{self.path}/{name}") for name in self.covered)
         return inner != self.path and is_within(inner, self.path) and not is_hidden
 
@@ -154,7 +154,7 @@ def find_uses(loaded: Loaded) -> dict[str, list[Use]]:
     return {
         path: uses
         for path, uses in find_all_uses(loaded).items()
-        if not any(is_within(path, top) for top in bound)
+        if not any(is_within(path, bound_path) for bound_path in bound)
     }
 
 
@@ -164,8 +164,10 @@ def find_all_uses(loaded: Loaded) -> dict[str, list[Use]]:
     folder = posixpath.normpath(loaded.folder)
     for use in list_uses(loaded):
         source = posixpath.normpath(use.mount.get("source", ""))
-        is_own = folder != "/" and is_within(source, folder) and not use.mount.get("is_on_node")
-        if use.mount.get("type") == "bind" and (is_own or use.mount.get("is_relative")):
+        is_in_project = (
+            folder != "/" and is_within(source, folder) and not use.mount.get("is_on_node")
+        )
+        if use.mount.get("type") == "bind" and (is_in_project or use.mount.get("is_relative")):
             paths.setdefault(source, []).append(use)
     return paths
 
@@ -178,17 +180,19 @@ def find_covered(uses: Sequence[Use]) -> frozenset[str]:
 def find_covered_by_path(paths: Mapping[str, Sequence[Use]]) -> dict[str, frozenset[str]]:
     """Return the result of `find_covered` for each path."""
     services = {use.name: use.service for uses in paths.values() for use in uses}
+    # For each service and folder in its container, the relative targets of the mounts below it.
     below: dict[tuple[str, str], set[str]] = {}
     for name, service in services.items():
         for target in map(get_target, service["volumes"]):
             for outer in list_ancestors(target):
                 below.setdefault((name, outer), set()).add(posixpath.relpath(target, outer))
-    return {
-        path: frozenset.intersection(
-            *(frozenset(below.get((use.name, get_target(use.mount)), ())) for use in uses)
-        )
-        for path, uses in paths.items()
-    }
+    covered = {}
+    for path, uses in paths.items():
+        covered_per_use = [
+            frozenset(below.get((use.name, get_target(use.mount)), ())) for use in uses
+        ]
+        covered[path] = frozenset.intersection(*covered_per_use)
+    return covered
 
 
 def get_target(mount: model.Mount) -> str:
@@ -198,11 +202,11 @@ def get_target(mount: model.Mount) -> str:
 
 def list_ancestors(path: str) -> list[str]:
     """Return the folders around a normalized path, from the nearest one up."""
-    found = []
+    ancestors = []
     while (parent := posixpath.dirname(path)) not in ("", path):
-        found.append(parent)
+        ancestors.append(parent)
         path = parent
-    return found
+    return ancestors
 
 
 def list_explicit_names(loaded: Loaded, stack: str) -> set[str]:
@@ -240,7 +244,9 @@ def name_path(loaded: Loaded, uses: Sequence[Use]) -> str:
     relative = posixpath.relpath(uses[0].mount["source"], loaded.folder)
     if relative.partition("/")[0] != "..":
         return relative if relative == "." else f"./{relative}"
-    return max(use.mount.get("from_home", "") for use in uses) or relative
+    # `max` prefers any spelling with `~` to "", whatever the order of the mounts.
+    from_home = max(use.mount.get("from_home", "") for use in uses)
+    return from_home or relative
 
 
 def name_data_directory(folder: str, path: str) -> str:
@@ -255,9 +261,9 @@ def name_folder_volume(name: str) -> str:
 
 def name_upload(stack: str, folder: str, path: str) -> str:
     """Return the name, without the stack's, of the secret or config that holds an uploaded file."""
-    room = max(_NAME_CHARS - len(f"{stack}_file..12345678"), 1)
+    max_name_length = max(_NAME_CHARS - len(f"{stack}_file..12345678"), 1)
     digest = _hash_path(posixpath.relpath(path, folder))
-    return f"file.{_sanitize(posixpath.basename(path))[-room:]}.{digest}"
+    return f"file.{_sanitize(posixpath.basename(path))[-max_name_length:]}.{digest}"
 
 
 def name_anonymous_volume(service: str, target: str) -> str:
@@ -274,10 +280,11 @@ def explain_no_upload(shown: str, files: Sequence[LocalFile], *, is_written: boo
     """Return why the files of a path cannot be uploaded, or "" if they can."""
     for file in files:
         name = f"{shown}/{file.name}".rstrip("/")
-        if len(file.data) >= (most := PAYLOAD_BYTES[classify_upload(file)]):
-            return f"{name} has more than {size_text(most)}: copy it into the image instead"
+        if len(file.data) >= (max_bytes := PAYLOAD_BYTES[classify_upload(file)]):
+            return f"{name} has more than {size_text(max_bytes)}: copy it into the image instead"
         is_database = file.data.startswith(b"SQLite format 3") or name.endswith("/PG_VERSION")
-        if is_written and (is_database or not (file.data or file.name)):
+        is_single_empty_file = not file.data and not file.name
+        if is_written and (is_database or is_single_empty_file):
             return (
                 f"{name} seems to be for the service to write to, and an uploaded file is "
                 "read-only: mount a named volume or an empty folder. If it is only read, add :ro"
@@ -287,7 +294,8 @@ def explain_no_upload(shown: str, files: Sequence[LocalFile], *, is_written: boo
 
 def classify_upload(file: LocalFile) -> Kind:
     """Return the kind of a file's upload: a secret, unless everybody may read the file."""
-    return "config" if file.mode & 0o004 else "secret"
+    is_world_readable = file.mode & 0o004
+    return "config" if is_world_readable else "secret"
 
 
 def _sanitize(text: str) -> str:

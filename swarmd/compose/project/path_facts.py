@@ -47,17 +47,18 @@ class Disk:
 
     look: Look
     is_file: Callable[[str], bool]
-    #: Whether a file is private.  Such a file gets no new volume, but keeps one that it has, because
-    #: that may hold the service's writes.
+    #: Whether a file is private, which means that it holds variables that must be kept in a secret.
+    #: Such a file gets no new volume.  It keeps an existing volume, which may hold the service's
+    #: writes.
     is_private: Callable[[str], bool] = lambda _path: False
-    #: Whether a symbolic link takes the second path out of the first.
+    #: Takes a folder and a path in it.  Returns whether a symbolic link leads out of the folder.
     leads_out: Callable[[str, str], bool] = lambda _folder, _path: False
     #: The path that the symbolic links in a path lead to.
     resolve: Callable[[str], str] = lambda path: path
 
 
 class PathFacts:
-    """Asks the disk and the swarm only when an answer needs them."""
+    """Answers questions about single paths.  It reads the disk and the swarm only when it must."""
 
     def __init__(
         self,
@@ -75,7 +76,7 @@ class PathFacts:
         self._disk = disk
         self._has_volume = functools.cache(has_volume)
         self._mounted = find_uses(loaded)
-        #: For a path, those at or below it that a service of a disabled profile writes to.
+        #: Maps a path to the paths at or below it that a service of a disabled profile writes to.
         self._left_out_writes: dict[str, list[str]] = {}
         for written in loaded.left_out_writes:
             for path in (written, *list_ancestors(written)):
@@ -83,7 +84,7 @@ class PathFacts:
         self._look = functools.cache(self._try_look)
         self._list_data_mounts = functools.cache(self._find_data_mounts)
         #: Returns whether a path is a single file, on the client or else in the swarm.
-        self.is_file = functools.cache(self._check_file)
+        self.is_file = functools.cache(self._is_single_file)
         #: Returns why a path cannot be a volume with the project's files, or None if it can.
         self.explain_no_volume = functools.cache(self._find_obstacle)
 
@@ -108,18 +109,18 @@ class PathFacts:
         written = filter(tree.shows, self._left_out_writes.get(tree.path, ()))
         return self._loaded.left_out_writes.get(next(written, ""), "")
 
-    def _check_file(self, tree: Tree) -> bool:
+    def _is_single_file(self, tree: Tree) -> bool:
         if not tree.uses:
             return False
         if self._disk.is_file(tree.path):
             return True
         if tree.is_payload:
             return self.is_upload(tree)
-        volume = self._name_volume(tree)
+        volume = self._name_volume_as_folder(tree)
         if any(self._swarm.users(volume + FILE_SUFFIX)):
             return True
-        is_unknown = tree.is_written and not self._has_volume(volume)
-        return is_unknown and self._swarm.has_volume(volume + FILE_SUFFIX)
+        may_be_file = tree.is_written and not self._has_volume(volume)
+        return may_be_file and self._swarm.has_volume(volume + FILE_SUFFIX)
 
     def _try_look(self, path: str) -> Sequence[LocalFile] | InvalidArgumentError | None:
         try:
@@ -129,7 +130,9 @@ class PathFacts:
 
     def _read(self, tree: Tree) -> Sequence[LocalFile]:
         files = self._look(tree.path)
-        return () if isinstance(files, InvalidArgumentError) else files or ()
+        if files is None or isinstance(files, InvalidArgumentError):
+            return ()
+        return files
 
     def is_missing(self, tree: Tree) -> bool:
         """Whether the client has nothing there."""
@@ -165,23 +168,29 @@ class PathFacts:
         return is_database_directory(names) or any(is_database_file(f.name, f.data) for f in files)
 
     def is_public_text(self, tree: Tree) -> bool:
-        """Return whether a path with content is a single text file that everybody may read."""
+        """Return whether a path with content is a single, world-readable text file."""
         file = self._read(tree)[0]
-        return self.is_file(tree) and bool(file.mode & 0o004) and b"\0" not in file.data
+        is_world_readable = bool(file.mode & 0o004)
+        return self.is_file(tree) and is_world_readable and b"\0" not in file.data
 
-    def _name_volume(self, tree: Tree) -> str:
+    def _name_volume_as_folder(self, tree: Tree) -> str:
         return f"{self._stack}_{name_folder_volume(tree.name)}"
 
     def locate(self, tree: Tree, root: Tree) -> tuple[str, str]:
         """Return the full name of the volume for `root`, and the subpath of `tree` in it."""
         if self.is_file(root):
-            return self._name_volume(root) + FILE_SUFFIX, posixpath.basename(root.path)
+            return self._name_volume_as_folder(root) + FILE_SUFFIX, posixpath.basename(root.path)
         subpath = "" if tree.path == root.path else posixpath.relpath(tree.path, root.path)
-        return self._name_volume(root), subpath
+        return self._name_volume_as_folder(root), subpath
+
+    def _name_own_volume(self, tree: Tree) -> str:
+        """Return the full name of the volume for a path, whether that is a folder or a file."""
+        volume, _ = self.locate(tree, tree)
+        return volume
 
     def has_folder_volume(self, tree: Tree) -> bool:
         """Whether a service or a node that answers has the volume for a folder at this path."""
-        return self._swarm.has_volume(self._name_volume(tree))
+        return self._swarm.has_volume(self._name_volume_as_folder(tree))
 
     def has_own_volume(self, tree: Tree) -> bool:
         """Return whether a path has a volume of its own.
@@ -191,7 +200,7 @@ class PathFacts:
         """
         if tree.is_payload or (self.is_file(tree) and not self.is_inside(tree)):
             return False
-        return self._has_volume(self.locate(tree, tree)[0])
+        return self._has_volume(self._name_own_volume(tree))
 
     def is_deployed(self, tree: Tree) -> bool:
         """Return whether a deployed service has anything at one of the path's targets."""
@@ -200,7 +209,7 @@ class PathFacts:
     def is_deployed_volume(self, tree: Tree) -> bool:
         """Return whether a deployed service has the path's own volume at one of its targets."""
         mounts = filter(None, map(self._deployed.find_mount, tree.uses))
-        return any(mount.get("Source") == self.locate(tree, tree)[0] for mount in mounts)
+        return any(mount.get("Source") == self._name_own_volume(tree) for mount in mounts)
 
     def find_former_subpath(self, tree: Tree, root: Tree) -> tuple[Use, str] | None:
         """Return a mount at whose target a deployed service writes to another part of the volume.
@@ -217,16 +226,16 @@ class PathFacts:
         return None
 
     def is_upload(self, tree: Tree) -> bool:
-        """Whether a service is deployed with a copy of it, and so may run on any node."""
+        """Whether a service is deployed with a copy of the path, and so may run on any node."""
         return any(self._deployed.has_copy(use, is_payload=tree.is_payload) for use in tree.uses)
 
     def is_deployed_part(self, tree: Tree, root: Tree) -> bool:
-        """Whether a service mounts it from the volume of `root`."""
+        """Whether a deployed service mounts the path as a subpath of the volume of `root`."""
         if tree.is_payload:  # a mount of the same file may be a part while this is a copy
             mounts = filter(None, map(self._deployed.find_mount, tree.uses))
-            return any(mount.get("Source") == self.locate(root, root)[0] for mount in mounts)
+            return any(mount.get("Source") == self._name_own_volume(root) for mount in mounts)
         subpath = posixpath.relpath(tree.path, root.path)
-        is_part = self._deployed.has_part(self._name_volume(root), subpath)
+        is_part = self._deployed.has_part(self._name_volume_as_folder(root), subpath)
         return is_part and not (self.is_file(tree) and self.is_upload(tree))
 
     def _find_obstacle(self, tree: Tree) -> Obstacle | None:
@@ -260,7 +269,7 @@ class PathFacts:
         """Return whether a path cannot be uploaded, and so becomes a volume or is one already."""
         if not self.is_inside(tree) or (self.has_content(tree) and self.can_upload(tree)):
             return False
-        if any(self._swarm.users(self.locate(tree, tree)[0] + STORE_SUFFIX)):
+        if any(self._swarm.users(self._name_own_volume(tree) + STORE_SUFFIX)):
             return True
         return self.has_content(tree) and not (
             self.is_private(tree) or self.explain_no_volume(tree)
@@ -273,17 +282,23 @@ class PathFacts:
         return is_alone and any(m is not first.mount for m in self._list_data_mounts(first.name))
 
     def _find_data_mounts(self, service: str) -> list[model.Mount]:
-        return [
-            mount
-            for mount in self._loaded.model["services"][service]["volumes"]
-            for source in [posixpath.normpath(mount.get("source", ""))]
-            if not mount.get("read_only")
-            if mount.get("type") == "volume"
-            or (source in self._mounted and not self._disk.is_file(source))
-        ]
+        """Return a service's writable mounts of volumes, and of folders of the client."""
+        data_mounts = []
+        for mount in self._loaded.model["services"][service]["volumes"]:
+            if mount.get("read_only"):
+                continue
+            source = posixpath.normpath(mount.get("source", ""))
+            is_volume = mount.get("type") == "volume"
+            if is_volume or (source in self._mounted and not self._disk.is_file(source)):
+                data_mounts.append(mount)
+        return data_mounts
 
     def check_present(self, tree: Tree, volume: str) -> None:
-        """Honour `create_host_path: false`.  A path is there if its volume or its mount is."""
+        """Honour `create_host_path: false`.  Raises ComposeError if the path is missing.
+
+        A path that the client lacks still counts as present if the swarm has its volume, or if a
+        deployed service has a mount at its target.
+        """
         for use in tree.uses:
             if use.mount.get("bind", {}).get("create_host_path") is not False:
                 continue
@@ -317,7 +332,9 @@ class PathFacts:
         """Return the sentences that follow the refusal of a path whose files cannot be read."""
         if not self.is_inside(tree):
             # Other programs may use it, so nobody is told to move it away.
-            return f". {_ON_A_NODE}" + (f". {FOR_DATA} to start empty" if tree.is_written else "")
+            if tree.is_written:
+                return f". {_ON_A_NODE}. {FOR_DATA} to start empty"
+            return f". {_ON_A_NODE}"
         if not tree.is_written:
             return ""
         command = f"swarmd volume import SERVICE {shlex.quote(show_path(self._loaded, tree.path))}"

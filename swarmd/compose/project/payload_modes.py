@@ -23,7 +23,8 @@ def note_lost_modes(
 ) -> Loaded:
     """Add a note for each new use of a private or executable file that sets no `mode`.
 
-    The project's mounts must be carried already, so that only copies are left among these uses.
+    Call this after `carry_paths`, which replaces some secrets and configs by mounts of a volume.
+    Those keep their modes, and need no note.
     """
     notes = list(loaded.notes)
     for name, service in loaded.model["services"].items():

@@ -33,19 +33,28 @@ def link_protected(
     Groups are merged if they were one unit before, or if one is new and fits the largest unit.
     `may_join` says whether a spec's data could be at the home of a service.
     """
-    homes = {name: old[SHARED_HOME] for name, old in protection.items() if SHARED_HOME in old}
+    homes = {
+        name: labels[SHARED_HOME] for name, labels in protection.items() if SHARED_HOME in labels
+    }
     sizes = Counter(homes.values())
-    largest = max(sorted(sizes), key=sizes.__getitem__, default="")
-    unit = [spec for name, spec in services.items() if homes.get(name) == largest]
+    # The homes are sorted so that a tie always goes to the same one.
+    largest_home = max(sorted(sizes), key=lambda home: sizes[home], default="")
+    largest_unit = [spec for name, spec in services.items() if homes.get(name) == largest_home]
     first_members: dict[str, str] = {}
     for names in groups:
         specs = [services[name] for name in sorted(names) if name in services]
         owner = min((homes[name] for name in names if name in homes), default="")
-        if not owner and all(_fits_unit(spec, unit) and may_join(spec, largest) for spec in specs):
-            owner = largest
-        is_apart = owner not in names and any(has_own_settings(spec["Labels"]) for spec in specs)
-        if owner and not is_apart:
-            yield specs[0]["Name"], first_members.setdefault(owner, specs[0]["Name"])
+        if not owner and all(
+            _fits_unit(spec, largest_unit) and may_join(spec, largest_home) for spec in specs
+        ):
+            owner = largest_home
+        has_separate_settings = owner not in names and any(
+            has_own_settings(spec["Labels"]) for spec in specs
+        )
+        if owner and not has_separate_settings:
+            # Link one member of this group to a member of the first group with the same owner.
+            member = specs[0]["Name"]
+            yield member, first_members.setdefault(owner, member)
 
 
 def _fits_unit(spec: api.ServiceSpec, unit: Sequence[api.ServiceSpec]) -> bool:

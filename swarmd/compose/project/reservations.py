@@ -1,7 +1,8 @@
 """Leaves out the reservations for which a service's nodes are too small, even when they are empty.
 
-Under Compose no reservation keeps a container from starting.  One that fits keeps a swarm's meaning,
-so no service that runs is changed.
+Under Compose a reservation never keeps a container from starting, but in a swarm the task would
+stay pending forever.  A reservation that fits some node is kept, with the meaning that it has in a
+swarm.  So this never changes a service that is already running.
 """
 
 import copy
@@ -27,7 +28,7 @@ class _Resource(NamedTuple):
     describe: Callable[[int], str]
 
 
-#: Memory comes first, because Compose passes that on, and ignores the other.
+#: Memory comes first, because Compose passes it on to the engine, and ignores reserved CPUs.
 _RESOURCES = (
     _Resource("memory", "MemoryBytes", int, lambda amount: f"{size_text(amount)} of memory"),
     _Resource("cpus", "NanoCPUs", nano_cpus, lambda amount: f"{amount / 1e9:g} CPUs"),
@@ -46,7 +47,10 @@ def fit_reservations(loaded: Loaded, stack: str, swarm: Swarm, groups: Sequence[
         sizes = _list_sizes(swarm, deploy, homes.get(name_in(stack, name), ""))
         if excess := dict(_find_excess(reservations, sizes)):
             services[name] = _remove_reservations(service, excess)
-            notes += (_make_note(loaded, name, resource, most) for resource, most in excess.items())
+            notes += (
+                _make_note(loaded, name, resource, largest_amount)
+                for resource, largest_amount in excess.items()
+            )
     return replace(loaded, model={**loaded.model, "services": services}, notes=tuple(notes))
 
 
@@ -93,12 +97,12 @@ def _remove_reservations(service: model.Service, excess: Mapping[_Resource, int]
     return service
 
 
-def _make_note(loaded: Loaded, name: str, resource: _Resource, most: int) -> Note:
+def _make_note(loaded: Loaded, name: str, resource: _Resource, largest_amount: int) -> Note:
     at = loaded.place("services", name, "deploy", "resources", "reservations", resource.key)
     if resource.key == "memory" and at.document.depth(at.path) < len(at.path):
         at = loaded.place("services", name, "mem_reservation")
     why = (
-        f"no node for it has more than {resource.describe(most)}, so it runs without this "
+        f"no node for it has more than {resource.describe(largest_amount)}, so it runs without this "
         "reservation: lower it, or remove it"
     )
     return at.remark(Severity.IGNORED, why)

@@ -20,7 +20,11 @@ _TRAEFIK_CHAIN = re.compile(r"traefik\.http\.routers\.[^.]+\.middlewares")
 
 
 def _list_data(spec: api.ServiceSpec) -> set[str]:
-    return {v.name for v in volumes(spec) if v.keeps_data and v.is_local and not is_store(v.name)}
+    return {
+        volume.name
+        for volume in volumes(spec)
+        if volume.keeps_data and volume.is_local and not is_store(volume.name)
+    }
 
 
 def describe_unmounted(
@@ -32,10 +36,13 @@ def describe_unmounted(
 
     `named` are the volumes that another warning is about.
     """
-    known = {*named, *(volume.name for spec in after for volume in volumes(spec))}
+    accounted_for = {*named, *(volume.name for spec in after for volume in volumes(spec))}
     for name, spec in sorted(before.items()):
-        if left := sorted(v.removesuffix(REPLICA_SUFFIX) for v in _list_data(spec) - known):
-            yield f"no service mounts volume {', '.join(left)} of {name} any more: its data stays behind"
+        if abandoned := sorted(
+            volume_name.removesuffix(REPLICA_SUFFIX)
+            for volume_name in _list_data(spec) - accounted_for
+        ):
+            yield f"no service mounts volume {', '.join(abandoned)} of {name} any more: its data stays behind"
 
 
 def describe_unprotected(
@@ -43,17 +50,19 @@ def describe_unprotected(
 ) -> Iterator[str]:
     """Yield a sentence for each removed service whose data goes on without backups or a mirror."""
     for name, spec in sorted(removed.items()):
-        heirs = [new for new in after.values() if _list_data(new) & _list_data(spec)]
+        successors = [new for new in after.values() if _list_data(new) & _list_data(spec)]
         labels = (key for key in (BACKUP, MIRROR, FAILOVER_MAX_LOSS) if spec["Labels"].get(key))
-        lost = [key for key in labels if not any(key in heir["Labels"] for heir in heirs)]
-        if heirs and lost and PROTECTED in spec["Labels"]:
-            if PROTECTED not in heirs[0]["Labels"]:
-                yield f"the data of {heirs[0]['Name']} is no longer protected: run `swarmd protect`"
-        elif heirs and lost:
+        lost = [
+            key for key in labels if not any(key in successor["Labels"] for successor in successors)
+        ]
+        if successors and lost and PROTECTED in spec["Labels"]:
+            if PROTECTED not in successors[0]["Labels"]:
+                yield f"the data of {successors[0]['Name']} is no longer protected: run `swarmd protect`"
+        elif successors and lost:
             lines = ", ".join(f'`{key}: "{spec["Labels"][key]}"`' for key in lost)
-            heir = heirs[0]["Name"]
-            data = "its former data" if heir == name else f"the data of {name}"
-            yield f"{heir} gets {data}, but not its protection: add {lines} to deploy.labels"
+            successor = successors[0]["Name"]
+            data = "its former data" if successor == name else f"the data of {name}"
+            yield f"{successor} gets {data}, but not its protection: add {lines} to deploy.labels"
 
 
 def describe_unguarded(
@@ -61,11 +70,13 @@ def describe_unguarded(
 ) -> Iterator[str]:
     """Yield a sentence for each new service that may get a removed one's routes without their guard."""
     for name, spec in sorted(removed.items()):
-        for heir in (heir for heir in new.values() if _list_hosts(heir) & _list_hosts(spec)):
-            guards = _list_guards(heir)
+        for successor in (
+            successor for successor in new.values() if _list_hosts(successor) & _list_hosts(spec)
+        ):
+            guards = _list_guards(successor)
             if lost := [label for kind, label in _list_guards(spec).items() if kind not in guards]:
                 yield (
-                    f"{heir['Name']} gets the routes of {name}, but not the guard "
+                    f"{successor['Name']} gets the routes of {name}, but not the guard "
                     f"{', '.join(lost)}: add it to deploy.labels"
                 )
 
@@ -77,17 +88,25 @@ def _list_labels(spec: api.ServiceSpec) -> dict[str, str]:
 
 def _list_hosts(spec: api.ServiceSpec) -> set[str]:
     labels = _list_labels(spec)
-    rules = " ".join(text for label, text in labels.items() if _TRAEFIK_RULE.fullmatch(label))
-    own = (re.split("[/:]", route.strip())[0] for route in labels.get(ROUTE, "").split(","))
-    return {host.lower() for host in (*own, *re.findall("`([^`/]+)`", rules))} - {""}
+    traefik_rules = " ".join(
+        text for label, text in labels.items() if _TRAEFIK_RULE.fullmatch(label)
+    )
+    route_hosts = (re.split("[/:]", route.strip())[0] for route in labels.get(ROUTE, "").split(","))
+    traefik_hosts = re.findall("`([^`/]+)`", traefik_rules)
+    return {host.lower() for host in (*route_hosts, *traefik_hosts) if host}
 
 
 def _list_guards(spec: api.ServiceSpec) -> dict[str, str]:
-    """Return the labels that guard a service's routes, by kind.  Any Traefik middleware counts."""
+    """Return the labels that restrict access to a service's routes, by kind.
+
+    Any Traefik middleware counts as such a restriction.
+    """
     labels = _list_labels(spec)
     guards = {label: label for label in (ALLOW, AUTH, FORWARD_AUTH) if labels.get(label)}
     chain = next(filter(_TRAEFIK_CHAIN.fullmatch, labels), "")
-    return guards | {"middlewares": chain} if chain else guards
+    if chain:
+        guards["middlewares"] = chain
+    return guards
 
 
 def has_routes(spec: api.ServiceSpec) -> bool:

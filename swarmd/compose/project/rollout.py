@@ -34,8 +34,9 @@ _PLAN_TEXTS = {
 def add_safeguards(specs: StackSpecs, policies: Mapping[str, PullPolicy]) -> StackSpecs:
     """Return the specs with each safeguard's label, unless the files set that label themselves."""
     services = specs.services
-    # The server behind such a service's port may be a partner that waits for it.
-    shared = {_get_container_labels(spec).get(NETWORK_OF) for spec in services.values()}
+    # These services share their network namespace.  The server behind their port may be the service
+    # that joins it, which starts only after them, so they must not wait for the port.
+    network_owners = {_get_container_labels(spec).get(NETWORK_OF) for spec in services.values()}
     guarded: dict[str, api.ServiceSpec] = {}
     for name, spec in services.items():
         # With `always`, the deployment itself pulls, and pins the digest.
@@ -47,7 +48,7 @@ def add_safeguards(specs: StackSpecs, policies: Mapping[str, PullPolicy]) -> Sta
             labels[PRE_PULL] = _PRE_PULL_TIMEOUT
             if any(label == ROUTE or label.startswith("traefik.") for label in spec["Labels"]):
                 labels[ANSWER_CHECK] = CheckMode.ENFORCE.value
-            if _has_unchecked_port(spec) and name not in shared:
+            if _has_unchecked_port(spec) and name not in network_owners:
                 labels[PORT_WAIT] = _PORT_TIMEOUT
         guarded[name] = {**spec, "Labels": labels | spec["Labels"]}
     return replace(specs, services=guarded)
@@ -78,14 +79,14 @@ def describe_safeguards(
 ) -> Iterator[str]:
     """Yield a line of the plan for each safeguard that is new to some services."""
     services = specs.services
-    names: dict[str, list[str]] = {}
+    names_by_text: dict[str, list[str]] = {}
     for label, text in _PLAN_TEXTS.items():
         for name, spec in services.items():
-            wanted = spec["Labels"].get(label)
-            if wanted and wanted not in ("no", deployed.get(name, {}).get("Labels", {}).get(label)):
-                names.setdefault(text.format(wanted), []).append(
-                    name.removeprefix(f"{specs.stack}_")
-                )
-    for text, found in names.items():
-        is_all = len(found) == len(services) and not specs.left_out
-        yield Remark(text if is_all else f"{', '.join(found)}: {text}")
+            value = spec["Labels"].get(label)
+            deployed_value = deployed.get(name, {}).get("Labels", {}).get(label)
+            if value and value not in ("no", deployed_value):
+                short_name = name.removeprefix(f"{specs.stack}_")
+                names_by_text.setdefault(text.format(value), []).append(short_name)
+    for text, short_names in names_by_text.items():
+        applies_to_all = len(short_names) == len(services) and not specs.left_out
+        yield Remark(text if applies_to_all else f"{', '.join(short_names)}: {text}")

@@ -1,6 +1,7 @@
 """Decides which of a project's networks are bridges that it shares with others on a host.
 
-Its services join the overlay that extends such a bridge, as if the files named that as external.
+For each such bridge, there is an overlay network that extends it to the other nodes.  The project's
+services join that overlay, as if the files named it as an external network.
 """
 
 import copy
@@ -51,7 +52,11 @@ class SharedNetworks:
         return replace(specs, external_networks=external)
 
     def _list_tied(self) -> Iterator[tuple[str, HostBridge]]:
-        """Yield the services that find containers by the engine's socket, or are found so."""
+        """Yield the services that must stay on a bridge's node, each with that bridge.
+
+        These are the proxies that discover containers through the engine's socket, and the
+        services that such a proxy discovers.
+        """
         services = self.loaded.model["services"]
         for key, extension in self.extensions.items():
             for name, service in services.items():
@@ -114,29 +119,32 @@ def plan_shared_networks(
     for key in used_networks(loaded.model):
         declared = loaded.model["networks"].get(key, {})
         name = declared.get("name") or name_in(stack, key)
-        found = [network for network in networks if _extends_bridge(network, name)]
+        overlays = [network for network in networks if _extends_bridge(network, name)]
         if origin and name in origin.installation.bridges:
             bridge = HostBridge(origin.node_id, name)
-            is_needed = declared.get("external") and all(map(_read_bridge, found))
-            found = [network for network in found if _read_bridge(network) == bridge]
-            if not found and (is_needed or origin.installation.networks.get(name)):
+            is_needed = declared.get("external") and all(map(_read_bridge, overlays))
+            overlays = [network for network in overlays if _read_bridge(network) == bridge]
+            if not overlays and (is_needed or origin.installation.networks.get(name)):
                 extensions[key] = _plan_extension(origin, bridge, {n["Name"] for n in networks})
-        elif len(found) > 1:
-            used = _list_targets(swarm.services.values() or find_last_specs())
-            own = [network for network in found if used & {network["Id"], network["Name"]}]
-            found = own or [network for network in found if network["Name"] == name] or found
-        if len(found) > 1:
-            choices = " or ".join(sorted(network["Name"] for network in found))
+        elif len(overlays) > 1:
+            used_targets = _list_targets(swarm.services.values() or find_last_specs())
+            used_overlays = [
+                network for network in overlays if used_targets & {network["Id"], network["Name"]}
+            ]
+            same_name = [network for network in overlays if network["Name"] == name]
+            overlays = used_overlays or same_name or overlays
+        if len(overlays) > 1:
+            choices = " or ".join(sorted(network["Name"] for network in overlays))
             raise loaded.place("networks", key).refusal(
                 f"several hosts share a network {name}: make it external, with the name {choices}"
             )
-        if found and (extended := _read_bridge(found[0])):
-            is_opened = declared.get("internal") and not found[0].get("Internal")
-            if is_opened or "encrypted" in declared.get("driver_opts", {}):
+        if overlays and (extended := _read_bridge(overlays[0])):
+            loses_isolation = declared.get("internal") and not overlays[0].get("Internal")
+            if loses_isolation or "encrypted" in declared.get("driver_opts", {}):
                 raise loaded.place("networks", key).refusal(
                     f"{name} is a shared network without this protection: give yours another name"
                 )
-            extensions[key] = Extension(found[0]["Name"], extended)
+            extensions[key] = Extension(overlays[0]["Name"], extended)
     if extensions:
         loaded = replace(loaded, model=copy.deepcopy(loaded.model))
     for key, extension in extensions.items():
@@ -157,9 +165,11 @@ def _list_targets(specs: Iterable[api.ServiceSpec]) -> set[str]:
     return {n["Target"] for spec in specs for n in spec["TaskTemplate"].get("Networks", ())}
 
 
-def _plan_extension(origin: Origin, bridge: HostBridge, taken: Collection[str]) -> Extension:
+def _plan_extension(
+    origin: Origin, bridge: HostBridge, existing_names: Collection[str]
+) -> Extension:
     name = f"{bridge.name}-on-{origin.host.partition('.')[0]}".replace(".", "-")
-    if name in taken or dns_name_problem(name):
+    if name in existing_names or dns_name_problem(name):
         name = f"shared-{hashlib.sha256(bridge.label.encode()).hexdigest()[:12]}"
     body: api.Network = {
         "Name": name,

@@ -61,8 +61,12 @@ class Use(NamedTuple):
     @property
     def has_data(self) -> bool:
         """Whether the container may have written something there."""
-        is_unseen = self.mount.content == "other" and not self.mount.source.startswith("/")
-        return self.mount.is_writable and (is_unseen or self.mount.content in ("files", "file"))
+        is_unreadable_volume = self.mount.content == "other" and not self.mount.source.startswith(
+            "/"
+        )
+        return self.mount.is_writable and (
+            is_unreadable_volume or self.mount.content in ("files", "file")
+        )
 
     @property
     def title(self) -> str:
@@ -87,8 +91,12 @@ class Origin:
 
     def list_replicas(self, service: str) -> list[ComposeContainer]:
         """Return a service's containers, in the order of their slots."""
-        own = (c for c in self.installation.containers if c.service == service and not c.is_one_off)
-        return sorted(own, key=lambda container: container.number)
+        replicas = (
+            replica
+            for replica in self.installation.containers
+            if replica.service == service and not replica.is_one_off
+        )
+        return sorted(replicas, key=lambda container: container.number)
 
     def list_uses(self, services: Collection[str]) -> Iterator[Use]:
         """Yield the mounts of these services' containers."""
@@ -105,16 +113,19 @@ class Origin:
 
         A caller that has the result of `find_roots` can pass it as `roots`, to save time.
         """
-        written = _find_written(loaded, use)
-        source = written.get("source", "")
+        file_mount = _find_mount_in_files(loaded, use)
+        source = file_mount.get("source", "")
         path = posixpath.normpath(source)
-        if root := (find_roots(loaded) if roots is None else roots).get(path):
+        if roots is None:
+            roots = find_roots(loaded)
+        if root := roots.get(path):
             name = name_data_directory(loaded.folder, root)
-            name += FILE_SUFFIX if use.mount.content == "file" and root == path else ""
-            return "" if written.get("read_only") else f"{self.stack}_{name}"
-        if source and written.get("type") == "volume":
+            if use.mount.content == "file" and root == path:
+                name += FILE_SUFFIX
+            return "" if file_mount.get("read_only") else f"{self.stack}_{name}"
+        if source and file_mount.get("type") == "volume":
             return volume_name(self.stack, source, loaded.model["volumes"].get(source, {}))
-        if use.mount.is_anonymous and written.get("type", "volume") == "volume":
+        if use.mount.is_anonymous and file_mount.get("type", "volume") == "volume":
             return f"{self.stack}_{name_anonymous_volume(use.container.service, use.mount.target)}"
         return ""
 
@@ -192,7 +203,7 @@ class Origin:
     def check_containers(self, loaded: Loaded) -> None:
         """Refuse containers that would stop, or lose their data, without a successor."""
         services = loaded.model["services"]
-        shared = {use.mount.source for use in self.list_uses(services)}
+        taken_over_sources = {use.mount.source for use in self.list_uses(services)}
         for container in self.installation.containers:
             name = container.name
             service = container.service
@@ -206,8 +217,10 @@ class Origin:
                         "under Compose first"
                     )
             elif service in loaded.left_out:
-                own = {use.mount.source for use in self.list_uses([service]) if use.has_data}
-                if container.is_running or own - shared:
+                data_sources = {
+                    use.mount.source for use in self.list_uses([service]) if use.has_data
+                }
+                if container.is_running or data_sources - taken_over_sources:
                     raise self.refuse(f"{name} belongs to a profile: add that with --profile")
             elif container.is_running:
                 raise self.refuse(
@@ -218,15 +231,18 @@ class Origin:
     def check_uploads(self, loaded: Loaded, has_content: Callable[[str], bool]) -> None:
         """Refuse a read-only path that has content on the host, and none on the client."""
         for use in self.list_uses(loaded.model["services"]):
-            written = _find_written(loaded, use)
-            is_upload = _is_of_project(loaded, written) and use.mount.content in ("files", "file")
+            file_mount = _find_mount_in_files(loaded, use)
+            is_upload = _is_of_project(loaded, file_mount) and use.mount.content in (
+                "files",
+                "file",
+            )
             is_copied = use.mount.is_writable or any(
                 other.has_data and is_within(use.mount.source, other.mount.source)
                 for other in self.list_uses(loaded.model["services"])
             )
-            if is_upload and not is_copied and not has_content(written["source"]):
+            if is_upload and not is_copied and not has_content(file_mount["source"]):
                 raise self.refuse(
-                    f"{use.container.service} reads {use.mount.source}, and {written['source']} is "
+                    f"{use.container.service} reads {use.mount.source}, and {file_mount['source']} is "
                     "missing or empty here: copy it to this machine, or run this command on the host"
                 )
 
@@ -250,9 +266,9 @@ class Origin:
         return replace(assumed, volumes=lambda: listed)
 
     def _list_foreign_writers(self, swarm: Swarm) -> list[api.Writer]:
-        own = {container.name for container in self.installation.containers}
+        project_containers = {container.name for container in self.installation.containers}
         writers = swarm.volumes().get("Writers", {}).get(self.node_id, ())
-        return [writer for writer in writers if writer["Name"] not in own]
+        return [writer for writer in writers if writer["Name"] not in project_containers]
 
     def _pair_mounts(
         self, services: Mapping[str, api.ServiceSpec]
@@ -267,13 +283,14 @@ class Origin:
     def plan_homes(self, services: Mapping[str, api.ServiceSpec]) -> dict[tuple[str, int], str]:
         """Return the slots that get this node as their home, each with the node's id."""
         homes = {}
-        here = {"node.id": self.node_id, "node.hostname": self.host.lower()}
+        this_node = {"node.id": self.node_id, "node.hostname": self.host.lower()}
         for use, spec, _ in self._pair_mounts(services):
             if use.has_data and use.mount.content != "other":
-                for (key, value), text in pins(spec).items():
-                    if here.get(key, value) != value:
+                for (key, value), constraint in pins(spec).items():
+                    pins_to_other_node = key in this_node and this_node[key] != value
+                    if pins_to_other_node:
                         raise self.refuse(
-                            f"{text} would part {use.container.service} from its data: leave that out, "
+                            f"{constraint} would part {use.container.service} from its data: leave that out, "
                             "and move the service afterwards"
                         )
             if is_sticky(spec["Labels"]):
@@ -286,28 +303,32 @@ class Origin:
         """Return one copy for each volume that gets data.  Refuse data that would have no place."""
         pairs = list(self._pair_mounts(services))
         copies: dict[str, tuple[Use, Copy]] = {}
+        # The sources whose data a task will see.  At first, these are the ones that stay in place.
         placed = {
             use.mount.source
-            for use, _, new in pairs
-            if posixpath.normpath(new.get("Source", "")) == use.mount.source
+            for use, _, new_mount in pairs
+            if posixpath.normpath(new_mount.get("Source", "")) == use.mount.source
         }
-        # An outer folder comes before those in it.
-        for use, spec, new in sorted(pairs, key=lambda pair: pair[0].mount.source):
-            if (copy := _make_copy(use, new)) is None:
+        # Sorted by source, an outer folder comes before the paths in it.  So each volume is copied
+        # from its outermost mount.
+        for use, spec, new_mount in sorted(pairs, key=lambda pair: pair[0].mount.source):
+            if (copy := _make_copy(use, new_mount)) is None:
                 continue
-            first, _ = copies.setdefault(copy.volume, (use, copy))
-            subpath = new.get("VolumeOptions", {}).get("Subpath", "")
-            is_whole = first.mount.content == "file" or copy.volume == use.mount.source
-            source = posixpath.join(first.mount.source, "" if is_whole else subpath).rstrip("/")
+            outermost_use, _ = copies.setdefault(copy.volume, (use, copy))
+            subpath = new_mount.get("VolumeOptions", {}).get("Subpath", "")
+            is_whole = outermost_use.mount.content == "file" or copy.volume == use.mount.source
+            visible_source = posixpath.join(
+                outermost_use.mount.source, "" if is_whole else subpath
+            ).rstrip("/")
             replicas = spec["Mode"].get("Replicated", {}).get("Replicas", 1)
-            if source == use.mount.source and use.slot <= max(replicas, 1):
-                placed.add(source)
-            elif first is use:
+            if visible_source == use.mount.source and use.slot <= max(replicas, 1):
+                placed.add(visible_source)
+            elif outermost_use is use:
                 self._check_outermost(use, copy, subpath)
                 del copies[copy.volume]
-        for use, spec, new in pairs:
-            self._check_readable(use.mount, new)
-            is_in_copy = not new and any(
+        for use, spec, new_mount in pairs:
+            self._check_readable(use.mount, new_mount)
+            is_in_copy = not new_mount and any(
                 is_within(use.mount.source, outer.mount.source) for outer, _ in copies.values()
             )
             if use.has_data and use.mount.source not in placed and not is_in_copy:
@@ -317,9 +338,10 @@ class Origin:
         return list(copies.values())
 
     def _check_outermost(self, use: Use, copy: Copy, subpath: str) -> None:
-        """Refuse a part of a folder's volume, unless a container can write to the whole folder.
+        """Refuse data that belongs at a subpath of a folder's volume, which nothing would fill.
 
-        The volume is copied from such a mount.
+        That volume is copied from a container's writable mount of the whole folder.  This is called
+        when no container has such a mount.
         """
         if subpath and is_folder_volume(copy.volume) and not copy.volume.endswith(FILE_SUFFIX):
             target = use.mount.target
@@ -328,14 +350,14 @@ class Origin:
                 f"no container writes to, so that is not copied: list that folder in {BIND_KEY}"
             )
 
-    def _check_readable(self, mount: ComposeMount, new: api.Mount) -> None:
+    def _check_readable(self, mount: ComposeMount, new_mount: api.Mount) -> None:
         """Refuse a writable path that the node cannot read, if a volume is to replace it.
 
-        A container keeps a folder that has been moved, while its engine still reports the former
-        path.
+        This happens if a folder was moved while the container ran.  The container still sees the
+        folder, but the engine reports its former path.
         """
-        is_unseen = mount.content == "other" and mount.source.startswith("/")
-        if is_unseen and mount.is_writable and new.get("Type") == "volume":
+        is_unreadable_path = mount.content == "other" and mount.source.startswith("/")
+        if is_unreadable_path and mount.is_writable and new_mount.get("Type") == "volume":
             raise self.refuse(
                 f"{mount.source} cannot be copied, so {mount.target} would start empty. If it was "
                 "moved or deleted, put it back. If it is a socket or below /var/lib/docker, mount "
@@ -360,11 +382,8 @@ class Origin:
                 f"the writable file {use.title} needs Engine {SUBPATH_ENGINE}: upgrade that. If the "
                 "file is only read, add :ro"
             )
-        if (
-            copy.volume != use.mount.source
-            and swarm.copies(copy.volume)
-            and not has_handovers(swarm)
-        ):
+        is_other_volume = copy.volume != use.mount.source
+        if is_other_volume and swarm.copies(copy.volume) and not has_handovers(swarm):
             raise self.refuse(
                 f"volume {copy.volume} exists already, and may have newer data than {use.title}. "
                 f"{self.advise_swarm_data()}. To go on with Compose's, first upgrade all managers"
@@ -389,7 +408,7 @@ class Origin:
         return names
 
 
-def _find_written(loaded: Loaded, use: Use) -> model.Mount:
+def _find_mount_in_files(loaded: Loaded, use: Use) -> model.Mount:
     for mount in loaded.model["services"][use.container.service].get("volumes", ()):
         if posixpath.normpath(mount.get("target", "")) == use.mount.target:
             return mount
@@ -400,13 +419,13 @@ def _is_of_project(loaded: Loaded, mount: model.Mount) -> bool:
     return posixpath.normpath(mount.get("source", "")) in find_uses(loaded)
 
 
-def _make_copy(use: Use, new: api.Mount) -> Copy | None:
-    options = new.get("VolumeOptions", {})
+def _make_copy(use: Use, new_mount: api.Mount) -> Copy | None:
+    options = new_mount.get("VolumeOptions", {})
     is_file = use.mount.content == "file"
-    name = expand_slot(new.get("Source", ""), use.slot)
+    name = expand_slot(new_mount.get("Source", ""), use.slot)
     driver = options.get("DriverConfig", {})
     is_plain = driver.get("Name", "") in ("", "local") and not driver.get("Options")
-    if new.get("Type") != "volume" or not name or "{{" in name or not is_plain:
+    if new_mount.get("Type") != "volume" or not name or "{{" in name or not is_plain:
         return None
     if use.mount.content == "other" or not use.mount.is_writable:
         return None

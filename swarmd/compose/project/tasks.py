@@ -27,7 +27,7 @@ from swarmd.model.settings import autoscaled_hint, is_autoscaled
 from swarmd.model.storage.home_choice import DataGroup, GroupVolume
 from swarmd.model.storage.operation import INCOMING_INFIX, KEPT_SUFFIX
 
-#: Remembers `--node` for the next `up`.  It is no setting: only the command line reads it.
+#: Remembers `--node` for the next `up`.  Users do not set it, and only the CLI reads it.
 _NODE_LABEL = "io.swarmd.project.node"
 _DEFAULT_START_DEADLINE = "10m"
 _DEFAULT_HEALTH_WAIT = "1m"
@@ -86,7 +86,11 @@ def drop_optional_waits(loaded: Loaded) -> Loaded:
     for name, service in loaded.model["services"].items():
         if optional := service.pop("optional", None):
             waits = service["waits_for"].items()
-            service["waits_for"] = {other: until for other, until in waits if other not in optional}
+            service["waits_for"] = {
+                dependency: condition
+                for dependency, condition in waits
+                if dependency not in optional
+            }
             why = f"tasks do not wait for optional dependencies: {_UPGRADE}"
             notes.append(loaded.place("services", name, "depends_on").remark(Severity.IGNORED, why))
     return replace(loaded, notes=tuple(notes))
@@ -117,11 +121,14 @@ def choose_nodes(loaded: Loaded, stack: str, swarm: Swarm, node: str | None) -> 
     Raises InvalidArgumentError unless exactly one node has that name.
     """
     earlier = {name: spec["Labels"].get(_NODE_LABEL, "") for name, spec in swarm.services.items()}
-    of_project = max(earlier.values(), default="")
+    # A new service follows the project's other services.  `max` prefers any name to "".
+    project_node = max(earlier.values(), default="")
     hostnames = {}
     for name in loaded.model["services"]:
-        if wanted := earlier.get(name_in(stack, name), of_project) if node is None else node:
-            hostnames[name] = _find_hostname(swarm, wanted)
+        earlier_node = earlier.get(name_in(stack, name), project_node)
+        wanted_node = earlier_node if node is None else node
+        if wanted_node:
+            hostnames[name] = _find_hostname(swarm, wanted_node)
     return hostnames
 
 
@@ -154,7 +161,8 @@ def choose_proxy_node(loaded: Loaded, stack: str, swarm: Swarm, origin: str | No
         grants = swarm.nodes[node_id].get("Description", {}).get("Grants") or ()
         return -len(grants), swarm.names({node_id})
 
-    return min(usable & (homes or usable), key=rank, default=None)
+    candidates = usable & homes if homes else usable
+    return min(candidates, key=rank, default=None)
 
 
 def _find_data_nodes(loaded: Loaded, stack: str, swarm: Swarm) -> set[str]:
@@ -185,14 +193,16 @@ def is_discovered(service: model.Service) -> bool:
 
 
 def _find_hostname(swarm: Swarm, node: str) -> str:
-    found = swarm.find_named(swarm.names({node}) if node in swarm.nodes else node)
-    if len(found) != 1:
+    """Return the hostname of a node that is given by id or name.  Raises InvalidArgumentError."""
+    name = swarm.names({node}) if node in swarm.nodes else node
+    node_ids = swarm.find_named(name)
+    if len(node_ids) != 1:
         raise InvalidArgumentError(
-            f"the project is to run on {node}, but {len(found) or 'no'} nodes have that name: "
+            f"the project is to run on {node}, but {len(node_ids) or 'no'} nodes have that name: "
             'give --node a hostname that `swarmd node ls` shows once, or "" for any node'
         )
-    hostname = swarm.names({found[0]})
-    if node in swarm.nodes and node != found[0]:
+    hostname = swarm.names({node_ids[0]})
+    if node in swarm.nodes and node != node_ids[0]:
         raise InvalidArgumentError(
             f"node {node} is down, and its host has joined again: give --node {quote_word(hostname)}"
         )
@@ -205,10 +215,10 @@ def pin_services(loaded: Loaded, swarm: Swarm, hostnames: Mapping[str, str]) -> 
     for name, hostname in hostnames.items():
         deploy = loaded.model["services"][name].setdefault("deploy", {})
         constraints = deploy.setdefault("placement", {}).setdefault("constraints", [])
-        written = pins({"TaskTemplate": {"Placement": {"Constraints": constraints}}})
-        for (key, value), text in written.items():
-            other = swarm.names({value}) if value in swarm.nodes else value
-            if key in ("node.id", "node.hostname") and other.lower() != hostname.lower():
+        existing_pins = pins({"TaskTemplate": {"Placement": {"Constraints": constraints}}})
+        for (key, value), text in existing_pins.items():
+            pinned_host = swarm.names({value}) if value in swarm.nodes else value
+            if key in ("node.id", "node.hostname") and pinned_host.lower() != hostname.lower():
                 at = loaded.place("services", name, "deploy", "placement", "constraints")
                 raise at.refusal(f'{text} excludes --node {hostname}: remove it, or give --node ""')
         constraints.append(f"node.hostname=={hostname}")
@@ -223,9 +233,10 @@ def check_data_nodes(
     for group in groups:
         home = swarm.names({group.node_id}) if group.node_id else ""
         for name in sorted(services.keys() & group.services):
-            if home and (wanted := services[name]["Labels"].get(_NODE_LABEL, home)) != home:
+            pinned_node = services[name]["Labels"].get(_NODE_LABEL, home)
+            if home and pinned_node != home:
                 raise PreconditionError(
-                    f"{name} cannot run on {wanted}, because its data is on {home}: give --node "
+                    f"{name} cannot run on {pinned_node}, because its data is on {home}: give --node "
                     f'{home}, or --node "" to leave each service with its data'
                 )
 
@@ -246,27 +257,27 @@ def _list_address_uses(loaded: Loaded) -> Iterator[_AddressUse]:
 
 def check_fixed_addresses(loaded: Loaded, names: Collection[str]) -> None:
     """Raise one ComposeError for all fixed addresses of these services, which nobody could reach."""
-    found = [
+    fixed_addresses = [
         (loaded.place("services", name, "networks", network, key), address)
         for name in sorted(names)
         for network, options in (loaded.model["services"][name].get("networks") or {}).items()
         for key in _ADDRESS_KEYS
         if (address := (options or {}).get(key))
     ]
-    if not found:
+    if not fixed_addresses:
         return
-    (first, address), *others = found
+    (first_place, address), *others = fixed_addresses
     text = (
         "a task cannot have a fixed address: remove this key, and use the name "
-        f"{first.service} or a published port wherever {address} is used"
+        f"{first_place.service} or a published port wherever {address} is used"
     )
     if others:
         listed = ", ".join(
-            f"{other} of {at.service} ({at.document.name}:{at.document.line(at.path)})"
-            for at, other in others
+            f"{other_address} of {at.service} ({at.document.name}:{at.document.line(at.path)})"
+            for at, other_address in others
         )
         text += f". Do the same for {listed}"
-    addresses = {address for _, address in found}
+    addresses = {address for _, address in fixed_addresses}
     for key, remedy in _ADDRESS_REMEDIES.items():
         uses = [
             use for use in _list_address_uses(loaded) if use.key == key and use.address in addresses
@@ -275,7 +286,7 @@ def check_fixed_addresses(loaded: Loaded, names: Collection[str]) -> None:
             used = ", ".join(sorted({use.address for use in uses}))
             users = ", ".join(sorted({use.service for use in uses}))
             text += f". A name cannot replace {used} in `{key}` of {users}: {remedy}"
-    raise first.refusal(text)
+    raise first_place.refusal(text)
 
 
 def note_dead_addresses(loaded: Loaded) -> Loaded:
@@ -320,7 +331,7 @@ def warn_of_sockets(services: Mapping[str, api.ServiceSpec], swarm: Swarm) -> It
         if has_socket and "Replicated" in spec["Mode"] and not pins(spec):
             names.append(name)
     if names and len(swarm.nodes) > 1:
-        verb = "mount" if names[1:] else "mounts"
+        verb = "mount" if len(names) > 1 else "mounts"
         yield (
             f"{', '.join(names)} {verb} the engine's socket, which shows only the containers of its "
             "node: add --node NAME to keep the whole project on one"

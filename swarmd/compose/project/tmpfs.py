@@ -11,16 +11,19 @@ from swarmd.compose.notes import Severity
 from swarmd.compose.project.deployed_mounts import DeployedMounts
 from swarmd.compose.project.mounts import list_uses
 
-#: It has to be explicit: without a mode, a tmpfs gets that of the image's directory.
-_OPEN_MODE = 0o1777
-_OPENED = "a task's tmpfs belongs to root, so mode 1777 takes the place of uid and gid"
-_LEFT = "a task's tmpfs belongs to root, despite uid and gid: to let others write, give mode=1777"
+#: This mode has to be set explicitly: by default, a tmpfs gets the mode of the image's directory.
+_WORLD_WRITABLE = 0o1777
+_MODE_CHANGED_NOTE = "a task's tmpfs belongs to root, so mode 1777 takes the place of uid and gid"
+_MODE_KEPT_NOTE = (
+    "a task's tmpfs belongs to root, despite uid and gid: to let others write, give mode=1777"
+)
 
 
 def open_owned_tmpfs(loaded: Loaded, deployed: DeployedMounts) -> Loaded:
     """Let all users write to each tmpfs that loses its owner, with a note.
 
-    One that is deployed with the file's mode stays as it is, or its service would restart.
+    A tmpfs that is already deployed with the mode from the Compose file is left as it is, because
+    changing it would restart its service.
     """
     loaded = replace(loaded, model=copy.deepcopy(loaded.model))
     notes = list(loaded.notes)
@@ -34,9 +37,11 @@ def open_owned_tmpfs(loaded: Loaded, deployed: DeployedMounts) -> Loaded:
         is_deployed = (
             mount.get("Type") == "tmpfs" and mount.get("TmpfsOptions", {}).get("Mode") == mode
         )
-        if is_deployed and mode != _OPEN_MODE:
-            notes.append(at.remark(Severity.UNSUPPORTED, _LEFT))
+        if is_deployed and mode != _WORLD_WRITABLE:
+            notes.append(at.remark(Severity.UNSUPPORTED, _MODE_KEPT_NOTE))
         else:
-            options["mode"] = _OPEN_MODE
-            notes.append(replace(at.remark(Severity.DIFFERENT, _OPENED), has_remedy=False))
+            options["mode"] = _WORLD_WRITABLE
+            notes.append(
+                replace(at.remark(Severity.DIFFERENT, _MODE_CHANGED_NOTE), has_remedy=False)
+            )
     return replace(loaded, notes=tuple(notes))

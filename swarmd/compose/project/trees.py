@@ -76,9 +76,11 @@ class Tree:
             yield tree
 
     def shows(self, path: str) -> bool:
-        """Whether one of its services sees this path at or below its own."""
-        if not self.uses or not self.covered:
-            return bool(self.uses)
+        """Whether a service that mounts this path can see `path`, which is at or below it."""
+        if not self.uses:
+            return False
+        if not self.covered:
+            return True
         relative = posixpath.relpath(path, self.path)
         return self.covered.isdisjoint([relative, *list_ancestors(relative)])
 
@@ -99,15 +101,20 @@ def gather_paths(loaded: Loaded) -> list[Tree]:
 def group_paths(paths: Sequence[Tree], holders: Mapping[Tree, Tree]) -> list[Tree]:
     """Put each path inside the nearest one that shows it, and return the outermost ones.
 
-    `holders` has the folders that a path belongs to in any case, because their volume has its files.
+    `holders` maps a path to an outer folder whose volume already has its files.  The path ends up
+    inside that folder even if no service sees it there.
     """
     folders = {tree.path: tree for tree in paths if not tree.is_payload}
     holders = dict(holders)
+    # Inner paths come first, so that each can pass its holder on to the path around it.
     for tree in sorted(paths, key=lambda tree: (-len(tree.path), not tree.is_payload)):
         holder = holders.get(tree)
-        around = ([tree.path] if tree.is_payload else []) + list_ancestors(tree.path)
-        candidates = (folders[path] for path in around if path in folders)
-        tree.outer = next((c for c in candidates if c is holder or c.shows(tree.path)), None)
+        outer_paths = list_ancestors(tree.path)
+        if tree.is_payload:  # it may also be inside a mount of the same file
+            outer_paths.insert(0, tree.path)
+        candidates = (folders[path] for path in outer_paths if path in folders)
+        showing = (outer for outer in candidates if outer is holder or outer.shows(tree.path))
+        tree.outer = next(showing, None)
         if holder and tree.outer and tree.outer is not holder:
             holders.setdefault(tree.outer, holder)
     for tree in paths:
@@ -128,15 +135,12 @@ def find_hidden(members: Iterable[Tree], root: Tree) -> frozenset[str]:
     hidden = {f"{tree.path}/{name}" for tree in folders.values() for name in tree.covered}
     if not root.uses:
         hidden.add(root.path)
-    return frozenset(
-        posixpath.relpath(path, root.path)
-        for path in hidden
-        if not any(
-            folders[other].shows(path)
-            for other in (path, *list_ancestors(path))
-            if other in folders
-        )
-    )
+
+    def is_shown(path: str) -> bool:
+        outer_paths = (path, *list_ancestors(path))
+        return any(folders[outer].shows(path) for outer in outer_paths if outer in folders)
+
+    return frozenset(posixpath.relpath(path, root.path) for path in hidden if not is_shown(path))
 
 
 def find_payload_uses(loaded: Loaded) -> dict[str, list[Use]]:
@@ -200,7 +204,8 @@ def mount_devices(loaded: Loaded, stays: Callable[[str], bool] = lambda _key: Fa
 def _mount_device(use: Use, path: str) -> None:
     mount = use.mount
     subpath = mount.pop("volume", {}).get("subpath", "")
-    if posixpath.normpath(subpath).partition("/")[0] in ("", ".."):
+    first_component = posixpath.normpath(subpath).partition("/")[0]
+    if first_component in ("", ".."):  # the subpath is absolute, or leads upwards
         raise use.at.refusal(
             f"the subpath {subpath} leaves {mount['source']}: write a relative path within the volume"
         )

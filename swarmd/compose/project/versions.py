@@ -1,4 +1,12 @@
-"""Decides the next version of a mounted folder, from the project's files and the volume's."""
+"""Decides the next version of a mounted folder, from the project's files and the volume's.
+
+A version lists the files that a client has sent to the folder's volume.  Services write to the
+volume too, so an update is a three-way merge.  Its base is the last version, and its two sides are
+the client's files (a `Scan`) and the volume's files.
+
+Each entry has an `origin`, which names the checkout that sent it.  In a writable folder, a file is
+deleted only by the checkout that sent it, because another checkout may never have had that file.
+"""
 
 import dataclasses
 import hashlib
@@ -35,7 +43,7 @@ _COPY_OF = "copy-of-"
 class Scan:
     """What the client has at a mounted path."""
 
-    #: tells this checkout of the project from others
+    #: The id of this checkout of the project; see `name_checkout`.
     origin: str = ""
     entries: dict[str, Entry] = field(default_factory=dict)
     #: When each entry was last written, or arrived on this machine.
@@ -43,7 +51,7 @@ class Scan:
     databases: list[str] = field(default_factory=list)
     #: For each path that cannot be sent, the reason.
     problems: dict[str, str] = field(default_factory=dict)
-    #: other mounts hide these paths
+    #: The paths that other mounts hide.
     covered: Collection[str] = ()
     #: Whether the entries have real owners.  If not, root stands in, and the volume's owners stay.
     has_owners: bool = True
@@ -61,31 +69,31 @@ class Scan:
 class Update:
     """What one `up` does with a folder."""
 
-    #: None if the volume's version stays
+    #: The new version, or None if the volume keeps its current version.
     version: FolderVersion | None = None
     merged: Merge = field(default_factory=lambda: Merge({}, ()))
-    #: what the volume has at the paths in question
+    #: What the volume has at the paths that the update affects.
     found: Entries = field(default_factory=dict)
-    #: not sent, because they are older than the volume's own data
+    #: The paths that are not sent, because they are older than the volume's own data.
     stale: Collection[str] = ()
-    #: not deleted, because this checkout may never have had them
+    #: The paths that are not deleted, because this checkout may never have had them.
     spared: Collection[str] = ()
-    #: not sent, because the volume has a database or a special file there
+    #: The paths that are not sent, because the volume has a database or a special file there.
     untouchable: Collection[str] = ()
-    #: not sent, because a user has said so, now or before a rollback
+    #: The paths that are not sent, because a user has said so, now or before a rollback.
     declined: Collection[str] = ()
 
 
 def add_mount_points(scan: Scan, parts: Collection[Part], owner: tuple[int, int] | None) -> Scan:
     """Add the directories that these parts need.  As in Compose, root is the default owner."""
     uid, gid = owner or (0, 0)
-    # It has no origin, so that no checkout deletes it.
-    made = Entry(EntryKind.DIRECTORY, mode=0o755, uid=uid, gid=gid)
+    # A new directory has no origin, so that no checkout deletes it.
+    new_directory = Entry(EntryKind.DIRECTORY, mode=0o755, uid=uid, gid=gid)
     unlisted = {*scan.databases, *scan.problems}
     points: dict[str, Entry] = {}
     for part in parts:
         chain = [part.subpath, *list_parents(part.subpath), ROOT]
-        entries = {path: scan.entries.get(path, made) for path in chain}
+        entries = {path: scan.entries.get(path, new_directory) for path in chain}
         is_plain = all(map(is_directory, entries.values())) and unlisted.isdisjoint(chain)
         if is_plain and not part.is_generated:
             points |= entries
@@ -94,8 +102,10 @@ def add_mount_points(scan: Scan, parts: Collection[Part], owner: tuple[int, int]
 
 def select_within(paths: Collection[str], tops: Collection[str]) -> set[str]:
     """Return the paths that are at or below one of `tops`."""
-    found = set(tops)
-    return {path for path in paths if found and found & {ROOT, path, *list_parents(path)}}
+    top_set = set(tops)
+    if not top_set:
+        return set()
+    return {path for path in paths if top_set & {ROOT, path, *list_parents(path)}}
 
 
 def name_checkout(host: str, path: str) -> str:
@@ -131,61 +141,87 @@ def plan_update(
     `inspect` returns what the volume has at some paths.  The volume's files win at and below the
     paths in `keep`, and the project's files at and below those in `overwrite`.
     """
+    # `base` has the entries of the last version, and `wanted` those of the next one.
     base = state.entries
     wanted = {
         path: _carry_over(base.get(path), entry, scan) for path, entry in scan.entries.items()
     }
+
+    # Mount points stay even if the client lacks them, and are created if the volume lacks them.
     points = scan.mount_points
-    absent = points.keys() - inspect(points).keys() if points else set()
-    wanted |= {path: base[path] for path in points.keys() & base.keys() - wanted.keys()}
-    wanted |= {path: points[path] for path in absent if not is_directory(wanted.get(path))}
-    unseen = select_within(base, [*scan.databases, *scan.problems, *scan.covered])
-    unseen |= _find_finder_files(base, scan)
-    kept = select_within({*base, *wanted}, keep) - absent
-    forced = select_within({*base, *wanted}, overwrite) - kept - unseen - {ROOT}
-    forced |= absent - {ROOT}
+    absent_points = points.keys() - inspect(points).keys() if points else set()
+    wanted |= {path: base[path] for path in points.keys() & (base.keys() - wanted.keys())}
+    wanted |= {path: points[path] for path in absent_points if not is_directory(wanted.get(path))}
+
+    # The scan skips some paths, so their absence from it does not mean that they were deleted.
+    unscanned = select_within(base, [*scan.databases, *scan.problems, *scan.covered])
+    unscanned |= _find_finder_files(base, scan)
+
+    # At the `kept` paths the volume's file wins, and at the `forced` ones the project's file.
+    all_paths = {*base, *wanted}
+    kept = select_within(all_paths, keep) - absent_points
+    forced = select_within(all_paths, overwrite) - kept - unscanned - {ROOT}
+    forced |= absent_points - {ROOT}
     kept |= state.find_declined(wanted) - forced
-    chosen = set(kept)
-    # A user may clear out the local copy of data that now lives in the swarm.
+    kept_by_user = set(kept)
+
+    # A user may clear out the local copy of data that now lives in the swarm.  So an empty local
+    # folder deletes nothing in the volume.
     may_delete = bool(scan.entries) if is_read_only else scan.has_files
+    removed_locally = base.keys() - wanted.keys() - unscanned
     spared = {
         path
-        for path in base.keys() - wanted.keys() - unseen - forced - kept
+        for path in removed_locally - forced - kept
         if not (may_delete and (is_read_only or base[path].origin == scan.origin))
     }
-    wanted |= {path: base[path] for path in unseen | spared}
+    wanted |= {path: base[path] for path in unscanned | spared}
+
+    # Compare the paths that would change with what the volume has there now.
     affected = list_affected(base, wanted, forced)
-    found = inspect(affected) if affected else {}
-    kept |= found.keys() & set(scan.covered) - base.keys()  # it serves as the mount point
-    differing = {p for p in affected if not has_same_content(found.get(p), wanted.get(p))}
-    untouchable = {path for path, entry in found.items() if entry.kind is EntryKind.UNTOUCHABLE}
-    # What this very folder had before its take-over came with the last copy, and is no edit.
+    in_volume = inspect(affected) if affected else {}
+    # What the volume has at a covered path stays, because another mount uses it as its mount point.
+    kept |= in_volume.keys() & (set(scan.covered) - base.keys())
+    differing = {
+        path for path in affected if not has_same_content(in_volume.get(path), wanted.get(path))
+    }
+    untouchable = {path for path, entry in in_volume.items() if entry.kind is EntryKind.UNTOUCHABLE}
+    # A take-over may have filled the volume from this very checkout.  The files that the checkout
+    # had before then were part of that copy, so they do not count as edits.
     is_copied = ROOT in base and base[ROOT].origin == _COPY_OF + scan.origin
     changed = affected if is_copied else differing
     stale = _find_stale(scan.changed_at, state, changed - kept - untouchable, forced)
-    kept |= {parent for path in kept for parent in list_parents(path)} & differing
+    parents_of_kept = {parent for path in kept for parent in list_parents(path)}
+    kept |= parents_of_kept & differing
+
+    # A skipped path stays as it is in the last version.
     skipped = stale | untouchable
     wanted = {path: entry for path, entry in wanted.items() if path not in skipped}
     wanted |= {path: base[path] for path in skipped & base.keys()}
-    kept = kept & affected - skipped
-    forced = forced & differing - skipped
-    for path in wanted.keys() & (kept | found.keys()) - base.keys():
+    kept &= affected - skipped
+    forced &= differing - skipped
+
+    # A path that the volume had before it was ever sent gets no origin.
+    never_sent = (kept | in_volume.keys()) - base.keys()
+    for path in wanted.keys() & never_sent:
         wanted[path] = replace(wanted[path], origin="")
-    settled = {path: entry for path, entry in base.items() if path not in kept}
-    settled |= {path: wanted[path] for path in kept & wanted.keys()}
+
+    # At a kept path, the merge's base equals `wanted`, so that the merge sees no edit there.
+    merge_base = {path: entry for path, entry in base.items() if path not in kept}
+    merge_base |= {path: wanted[path] for path in kept & wanted.keys()}
     version = FolderVersion(
         entries=wanted,
         parent=state.version,
         kept=tuple(sorted(kept)),
         forced=tuple(sorted(forced)),
         is_read_only=is_read_only,
-        declined=tuple(sorted(chosen & kept & differing)),
+        declined=tuple(sorted(kept_by_user & kept & differing)),
     )
-    is_needed = state.version or absent or not all(map(is_directory, wanted.values()))
+    is_needed = state.version or absent_points or not all(map(is_directory, wanted.values()))
+    has_changes = wanted != base or forced
     return Update(
-        version=version if is_needed and (wanted != base or forced) else None,
-        merged=merge(settled, wanted, found, forced),
-        found=found,
+        version=version if is_needed and has_changes else None,
+        merged=merge(merge_base, wanted, in_volume, forced),
+        found=in_volume,
         stale=[] if is_copied else [path for path in stale if not is_directory(scan.entries[path])],
         spared=[path for path in spared if not is_directory(base[path])],
         untouchable=untouchable,
@@ -207,11 +243,16 @@ def _find_finder_files(base: Entries, scan: Scan) -> set[str]:
 
 
 def _carry_over(old: Entry | None, new: Entry, scan: Scan) -> Entry:
-    """Return the new entry without the times and owners in which checkouts merely differ."""
+    """Return the next version's entry for a path, from its `old` entry and the scan's `new` one.
+
+    Two checkouts of the same files differ in their times, owners and umasks.  Those are not edits,
+    so the old values stay.
+    """
     if old is None or old.kind is not new.kind:
         return new
     owner = new if old.origin == new.origin and scan.has_owners else old
-    mode = new.mode if (old.mode ^ new.mode) & ~_GROUP_WRITE else old.mode
+    changed_bits = (old.mode ^ new.mode) & ~_GROUP_WRITE
+    mode = new.mode if changed_bits else old.mode
     source = old if has_same_content(old, new) else new
     return replace(source, mode=mode, uid=owner.uid, gid=owner.gid, origin=old.origin)
 
@@ -223,8 +264,11 @@ def _find_stale(
 
     A folder that was once copied into the volume must not bring back what was deleted there since.
     """
-    # A take-over lists the folder while the application still writes to it.
+    # Only an entry with an origin was sent.  The others may come from a take-over, which lists the
+    # folder while the application still writes to it.
     sent = {path for path, entry in state.entries.items() if entry.origin}
-    unknown = differing & changed_at.keys() - sent - forced
-    stale = {path for path in unknown if changed_at[path] < state.adopted_at}
-    return stale.difference(*map(list_parents, differing - stale))
+    never_sent = changed_at.keys() - sent - forced
+    stale = {path for path in differing & never_sent if changed_at[path] < state.adopted_at}
+    # An old directory is still sent if a file in it is sent.
+    needed_parents = {parent for path in differing - stale for parent in list_parents(path)}
+    return stale - needed_parents
