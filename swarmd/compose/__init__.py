@@ -22,7 +22,7 @@ A file passes through these modules, in this order:
     model          the types of the loaded model
     selection      the services that `swarmd up` is asked for
     convert        the model to the API, with `containers`, `networks` and `payloads`
-    generated      secrets whose data the swarm makes
+    generated      secrets whose data the swarm generates, such as random passwords
     api            the types of the API's JSON
     project/       what `swarmd up` adds, so that a project behaves as under Compose
     stack          plans the API calls
@@ -32,15 +32,17 @@ The other modules are:
     notes errors   messages for the user
     render         the model to YAML
     check          reports how each key is handled
-    data_notes     volumes that lose data in a swarm
-    pin            the swarms that a project may go to
-    fixed_options  changes that a network or a volume cannot take once it exists
-    unstartable    paths with which no engine starts a container
+    data_notes     warns of volumes that would lose their data in a swarm of several nodes
+    pin            reads `x-swarmd-swarm`, which limits the swarms that a project is deployed to
+    fixed_options  finds changes that cannot be applied to an existing network or volume
+    unstartable    finds invalid paths, with which the engine would refuse to start a container
 
-There are two dialects, that of `docker stack deploy` and that of `docker compose`, and both pass
-through the same code.  Each `Document` knows its dialect, and each step that differs checks it.
+There are two dialects.  A "stack" is read in that of `docker stack deploy`, and a "project", which
+`swarmd up` deploys, in that of `docker compose`.  Both pass through the same code: each `Document`
+knows its dialect, and each step that differs checks it.
 
-The CLI imports this on every `stack deploy`, so it imports PyYAML and the standard library only.
+The CLI imports this package on every `stack deploy`, so it imports only PyYAML and the standard
+library.
 """
 
 from swarmd.compose.convert import StackSpecs, specs

@@ -26,6 +26,7 @@ class Part:
     """
 
     title: str
+    #: The keys that are used as they were written.
     taken: tuple[str, ...]
     #: Maps each translated key to the key that it became.
     moved: Mapping[str, str]
@@ -44,8 +45,8 @@ def checked(loaded: Loaded) -> list[Part]:
     """Return a report for each part of the stack, in the order of the files."""
     parts = list(_list_parts(loaded))
     reported = {note for part in parts for note in part.notes}
-    rest = tuple(note for note in loaded.notes if note not in reported)
-    return [*parts, Part("file", (), {}, rest)] if rest else parts
+    other_notes = tuple(note for note in loaded.notes if note not in reported)
+    return [*parts, Part("file", (), {}, other_notes)] if other_notes else parts
 
 
 def _list_parts(loaded: Loaded) -> Iterator[Part]:
@@ -54,15 +55,16 @@ def _list_parts(loaded: Loaded) -> Iterator[Part]:
         for owner in _list_owners(note):
             notes.setdefault(owner, []).append(note)
     for section in SECTIONS:
-        found: dict[str, dict[str, None]] = {}
+        keys_by_name: dict[str, dict[str, None]] = {}
         for document in loaded.documents:
             entries = document.values.get(section)
             if isinstance(entries, Mapping):
                 for name, entry in entries.items():
                     keys = entry if isinstance(entry, Mapping) else ()
-                    found.setdefault(str(name), {}).update(dict.fromkeys(map(str, keys)))
-        for name, keys in found.items():
-            yield _make_part(loaded, section, name, keys, tuple(notes.get((section, name), ())))
+                    keys_by_name.setdefault(str(name), {}).update(dict.fromkeys(map(str, keys)))
+        for name, keys in keys_by_name.items():
+            entry_notes = tuple(notes.get((section, name), ()))
+            yield _make_part(loaded, section, name, keys, entry_notes)
 
 
 def _make_part(
@@ -70,20 +72,18 @@ def _make_part(
 ) -> Part:
     is_service = section == "services"
     key_prefix = "" if is_service else f"{section}.{name}."
-    title = f"{section[:-1]} {name}"
+    title = f"{section.removesuffix('s')} {name}"
     if name in loaded.left_out and is_service:
         return Part(title, (), {}, notes)
     ignored = {
         note.key.removeprefix(key_prefix) for note in notes if note.severity not in _STILL_EFFECTIVE
     }
-    moved = {
-        key: _MOVED[key] for key in keys if is_service and key in _MOVED and key not in ignored
-    }
+    moved: dict[str, str] = {}
     if is_service:
+        moved = {key: _MOVED[key] for key in keys if key in _MOVED and key not in ignored}
         moved |= loaded.moved.get(name, {})
-    return Part(
-        title, tuple(key for key in keys if key not in ignored | moved.keys()), moved, notes
-    )
+    taken = tuple(key for key in keys if key not in ignored and key not in moved)
+    return Part(title, taken, moved, notes)
 
 
 def _list_owners(note: Note) -> list[tuple[str, str]]:

@@ -61,8 +61,7 @@ def container_spec(
         "OomScoreAdj": service.get("oom_score_adj"),
     }
     # Docker's stack command always sends Privileges, so swarmd must too when it updates such a
-    # stack.
-    # Leaving them out would count as a change, and every task would be replaced.
+    # stack.  Leaving them out would count as a change, and every task would be replaced.
     privileges: dict[str, Json] = {"CredentialSpec": _credentials(service, at / "credential_spec")}
     return {**given(spec), "Privileges": given(privileges)}
 
@@ -75,7 +74,7 @@ def given(spec: Mapping[str, Json]) -> dict[str, Json]:
     return {
         key: value
         for key, value in spec.items()
-        if (value not in (None, "", [], {}, 0) or key in _POINTERS) and value is not None
+        if value is not None and (key in _POINTERS or value not in ("", [], {}, 0))
     }
 
 
@@ -137,11 +136,11 @@ def _healthcheck(service: model.Service, at: Place) -> Json:
 
 
 def _ulimits(service: model.Service) -> list[Json]:
-    found: list[Json] = []
+    ulimits: list[Json] = []
     for name, limit in sorted(service.get("ulimits", {}).items()):
         soft, hard = (limit, limit) if isinstance(limit, int) else (limit["soft"], limit["hard"])
-        found.append({"Name": name, "Hard": hard, "Soft": soft})
-    return found
+        ulimits.append({"Name": name, "Hard": hard, "Soft": soft})
+    return ulimits
 
 
 def _credentials(service: model.Service, at: Place) -> Json:
@@ -150,7 +149,9 @@ def _credentials(service: model.Service, at: Place) -> Json:
         return None
     words = [f'"{key.capitalize()}"' for key in ("config", "file", "registry") if key in spec]
     if len(words) > 1:
-        listed = ", ".join(words[:-1]) + ("," if len(words) > 2 else "")
+        listed = ", ".join(words[:-1])
+        if len(words) > 2:
+            listed += ","
         raise at.refusal(f"invalid credential spec: cannot specify both {listed} and {words[-1]}")
     return {"File": spec["file"]} if "file" in spec else {"Registry": spec.get("registry", "")}
 
@@ -224,8 +225,11 @@ def _volume(source: str, volumes: Mapping[str, model.Volume], at: Place) -> mode
 
 
 def _volume_options(mount: model.Mount, volume: model.Volume, stack: str) -> Json:
-    own = mount.get("volume", {})
-    options: dict[str, Json] = {"NoCopy": own.get("nocopy"), "Subpath": own.get("subpath")}
+    mount_options = mount.get("volume", {})
+    options: dict[str, Json] = {
+        "NoCopy": mount_options.get("nocopy"),
+        "Subpath": mount_options.get("subpath"),
+    }
     if volume.get("external"):
         return given(options)
     options["Labels"] = {**volume.get("labels", {}), NAMESPACE_LABEL: stack}

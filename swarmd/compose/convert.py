@@ -87,29 +87,31 @@ def specs(loaded: Loaded, stack: str, *, read_data: ReadData) -> StackSpecs:
     networks = stack_networks(loaded, stack)
     secrets = stack_payloads(loaded, stack, "secret", read_data)
     configs = stack_payloads(loaded, stack, "config", read_data)
+    declared: dict[str, Place] = {}
+    for name in loaded.model["services"]:
+        full_name = name_in(stack, name)
+        declared[f"service {full_name}"] = loaded.place("services", name)
+        declared[f"mounts {full_name}"] = loaded.place("services", name, "volumes")
+    for network in networks:
+        declared[f"network {network.full_name}"] = network.at
+    for payloads in (secrets, configs):
+        for full_name, at in payloads.declared.items():
+            declared[f"{payloads.kind} {full_name}"] = at
     return StackSpecs(
-        stack,
-        services,
-        {network.full_name: network.body for network in networks if not network.is_external},
-        {network.full_name: network.at for network in networks if network.is_external},
-        secrets,
-        configs,
-        {
-            **{
-                f"{kind} {name_in(stack, name)}": loaded.place("services", name, *keys)
-                for name in loaded.model["services"]
-                for kind, *keys in (("service",), ("mounts", "volumes"))
-            },
-            **{f"network {network.full_name}": network.at for network in networks},
-            **{
-                f"{payloads.kind} {name}": at
-                for payloads in (secrets, configs)
-                for name, at in payloads.declared.items()
-            },
+        stack=stack,
+        services=services,
+        networks={
+            network.full_name: network.body for network in networks if not network.is_external
         },
-        tuple(name_in(stack, name) for name in loaded.left_out),
-        loaded.folder,
-        loaded.is_compose,
+        external_networks={
+            network.full_name: network.at for network in networks if network.is_external
+        },
+        secrets=secrets,
+        configs=configs,
+        declared=declared,
+        left_out=tuple(name_in(stack, name) for name in loaded.left_out),
+        folder=loaded.folder,
+        is_compose=loaded.is_compose,
     )
 
 
@@ -148,24 +150,18 @@ class _Converter:
         """Build the ServiceSpec.  Raises ComposeError."""
         full_name = name_in(self.stack, self.name)
         if problem := dns_name_problem(full_name):
-            could_fit = len(name_in("a", self.name)) <= MAX_DNS_NAME < len(full_name)
-            is_stack_name_at_fault = could_fit and (
-                self.loaded.is_compose or len(self.stack) > len(self.name)
-            )
-            advice = (
-                ": give the stack a shorter name, for `up` with -p"
-                if is_stack_name_at_fault
-                else ""
-            )
+            advice = ""
+            if self._needs_shorter_stack_name(full_name):
+                advice = ": give the stack a shorter name, for `up` with -p"
             raise self._locate().refusal(f'"{full_name}": {problem}{advice}')
         deploy = self._service.get("deploy", {})
         image = self._image()
         self._check_constraints(deploy.get("placement", {}).get("constraints", []))
-        ports, addresses = self._ports(deploy)
+        ports, address_labels = self._ports(deploy)
         labels = {
             **service_labels(self._service, self.stack),
             **deploy.get("labels", {}),
-            **addresses,
+            **address_labels,
             NAMESPACE_LABEL: self.stack,
             IMAGE_LABEL: image,
         }
@@ -188,6 +184,14 @@ class _Converter:
         except InvalidArgumentError as error:
             raise self._locate("volumes").refusal(str(error)) from error
         return cast("api.ServiceSpec", spec)
+
+    def _needs_shorter_stack_name(self, full_name: str) -> bool:
+        """Return whether the full name is too long, and the stack's name is the part to shorten."""
+        is_too_long = len(full_name) > MAX_DNS_NAME
+        fits_with_shortest_stack_name = len(name_in("a", self.name)) <= MAX_DNS_NAME
+        if not (is_too_long and fits_with_shortest_stack_name):
+            return False
+        return self.loaded.is_compose or len(self.stack) > len(self.name)
 
     def _check_constraints(self, constraints: list[str]) -> None:
         """Refuse an invalid constraint now.
@@ -261,12 +265,9 @@ class _Converter:
         if mode == "replicated":
             return {"Replicated": {} if replicas is None else {"Replicas": replicas}}
         if mode == "replicated-job":
-            wanted = (
-                {}
-                if replicas is None
-                else {"MaxConcurrent": replicas, "TotalCompletions": replicas}
-            )
-            return {"ReplicatedJob": wanted}
+            if replicas is None:
+                return {"ReplicatedJob": {}}
+            return {"ReplicatedJob": {"MaxConcurrent": replicas, "TotalCompletions": replicas}}
         raise self._locate("deploy", "mode").refusal(f"Unknown mode: {mode}")
 
     def _restart_policy(self, deploy: model.Deploy) -> Json:
@@ -296,12 +297,14 @@ class _Converter:
                 f"invalid restart policy: unknown policy '{restart.partition(':')[0]}' (must be "
                 "one of 'no', 'always', 'unless-stopped', or 'on-failure')"
             )
-        word = match[1]
+        policy_name = match[1]
         attempts = int(match[2] or 0)
-        if word == "no":
+        if policy_name == "no":
             return {"Condition": "none"} if self.loaded.is_compose else None
-        condition = "on-failure" if word == "on-failure" else "any"
-        return {"Condition": condition, **({"MaxAttempts": attempts} if attempts else {})}
+        condition = "on-failure" if policy_name == "on-failure" else "any"
+        if attempts:
+            return {"Condition": condition, "MaxAttempts": attempts}
+        return {"Condition": condition}
 
     def _ports(self, deploy: model.Deploy) -> tuple[list[Json], model.Labels]:
         """Return the ports, and the label that holds their addresses."""
@@ -319,10 +322,12 @@ class _Converter:
             for port in sorted(self._service.get("ports", []), key=_port_order)
         )
         try:
-            plain, label = to_label(ports, deploy.get("labels", {}).get(PUBLISH_ON, ""))
+            ports_without_addresses, label = to_label(
+                ports, deploy.get("labels", {}).get(PUBLISH_ON, "")
+            )
         except InvalidArgumentError as error:
             raise self._locate("ports").refusal(str(error)) from error
-        return list(plain), label
+        return list(ports_without_addresses), label
 
 
 def _port_order(port: model.Port) -> tuple[int, int, str]:
@@ -344,10 +349,10 @@ def _placement(placement: model.Placement) -> dict[str, Json]:
 
 
 def _resources(resources: model.Resources) -> dict[str, Json]:
-    found: dict[str, Json] = {}
+    converted: dict[str, Json] = {}
     if "limits" in resources:
         limits = resources["limits"]
-        found["Limits"] = given(
+        converted["Limits"] = given(
             {
                 "NanoCPUs": nano_cpus(limits.get("cpus", "0")),
                 "MemoryBytes": int(limits.get("memory", "0")),
@@ -356,26 +361,26 @@ def _resources(resources: model.Resources) -> dict[str, Json]:
         )
     if "reservations" in resources:
         reservations = resources["reservations"]
-        found["Reservations"] = given(
+        converted["Reservations"] = given(
             {
                 "NanoCPUs": nano_cpus(reservations.get("cpus", "0")),
                 "MemoryBytes": int(reservations.get("memory", "0")),
                 "GenericResources": _generic_resources(reservations),
             }
         )
-    return found
+    return converted
 
 
 def _generic_resources(reservations: model.Reservations) -> list[Json]:
-    found: list[Json] = []
+    converted: list[Json] = []
     for resource in reservations.get("generic_resources", []):
         discrete = resource.get("discrete_resource_spec", {})
         unit: dict[str, Json] = {
             "Kind": discrete.get("kind", ""),
             "Value": discrete.get("value", 0),
         }
-        found.append({"DiscreteResourceSpec": unit})
-    return found
+        converted.append({"DiscreteResourceSpec": unit})
+    return converted
 
 
 def _update_config(config: model.UpdateConfig | None) -> Json:

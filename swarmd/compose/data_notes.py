@@ -20,18 +20,18 @@ _NEAR = re.compile(r"\s*node\.(id|hostname)\s+NEAR\s", re.IGNORECASE)
 
 def placement_notes(specs: StackSpecs) -> list[Note]:
     """Return a note for each local volume that a task can leave behind, or that is not truly shared."""
-    users: dict[str, dict[str, api.ServiceSpec]] = {}
-    written: set[str] = set()
+    services_by_volume: dict[str, dict[str, api.ServiceSpec]] = {}
+    data_volumes: set[str] = set()
     for name, spec in specs.services.items():
         for volume in volumes(spec):
             if volume.is_local and volume.name and not _follows_data(spec):
-                users.setdefault(volume.name, {})[name] = spec
+                services_by_volume.setdefault(volume.name, {})[name] = spec
                 if volume.keeps_data:
-                    written.add(volume.name)
+                    data_volumes.add(volume.name)
     notes = [
         _make_note(specs, next(iter(services)), text)
-        for volume, services in users.items()
-        if volume in written
+        for volume, services in services_by_volume.items()
+        if volume in data_volumes
         for text in _list_warnings(specs.stack, volume, services)
     ]
     return [*notes, *_bind_notes(specs)]
@@ -43,13 +43,13 @@ def _bind_notes(specs: StackSpecs) -> Iterator[Note]:
     for name, spec in services.items():
         mounts = spec["TaskTemplate"]["ContainerSpec"].get("Mounts", ())
         paths = [mount["Source"] for mount in mounts if mount["Type"] == "bind"]
-        own = [path for path in paths if f"{path}/".startswith(f"{specs.folder}/")]
-        if own and specs.folder and not pins(spec):
+        project_paths = [path for path in paths if f"{path}/".startswith(f"{specs.folder}/")]
+        if project_paths and specs.folder and not pins(spec):
             yield _make_note(
                 specs,
                 name,
-                f"{own[0]} must exist on the task's node, and nothing copies it there: use a "
-                "config or a volume, or deploy with `swarmd up`",
+                f"{project_paths[0]} must exist on the task's node, and nothing copies it there: "
+                "use a config or a volume, or deploy with `swarmd up`",
             )
 
 
@@ -65,10 +65,14 @@ def writer_notes(specs: StackSpecs) -> list[Note]:
 def _list_warnings(
     stack: str, volume: str, services: Mapping[str, api.ServiceSpec]
 ) -> Iterator[str]:
-    is_pinned = bool(set.intersection(*(set(pins(service)) for service in services.values())))
+    """Yield the warning, if any, for a local volume that these services mount."""
+    pins_of_each = [set(pins(service)) for service in services.values()]
+    # The services are on the same node only if all of them have the same constraint.
+    is_pinned = bool(set.intersection(*pins_of_each))
+    is_template = "{{" in volume
     first, *others = (service.removeprefix(f"{stack}_") for service in services)
     spec = next(iter(services.values()))
-    if others and not is_pinned and "{{" not in volume:
+    if others and not is_pinned and not is_template:
         yield (
             f"{first} shares volume {volume} with {', '.join(others)}, but with the local driver "
             "each node has its own: constrain them all to the node with the data (node.hostname==NODE)"
@@ -86,8 +90,8 @@ def _constraints(spec: api.ServiceSpec) -> list[str]:
 
 def pins(spec: api.ServiceSpec) -> dict[tuple[str, str], str]:
     """Return the constraints that tie a spec to a node, by their key and value."""
-    found = (_PIN.fullmatch(text.strip()) for text in _constraints(spec))
-    return {(match[1].lower(), match[2].strip().lower()): match[0] for match in found if match}
+    matches = (_PIN.fullmatch(text.strip()) for text in _constraints(spec))
+    return {(match[1].lower(), match[2].strip().lower()): match[0] for match in matches if match}
 
 
 def _follows_data(spec: api.ServiceSpec) -> bool:

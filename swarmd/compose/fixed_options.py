@@ -37,11 +37,13 @@ def find_changed_networks(
     for network in existing:
         name = network["Name"]
         labels = network.get("Labels") or {}
-        is_own = name in specs.networks and labels.get(NAMESPACE_LABEL) == specs.stack
-        if is_own and (keys := ", ".join(_compare_network(specs.networks[name], network))):
+        belongs_to_stack = name in specs.networks and labels.get(NAMESPACE_LABEL) == specs.stack
+        if belongs_to_stack and (
+            changed_keys := ", ".join(_compare_network(specs.networks[name], network))
+        ):
             yield (
                 specs.declared[f"network {name}"]
-                .error(f"network {name} exists, and cannot get its new {keys}")
+                .error(f"network {name} exists, and cannot get its new {changed_keys}")
                 .with_steps(
                     NextStep("give it another `name`, to which its services then move"),
                     NextStep(
@@ -53,22 +55,26 @@ def find_changed_networks(
             )
 
 
-def _compare_network(wanted: api.Network, found: api.Network) -> Iterator[str]:
+def _compare_network(wanted: api.Network, existing: api.Network) -> Iterator[str]:
     """Yield the keys of the file that differ.  What the swarm has chosen by itself does not count."""
-    if wanted["Driver"] != found["Driver"]:
+    if wanted["Driver"] != existing["Driver"]:
         yield "driver"
     for field, key in _BOOLEAN_KEYS.items():
-        if bool(wanted.get(field)) != bool(found.get(field)):
+        if bool(wanted.get(field)) != bool(existing.get(field)):
             yield key
-    if wanted.get("EnableIPv6") and not found.get("EnableIPv6"):
+    if wanted.get("EnableIPv6") and not existing.get("EnableIPv6"):
         yield "enable_ipv6"
-    options = wanted.get("Options") or {}
-    present = found.get("Options") or {}
-    removed = present.keys() - _CHOSEN_OPTIONS if found["Driver"] == "overlay" else ()
-    for key in sorted({*options, *removed}):
-        if options.get(key) != present.get(key) and not (key == _ENCRYPTED and key in present):
+    wanted_options = wanted.get("Options") or {}
+    existing_options = existing.get("Options") or {}
+    compared_keys = set(wanted_options)
+    if existing["Driver"] == "overlay":
+        # An option that was removed from the file is a change too.
+        compared_keys |= existing_options.keys() - _CHOSEN_OPTIONS
+    for key in sorted(compared_keys):
+        is_already_encrypted = key == _ENCRYPTED and key in existing_options
+        if wanted_options.get(key) != existing_options.get(key) and not is_already_encrypted:
             yield f"driver_opts.{key}"
-    if not all(_has_pool(_list_pools(found), pool) for pool in _list_pools(wanted)):
+    if not all(_has_pool(_list_pools(existing), pool) for pool in _list_pools(wanted)):
         yield "ipam"
 
 
@@ -99,7 +105,9 @@ def _list_drivers(spec: api.ServiceSpec) -> Iterator[tuple[str, _Driver]]:
         config = options.get("DriverConfig", {})
         name = mount.get("Source", "")
         driver = _Driver(_normalize_driver(config.get("Name", "")), config.get("Options") or {})
-        if name and options.get("Labels") and "{{" not in f"{name}{driver}":
+        is_external = not options.get("Labels")
+        has_template = "{{" in f"{name}{driver}"
+        if name and not is_external and not has_template:
             yield name, driver
 
 
@@ -116,15 +124,21 @@ def find_changed_volumes(
     `existing` are volumes of `GET /swarmd/volumes`, which has only the names of options.
     """
     services = specs.services
-    users = {name: key for key, spec in services.items() for name, _ in _list_drivers(spec)}
-    wanted = {name: driver for spec in services.values() for name, driver in _list_drivers(spec)}
-    former = (pair for spec in deployed for pair in _list_drivers(spec))
-    changed = {name for name, driver in former if wanted.get(name, driver) != driver}
+    service_by_volume = {
+        name: key for key, spec in services.items() for name, _ in _list_drivers(spec)
+    }
+    wanted_drivers = {
+        name: driver for spec in services.values() for name, driver in _list_drivers(spec)
+    }
+    deployed_drivers = (pair for spec in deployed for pair in _list_drivers(spec))
+    changed = {
+        name for name, driver in deployed_drivers if wanted_drivers.get(name, driver) != driver
+    }
     copies: dict[str, list[api.Volume]] = {}
     for volume in existing:
         copies.setdefault(volume["Name"], []).append(volume)
-    for name in wanted.keys() & copies.keys():
-        if not any(_may_have_driver(volume, wanted[name]) for volume in copies[name]):
+    for name in wanted_drivers.keys() & copies.keys():
+        if not any(_may_have_driver(volume, wanted_drivers[name]) for volume in copies[name]):
             changed.add(name)
     for name in sorted(changed):
         problem = (
@@ -132,7 +146,7 @@ def find_changed_volumes(
             "changes: give the volume another name, and copy its files there if it has any. To go "
             "on as it is, write its former options, or mark it `external: true`"
         )
-        yield name, specs.locate_mounts(users[name]).refusal(problem)
+        yield name, specs.locate_mounts(service_by_volume[name]).refusal(problem)
 
 
 def _may_have_driver(volume: api.Volume, driver: _Driver) -> bool:
@@ -141,9 +155,9 @@ def _may_have_driver(volume: api.Volume, driver: _Driver) -> bool:
     An engine knows the options of a plugin's volume only if it created the volume itself.
     """
     names = volume.get("OptionNames", ())
-    is_unknown = "OptionNames" not in volume or (not names and driver.name != "local")
-    has_options = is_unknown or sorted(names) == sorted(driver.options)
-    return has_options and _normalize_driver(volume["Driver"]) == driver.name
+    are_options_unknown = "OptionNames" not in volume or (not names and driver.name != "local")
+    may_have_options = are_options_unknown or sorted(names) == sorted(driver.options)
+    return may_have_options and _normalize_driver(volume["Driver"]) == driver.name
 
 
 def check_volume_options(specs: StackSpecs, swarm: "Swarm") -> None:

@@ -62,7 +62,10 @@ class Loaded:
         return self.documents[0].is_compose
 
     def place(self, *path: str | int) -> Place:
-        """Return where a path of the model was written: in the last file that has most of the path."""
+        """Return where a path of the model was written: in the file that has most of the path.
+
+        If several files have equally much of it, the last one wins, as it does in the merge.
+        """
         return _find_place(self.documents, path)
 
 
@@ -108,11 +111,11 @@ def load(  # noqa: PLR0913 - all that the outcome depends on
     version = DEFAULT_VERSION if is_compose else _read_version(documents)
     is_version_3 = any(document.major_version == "3" for document in documents)
     variables = environment if isinstance(environment, Variables) else Variables(environment)
-    shown = posixpath.dirname(files[0][0])
+    shown_folder = posixpath.dirname(files[0][0])
     reader = Reader(
         environment=variables,
         is_interpolating=interpolate,
-        folder=Folder(path=folder or shown, shown=shown, read_file=read_file),
+        folder=Folder(path=folder or shown_folder, shown=shown_folder, read_file=read_file),
         others=[],
         extended={},
     )
@@ -127,7 +130,8 @@ def load(  # noqa: PLR0913 - all that the outcome depends on
     model = {**{section: {} for section in SECTIONS}, **merged, "version": version}
     # The shapes of `schema.FILE` and `resources` are what the types of `model` describe.
     written = cast("Model", model)
-    services = _translate_services(written, documents, has_rules=not (is_version_3 or is_compose))
+    has_classic_rules = not (is_version_3 or is_compose)
+    services = _translate_services(written, documents, has_classic_rules=has_classic_rules)
     return Loaded(
         model={
             **written,
@@ -145,7 +149,7 @@ def load(  # noqa: PLR0913 - all that the outcome depends on
 
 
 def _translate_services(
-    written: Model, documents: Sequence[Document], *, has_rules: bool
+    written: Model, documents: Sequence[Document], *, has_classic_rules: bool
 ) -> Services:
     def locate(*path: str) -> Place:
         return _find_place(documents, ("services", *path))
@@ -157,7 +161,7 @@ def _translate_services(
     for translation in services.values():
         translate_host_access(translation)
         legacy.translate_limits(translation)
-        if has_rules:
+        if has_classic_rules:
             legacy.translate_rules(translation)
     is_compose = documents[0].is_compose
     if is_compose:
@@ -186,10 +190,10 @@ def within_grants(loaded: Loaded, node_grants: Callable[[], Sequence[Collection[
     notes = list(loaded.notes)
     for name in needing_grants:
         denied = denied_keys(services[name], nodes)
-        kept = {
+        allowed_options = {
             key: labels for key, labels in services[name]["options"].items() if key not in denied
         }
-        services[name] = {**services[name], "options": kept}
+        services[name] = {**services[name], "options": allowed_options}
         for key, grants in denied.items():
             at = loaded.place("services", name, *key.split("."))
             remedy = f"start swarmd on a node with {allow_flags(grants)}, then deploy again"
@@ -202,11 +206,15 @@ def within_grants(loaded: Loaded, node_grants: Callable[[], Sequence[Collection[
 
 def _find_place(documents: Sequence[Document], path: Path) -> Place:
     best = max(reversed(documents), key=lambda document: document.depth(path))
-    if path[:1] == ("services",) and len(path) > 2 and best.depth(path) == 2:
-        # The service lacks the key, and may have inherited it.
-        for base in filter(None, (document.bases.get(str(path[1])) for document in documents)):
-            inherited = _find_place([base.document], (*base.path, *path[2:]))
-            if inherited.document.depth(inherited.path) > 2:
+    service_depth = 2  # the length of the path ("services", NAME)
+    is_service_key = path[:1] == ("services",) and len(path) > service_depth
+    if is_service_key and best.depth(path) == service_depth:
+        # The service lacks the key, and may have inherited it through `extends`.
+        service_name = str(path[1])
+        key_path = path[service_depth:]
+        for base in filter(None, (document.bases.get(service_name) for document in documents)):
+            inherited = _find_place([base.document], (*base.path, *key_path))
+            if inherited.document.depth(inherited.path) > service_depth:
                 return inherited
     return Place(best, path)
 
@@ -243,7 +251,7 @@ def _collect_notes(
     for name in left_out:
         _find_place(documents, ("services", name, "profiles")).note(Severity.LEFT_OUT, _PROFILES)
     left_out_names = set(left_out)
-    found = [
+    notes = [
         note
         for document in documents
         for note in sorted(document.notes, key=lambda note: (note.line, note.key))
@@ -251,4 +259,4 @@ def _collect_notes(
         if not (note.key == "platform" and note.service in built)
     ]
     # A service that two others extend was read twice, so drop the duplicate notes.
-    return tuple(dict.fromkeys(found))
+    return tuple(dict.fromkeys(notes))

@@ -65,24 +65,24 @@ def used_networks(compose: model.Model) -> Sequence[str]:
 def attachments(loaded: Loaded, stack: str, service_name: str) -> list[Json]:
     """Return the service's network attachments, sorted by target.  Raises ComposeError."""
     compose = loaded.model
-    if sole := compose["services"][service_name].get("sole_network"):
-        return [{"Target": sole}]
+    if sole_network := compose["services"][service_name].get("sole_network"):
+        return [{"Target": sole_network}]
     declared = compose["networks"]
-    found: dict[str, Json] = {}
-    for name, own in _networks_of(compose["services"][service_name]).items():
+    by_target: dict[str, Json] = {}
+    for name, written_options in _networks_of(compose["services"][service_name]).items():
         if name not in declared and name != _DEFAULT_NETWORK:
             raise loaded.place("services", service_name, "networks", name).error(
                 f'service {service_name}: undefined network "{name}"'
             )
         target = _network_name(name, declared.get(name, {}), stack)
-        options = own or {}
+        options = written_options or {}
         aliases = [*options.get("aliases", [])]
         if target not in PREDEFINED_NETWORKS:
             aliases.append(service_name)
-        found[target] = given(
+        by_target[target] = given(
             {"Target": target, "Aliases": aliases, "DriverOpts": options.get("driver_opts")}
         )
-    return [found[target] for target in sorted(found)]
+    return [by_target[target] for target in sorted(by_target)]
 
 
 def _networks_of(service: model.Service) -> Mapping[str, model.ServiceNetwork | None]:

@@ -54,11 +54,12 @@ class Note:
     has_remedy: bool = True
 
     def __str__(self) -> str:
-        return self._format(f"{_join(note.key for note in self._list_all())} ({self.severity})")
+        keys = _join(note.key for note in self._list_all())
+        return self._format(f"{keys} ({self.severity})")
 
     def describe(self) -> str:
         """Format the note for a project's plan, without list indices or an implied severity."""
-        keys = _join(_strip_number(note.key) for note in self._list_all())
+        keys = _join(_strip_list_index(note.key) for note in self._list_all())
         return self._format(
             keys if self.severity is Severity.DOUBTFUL else f"{keys} ({self.severity})"
         )
@@ -70,7 +71,7 @@ class Note:
         """
         if self.severity is Severity.DIFFERENT:
             return self.describe()
-        key = _strip_number(self.key)
+        key = _strip_list_index(self.key)
         services = _join((note.service for note in self._list_all()), "/")
         item = f"{key} of {services}" if services else key
         return Remark(self.describe(), "keys without effect", item)
@@ -100,12 +101,12 @@ def merge_notes(notes: Iterable[Note]) -> list[Note]:
     """
     groups: dict[tuple[Severity, str, str], list[Note]] = {}
     for note in notes:
-        key = "" if note.severity is Severity.DOUBTFUL else _strip_number(note.key)
+        key = "" if note.severity is Severity.DOUBTFUL else _strip_list_index(note.key)
         groups.setdefault((note.severity, key, note.text), []).append(note)
     return [replace(first, repetitions=tuple(others)) for first, *others in groups.values()]
 
 
-def _strip_number(key: str) -> str:
+def _strip_list_index(key: str) -> str:
     return re.sub(r"\.\d+$", "", key)
 
 

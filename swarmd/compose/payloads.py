@@ -93,7 +93,7 @@ def references(loaded: Loaded, stack: str, service_name: str, kind: Kind) -> lis
     noun = kind.capitalize()
     declared = loaded.model[SECTIONS[kind]]
     at = loaded.place("services", service_name, SECTIONS[kind])
-    found: list[tuple[str, Json]] = []
+    named_references: list[tuple[str, Json]] = []
     targets: dict[str, str] = {}
     for use in _uses(loaded.model["services"][service_name], kind):
         source = use.get("source", "")
@@ -113,8 +113,8 @@ def references(loaded: Loaded, stack: str, service_name: str, kind: Kind) -> lis
             "GID": use.get("gid") or "0",
             "Mode": use.get("mode", 0o444),
         }
-        found.append((name, {"File": file, f"{noun}Name": name}))
-    return [reference for _, reference in sorted(found, key=lambda pair: pair[0])]
+        named_references.append((name, {"File": file, f"{noun}Name": name}))
+    return [reference for _, reference in sorted(named_references, key=lambda pair: pair[0])]
 
 
 def _uses(service: model.Service, kind: Kind) -> Sequence[model.Reference]:
@@ -136,12 +136,12 @@ def _read_generator(
         raise (at / GENERATE).refusal(
             'only a plain secret can be generated: declare one, and use it with {{secret "NAME"}}'
         )
-    keys = {
+    signing_keys = {
         name: _full_name(name, secret, stack)
         for name, secret in loaded.model["secrets"].items()
         if not (secret.get("external") or secret.get("template_driver") or get_key_name(secret))
     }
-    return convert_generator(entry.get(GENERATE), keys, at / GENERATE)
+    return convert_generator(entry.get(GENERATE), signing_keys, at / GENERATE)
 
 
 def _make_spec(name: str, entry: model.FileObject, stack: str, data: bytes) -> api.PayloadSpec:

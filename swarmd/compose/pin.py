@@ -28,7 +28,7 @@ def read_pin(texts: Mapping[str, str], variables: Mapping[str, str]) -> Pin | No
 
     Raises ComposeError.
     """
-    last = None
+    pinning_document = None
     for file, text in texts.items():
         if "x-swarm" not in text:
             continue
@@ -36,10 +36,10 @@ def read_pin(texts: Mapping[str, str], variables: Mapping[str, str]) -> Pin | No
             _refuse_misspelt(document)
             _refuse_misplaced(document)
             if PIN_KEY in document.values:
-                last = document
+                pinning_document = document
             elif (PIN_KEY,) in document.erased:
-                last = None
-    return _parse_pin(last, variables) if last else None
+                pinning_document = None
+    return _parse_pin(pinning_document, variables) if pinning_document else None
 
 
 def _parse_pin(document: Document, variables: Mapping[str, str]) -> Pin:

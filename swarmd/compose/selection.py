@@ -20,19 +20,19 @@ def chosen(loaded: Loaded, names: Sequence[str], *, with_dependencies: bool) -> 
     services = loaded.model["services"]
     for name in names:
         if name not in services:
-            known = ", ".join(sorted([*services, *loaded.left_out]))
-            raise InvalidArgumentError(f"no such service: {name}. The project has {known}")
-    found = set[str]()
-    waiting = list(names or services)
-    while waiting:
-        name = waiting.pop()
-        if name in services and name not in found:
-            found.add(name)
+            all_names = ", ".join(sorted([*services, *loaded.left_out]))
+            raise InvalidArgumentError(f"no such service: {name}. The project has {all_names}")
+    selected = set[str]()
+    to_visit = list(names or services)
+    while to_visit:
+        name = to_visit.pop()
+        if name in services and name not in selected:
+            selected.add(name)
             # Tasks do not wait for a dependency that would close a cycle, but it is deployed.
-            written = cast("Collection[str]", services[name].get("depends_on", ()))
+            declared_dependencies = cast("Collection[str]", services[name].get("depends_on", ()))
             if with_dependencies:
-                waiting += [*awaited(services[name]), *written]
-    return frozenset(found)
+                to_visit += [*awaited(services[name]), *declared_dependencies]
+    return frozenset(selected)
 
 
 def only(loaded: Loaded, names: Collection[str]) -> Loaded:
@@ -52,6 +52,7 @@ def only(loaded: Loaded, names: Collection[str]) -> Loaded:
         used = {
             use.get("source") for service in services.values() for use in service.get(section, ())
         }
+        # A generated token also needs the secret that signs it.
         used |= {
             get_key_name(entry) for name, entry in loaded.model[section].items() if name in used
         }

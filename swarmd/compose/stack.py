@@ -162,15 +162,16 @@ def _order_updates(
 ) -> list[UpdatePayload]:
     """Return the updates of secrets and configs, with those that the stack does not own first.
 
-    The cluster may refuse these, and then nothing has been changed yet.
+    The cluster may refuse to update a secret or config that the stack does not own.  It is better
+    to learn that before anything else has been changed.
     """
-    own = {
+    stack_ids = {
         payload["ID"]
         for payload in existing
         if _get_label(payload["Spec"], NAMESPACE_LABEL) == stack
     }
     updates = [payload for payload in payloads if isinstance(payload, UpdatePayload)]
-    return sorted(updates, key=lambda update: update.id in own)
+    return sorted(updates, key=lambda update: update.id in stack_ids)
 
 
 def _plan_payloads(
@@ -181,16 +182,22 @@ def _plan_payloads(
     Raises ComposeError if an external is missing.
     """
     kind = wanted.kind
-    known = {payload["Spec"]["Name"]: payload for payload in existing}
+    existing_by_name = {payload["Spec"]["Name"]: payload for payload in existing}
     for name, at in wanted.external.items():
-        if name not in known:
+        if name not in existing_by_name:
             raise at.error(
                 f'{kind} "{name}" is declared as external, but could not be found. You need to '
                 f"create it before the stack is deployed: swarmd {kind} create {name} FILE"
             )
     return [
-        UpdatePayload(kind, known[name]["ID"], known[name]["Version"]["Index"], name, spec)
-        if name in known
+        UpdatePayload(
+            kind,
+            existing_by_name[name]["ID"],
+            existing_by_name[name]["Version"]["Index"],
+            name,
+            spec,
+        )
+        if name in existing_by_name
         else CreatePayload(kind, name, spec)
         for name, spec in wanted.specs.items()
     ]
@@ -202,16 +209,16 @@ def _check_networks(specs: StackSpecs, existing: Sequence[api.Network]) -> None:
     for network in existing:
         scopes.setdefault(network["Name"], []).append(network.get("Scope", ""))
     for name, at in specs.external_networks.items():
-        found = scopes.get(name, [])
-        if name in PREDEFINED_NETWORKS or "swarm" in found:
+        existing_scopes = scopes.get(name, [])
+        if name in PREDEFINED_NETWORKS or "swarm" in existing_scopes:
             continue
-        declared = f'network "{name}" is declared as external, but '
-        if not found:
+        prefix = f'network "{name}" is declared as external, but '
+        if not existing_scopes:
             raise at.error(
-                f"{declared}could not be found. You need to create a swarm-scoped network "
+                f"{prefix}could not be found. You need to create a swarm-scoped network "
                 f"before the stack is deployed: {creation_of(name)}"
             )
-        problem = f'{declared}it is not in the right scope: "{found[0]}" instead of "swarm"'
+        problem = f'{prefix}it is not in the right scope: "{existing_scopes[0]}" instead of "swarm"'
         if specs.is_compose:
             problem += (
                 ". The swarm shares a bridge once `swarmd up --take-over` has moved one of its "
@@ -221,7 +228,8 @@ def _check_networks(specs: StackSpecs, existing: Sequence[api.Network]) -> None:
 
 
 def _plan_removals(specs: StackSpecs, services: Mapping[str, api.Service]) -> list[RemoveService]:
-    unwanted = sorted(services.keys() - specs.services.keys() - set(specs.left_out))
+    names_in_files = {*specs.services, *specs.left_out}
+    unwanted = sorted(services.keys() - names_in_files)
     return [
         RemoveService(services[name]["ID"], name)
         for name in unwanted

@@ -4,10 +4,10 @@ A file that Docker deploys must remain deployable.  So in a stack, a value that 
 is usually left out with a note, while in Compose's dialect it is an error.  `Translation.leniently`
 makes that choice.
 
-translation  one service, while such keys are translated
-relations    depends_on, and what services share
-host_access  privileged, devices, gpus
-legacy       keys of version 2
-single_host  keys that only Compose's dialect honours
-differences  notes where a file means different things in the two dialects
+translation  holds one service while its keys are translated
+relations    translates `depends_on`, and the keys that share volumes or namespaces
+host_access  translates `privileged`, `devices` and `gpus`
+legacy       translates the keys of version 2 files
+single_host  translates the keys that only Compose's dialect honours
+differences  adds a note where a file means different things in the two dialects
 """

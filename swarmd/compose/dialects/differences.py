@@ -37,31 +37,35 @@ _MAX_NAMES = 5
 def with_differences(loaded: Loaded, as_compose: Callable[[], Loaded]) -> Loaded:
     """Add a note for each key that `swarmd up` would deploy differently, unless it already has one."""
     try:
-        other = as_compose()
+        compose_reading = as_compose()
     except (SwarmError, OSError):
         return loaded  # Compose would refuse the files, so there is nothing to compare
     noted = {(note.service, note.key.partition(".")[0]) for note in loaded.notes if note.service}
-    found = [note for note in _list_notes(loaded, other) if (note.service, note.key) not in noted]
-    return replace(loaded, notes=(*loaded.notes, *found))
+    new_notes = [
+        note
+        for note in _list_notes(loaded, compose_reading)
+        if (note.service, note.key) not in noted
+    ]
+    return replace(loaded, notes=(*loaded.notes, *new_notes))
 
 
-def _list_notes(loaded: Loaded, other: Loaded) -> Iterator[Note]:
-    ours: Mapping[str, Any] = loaded.written
-    theirs: Mapping[str, Any] = other.written
+def _list_notes(loaded: Loaded, compose_reading: Loaded) -> Iterator[Note]:
+    stack_model: Mapping[str, Any] = loaded.written
+    compose_model: Mapping[str, Any] = compose_reading.written
     for section in SECTIONS:
-        for name in sorted(ours[section].keys() & theirs[section].keys()):
-            entry = ours[section][name]
-            their_entry = theirs[section][name]
+        for name in sorted(stack_model[section].keys() & compose_model[section].keys()):
+            stack_entry = stack_model[section][name]
+            compose_entry = compose_model[section][name]
             is_merged = _is_merged(loaded, section, name)
-            for key in sorted((entry.keys() | their_entry.keys()) - _SKIPPED_KEYS):
+            for key in sorted((stack_entry.keys() | compose_entry.keys()) - _SKIPPED_KEYS):
                 if why := _explain_difference(
-                    key, entry.get(key), their_entry.get(key), is_merged=is_merged
+                    key, stack_entry.get(key), compose_entry.get(key), is_merged=is_merged
                 ):
                     yield loaded.place(section, name, key).remark(Severity.DIFFERENT, why)
     for name, service in loaded.model["services"].items():
         deploy = service.get("deploy", {})
-        is_decided = "restart_policy" in deploy or deploy.get("mode", "").endswith("-job")
-        if service.get("restart") == "no" and not is_decided:
+        ignores_restart_key = "restart_policy" in deploy or deploy.get("mode", "").endswith("-job")
+        if service.get("restart") == "no" and not ignores_restart_key:
             why = (
                 "the task is restarted whenever it ends: set deploy.restart_policy.condition: none"
             )
@@ -76,20 +80,24 @@ def _is_merged(loaded: Loaded, section: str, name: str) -> bool:
     return is_extending or len(documents) > 1
 
 
-def _explain_difference(key: str, ours: Any, theirs: Any, *, is_merged: bool) -> str:
+def _explain_difference(key: str, stack_value: Any, compose_value: Any, *, is_merged: bool) -> str:
     if key == "environment":
-        ours = ours or {}
-        theirs = theirs or {}
-        names = [name for name in theirs if name in ours and ours[name] != theirs[name]]
+        stack_value = stack_value or {}
+        compose_value = compose_value or {}
+        names = [
+            name
+            for name in compose_value
+            if name in stack_value and stack_value[name] != compose_value[name]
+        ]
         more = " and others" if len(names) > _MAX_NAMES else ""
         return _VARIABLES_REASON.format(", ".join(names[:_MAX_NAMES]) + more) if names else ""
-    if key == "entrypoint" and theirs == []:
+    if key == "entrypoint" and compose_value == []:
         return 'an empty one is dropped, and does not clear the entrypoint: write [""]'
     if key == "ports":
-        ours = [_PORT_DEFAULTS | port for port in ours or ()]
-    if key.startswith("x-") or _normalize(key, ours) == _normalize(key, theirs):
+        stack_value = [_PORT_DEFAULTS | port for port in stack_value or ()]
+    if key.startswith("x-") or _normalize(key, stack_value) == _normalize(key, compose_value):
         return ""
-    if key in _ORDERED_KEYS and theirs:
+    if key in _ORDERED_KEYS and compose_value:
         return _SPLIT_REASON
     return _MERGE_REASON if is_merged else _REASON_BY_KEY.get(key, _DEFAULT_REASON)
 
@@ -98,7 +106,9 @@ def _normalize(key: str, value: Any) -> object:
     """Return a value for comparison, without zeros, duplicates, or an order that does not matter."""
     if isinstance(value, dict):
         items = ((name, _normalize(name, value[name])) for name in sorted(value))
-        return [item for item in items if item[1] and item[0] not in DERIVED_MOUNT_KEYS] or None
+        return [
+            (name, item) for name, item in items if item and name not in DERIVED_MOUNT_KEYS
+        ] or None
     if isinstance(value, list) and key not in _ORDERED_KEYS:
         return sorted({repr(_normalize("", item)) for item in value}) or None
     return value or None

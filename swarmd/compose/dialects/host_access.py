@@ -32,9 +32,8 @@ def translate_host_access(one: Translation) -> None:
         with one.leniently(key) as at:
             if one.written(key) and (labels := read(one.written(key), at)):
                 one.set_options(key, labels)
-                one.moved[key] += (
-                    f" (needs a node with {allow_flags(_list_missing_grants(labels, ()))})"
-                )
+                grants = _list_missing_grants(labels, granted=())
+                one.moved[key] += f" (needs a node with {allow_flags(grants)})"
 
 
 def denied_keys(service: model.Service, nodes: Sequence[Collection[str]]) -> dict[str, list[str]]:
@@ -42,23 +41,23 @@ def denied_keys(service: model.Service, nodes: Sequence[Collection[str]]) -> dic
 
     `nodes` has the grants of each node.
     """
-    wanted = service.get("options", {})
-    by_node = [
+    labels_by_key = service.get("options", {})
+    denied_by_node = [
         {
-            key: lacks
-            for key, labels in wanted.items()
-            if (lacks := _list_missing_grants(labels, granted))
+            key: missing
+            for key, labels in labels_by_key.items()
+            if (missing := _list_missing_grants(labels, granted))
         }
         for granted in nodes or [()]
     ]
-    return min(by_node, key=len)
+    return min(denied_by_node, key=len)
 
 
 def _list_missing_grants(labels: Mapping[str, str], granted: Collection[str]) -> list[str]:
-    found = options.NO_OPTIONS
+    requested = options.NO_OPTIONS
     for label, text in labels.items():
-        found = options.with_label(found, label, text)
-    return missing_grants(found, granted)
+        requested = options.with_label(requested, label, text)
+    return missing_grants(requested, granted)
 
 
 def _privileged(value: Json, at: Place) -> model.Labels:
@@ -66,16 +65,16 @@ def _privileged(value: Json, at: Place) -> model.Labels:
 
 
 def _devices(value: Json, at: Place) -> model.Labels:
-    found = [_device(item, at / index) for index, item in enumerate(shapes.listed(value, at))]
-    return {options.DEVICES: ",".join(dict.fromkeys(found))}
+    devices = [_device(item, at / index) for index, item in enumerate(shapes.listed(value, at))]
+    return {options.DEVICES: ",".join(dict.fromkeys(devices))}
 
 
 def _device(item: Json, at: Place) -> str:
     if isinstance(item, str):
         return item
-    long = shapes.mapped(_DEVICE(item, at), at)
-    source = shapes.text(long.get("source"), at / "source")
-    rest = [str(long[key]) for key in ("target", "permissions") if key in long]
+    long_form = shapes.mapped(_DEVICE(item, at), at)
+    source = shapes.text(long_form.get("source"), at / "source")
+    rest = [str(long_form[key]) for key in ("target", "permissions") if key in long_form]
     return source if options.is_cdi_name(source) else ":".join([source, *rest])
 
 

@@ -66,8 +66,9 @@ def translate_rules(one: Translation) -> None:
         if match is None or match[1] in _UNKNOWN_KEYS:
             one.locate("environment", rule).note(Severity.UNSUPPORTED, _explain_unsupported(rule))
             continue
-        key = _NODE_KEYS.get(match[1], f"engine.labels.{match[1]}")
-        constraint = _constraint(key, match[2], match[3])
+        attribute, operator, operand = match.groups()
+        key = _NODE_KEYS.get(attribute, f"engine.labels.{attribute}")
+        constraint = _constraint(key, operator, operand)
         placement = one.service.setdefault("deploy", {}).setdefault("placement", {})
         placement.setdefault("constraints", []).append(constraint)
         one.moved[rule] = f"deploy.placement.constraints ({constraint})"
@@ -77,7 +78,8 @@ def _constraint(key: str, operator: str, value: str) -> str:
     if "*" not in value:
         return f"{key}{operator}{value}"
     pattern = value.replace(".", "[.]").replace("*", ".*")
-    return f"{key} {'=~' if operator == '==' else '!~'} {pattern}"
+    regex_operator = "=~" if operator == "==" else "!~"
+    return f"{key} {regex_operator} {pattern}"
 
 
 def _explain_unsupported(rule: str) -> str:
@@ -92,6 +94,7 @@ def translate_single_host(services: Services, *, is_honoured: bool) -> None:
     In other files they are left out, as Docker leaves them out.  Otherwise Docker's and swarmd's
     `stack deploy` would replace each other's tasks.
     """
+    # For each key: the function that translates it, and the note to add if it is left out.
     keys: Mapping[str, tuple[Callable[[Translation, Json, Place], str], Severity, str]] = {
         "network_mode": (_network_mode, Severity.UNSUPPORTED, _NETWORK_MODE_ADVICE),
         "links": (
@@ -146,20 +149,20 @@ def _links(value: Json, at: Place, services: Services) -> str:
 def _tmpfs(translation: Translation, value: Json, at: Place) -> str:
     for entry in shapes.strings(value, at):
         target, _, options = entry.partition(":")
-        found: model.TmpfsOptions = {}
+        tmpfs_options: model.TmpfsOptions = {}
         for option in filter(None, options.split(",")):
             name, _, text = option.partition("=")
             if name == "size":
-                found["size"] = shapes.bytes_count(text, at)
+                tmpfs_options["size"] = shapes.bytes_count(text, at)
             elif name == "mode":
-                found["mode"] = shapes.parsed(lambda digits: int(digits, 8), text, at)
+                tmpfs_options["mode"] = shapes.parsed(lambda digits: int(digits, 8), text, at)
             elif option == "exec" and at.is_compose:
-                found["options"] = [option]
+                tmpfs_options["options"] = [option]
             elif name in ("uid", "gid") and at.is_compose:
-                found["has_owner"] = found.get("has_owner", False) or text != "0"
+                tmpfs_options["has_owner"] = tmpfs_options.get("has_owner", False) or text != "0"
             elif option not in ("rw", "noexec", "nosuid", "nodev"):  # the engine's defaults
                 at.note(Severity.UNSUPPORTED, f"{target} is mounted without the option {option}")
-        _mount_tmpfs(translation, target, found)
+        _mount_tmpfs(translation, target, tmpfs_options)
     return "volumes"
 
 

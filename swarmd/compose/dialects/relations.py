@@ -75,10 +75,12 @@ def in_start_order(services: Mapping[str, model.Service]) -> list[str]:
     An auth service comes before the services that it guards, unless that makes a cycle.
     """
     needs = {name: services.keys() & awaited(service) for name, service in services.items()}
-    with_auth = {
-        name: needs[name] | (services.keys() & {_find_auth_service(service)} - {name})
-        for name, service in services.items()
-    }
+    with_auth = {}
+    for name, service in services.items():
+        with_auth[name] = set(needs[name])
+        auth_service = _find_auth_service(service)
+        if auth_service in services and auth_service != name:
+            with_auth[name].add(auth_service)
     try:
         return _sort(with_auth)
     except graphlib.CycleError:
@@ -106,7 +108,9 @@ def service_labels(service: model.Service, stack: str) -> model.Labels:
         label = DEPENDS_ON_OPTIONAL if name in service.get("optional", ()) else DEPENDS_ON
         entries.setdefault(label, []).append(f"{name_in(stack, name)}:{condition_name}")
     labels = {label: ",".join(sorted(texts)) for label, texts in entries.items()}
-    return labels | {ONE_SHOT: "yes"} if service.get("is_one_shot") else labels
+    if service.get("is_one_shot"):
+        labels[ONE_SHOT] = "yes"
+    return labels
 
 
 def container_labels(service: model.Service, stack: str) -> model.Labels:
@@ -121,10 +125,12 @@ def container_labels(service: model.Service, stack: str) -> model.Labels:
 
 def _map_joined_namespaces(service: model.Service) -> dict[str, str]:
     """Return the services whose namespaces this one joins, by the label that names each."""
-    names = service.get("network_of"), service.get("pid_of"), service.get("ipc_of")
-    return {
-        label: name for label, name in zip((NETWORK_OF, PID_OF, IPC_OF), names, strict=True) if name
+    names = {
+        NETWORK_OF: service.get("network_of"),
+        PID_OF: service.get("pid_of"),
+        IPC_OF: service.get("ipc_of"),
     }
+    return {label: name for label, name in names.items() if name}
 
 
 def _list_shared_services(service: model.Service) -> list[str]:
@@ -181,13 +187,14 @@ def _add_dependency(
 def _add_implied_dependencies(translation: Translation, services: Services) -> None:
     """Add Compose's implied dependencies: on linked services, and on those that share something."""
     with translation.leniently("links") as at:
-        links = shapes.texts(translation.written("links") or [], at) if at.is_compose else []
-        if at.is_compose:
-            for link in [*links, *_list_shared_services(translation.service)]:
-                if (name := link.partition(":")[0]) in services:
-                    translation.service.setdefault("waits_for", {}).setdefault(
-                        name, Condition.STARTED.value
-                    )
+        if not at.is_compose:
+            return
+        links = shapes.texts(translation.written("links") or [], at)
+        for link in [*links, *_list_shared_services(translation.service)]:
+            name = link.partition(":")[0]
+            if name in services:
+                waits_for = translation.service.setdefault("waits_for", {})
+                waits_for.setdefault(name, Condition.STARTED.value)
 
 
 def _let_finish(translation: Translation, why: str) -> None:
@@ -196,8 +203,10 @@ def _let_finish(translation: Translation, why: str) -> None:
     By default a swarm restarts a container that exits with 0, and Compose does not.
     """
     deploy = translation.service.setdefault("deploy", {})
-    is_decided = "restart_policy" in deploy or translation.service.get("restart", "no") != "no"
-    if not is_decided and not deploy.get("mode", "").endswith("-job"):
+    has_restart_policy = (
+        "restart_policy" in deploy or translation.service.get("restart", "no") != "no"
+    )
+    if not has_restart_policy and not deploy.get("mode", "").endswith("-job"):
         condition = "none" if "restart" in translation.service else "on-failure"
         deploy["restart_policy"] = {"condition": condition}
         translation.moved["restart"] = f"deploy.restart_policy ({condition}, because {why})"
@@ -255,8 +264,12 @@ def _share_network(translation: Translation, services: Services) -> None:
     with translation.leniently("network_mode"):
         if not (name := _read_partner(translation, "network_mode", services)):
             return
-        if own := [key for key in ("networks", "ports") if translation.service.get(key)]:
-            raise InvalidArgumentError(f"move the service's {' and '.join(own)} to {name} first")
+        if conflicting_keys := [
+            key for key in ("networks", "ports") if translation.service.get(key)
+        ]:
+            raise InvalidArgumentError(
+                f"move the service's {' and '.join(conflicting_keys)} to {name} first"
+            )
         translation.service["network_of"] = name
         translation.moved["network_mode"] = f"labels.{NETWORK_OF}"
         domain = ("domainname",) if translation.locate().is_compose else ()
@@ -291,27 +304,27 @@ def _check_cycles(services: Services) -> None:
     """
     while cycle := _find_cycle(services):
         problem = f"dependency cycle: {' → '.join(cycle)}"
-        waits = [
-            (services[name], other)
-            for name, other in itertools.pairwise(cycle)
-            if other in services[name].service.get("waits_for", {})
+        edges = [
+            (services[name], dependency)
+            for name, dependency in itertools.pairwise(cycle)
+            if dependency in services[name].service.get("waits_for", {})
         ]
-        optional = [
-            (waiter, other)
-            for waiter, other in waits
-            if other in waiter.service.get("optional", ())
+        optional_edges = [
+            (waiter, dependency)
+            for waiter, dependency in edges
+            if dependency in waiter.service.get("optional", ())
         ]
-        listed = [
-            (waiter, other)
-            for waiter, other in waits
+        plain_list_edges = [
+            (waiter, dependency)
+            for waiter, dependency in edges
             if isinstance(waiter.written("depends_on"), list)
         ]
-        if not (optional or listed):
+        if not (optional_edges or plain_list_edges):
             at = services[cycle[0]].locate()
             raise at.refusal(f"{problem}. Remove one of these dependencies")
-        for translation, other in optional or listed:
-            del translation.service["waits_for"][other]
-            translation.leave_out("depends_on", f"{problem}. Tasks do not wait for {other}")
+        for translation, dependency in optional_edges or plain_list_edges:
+            del translation.service["waits_for"][dependency]
+            translation.leave_out("depends_on", f"{problem}. Tasks do not wait for {dependency}")
 
 
 def _find_cycle(services: Services) -> list[str]:

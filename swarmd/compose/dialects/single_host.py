@@ -44,16 +44,15 @@ def translate(one: Translation, services: Services) -> None:
     ):
         with one.leniently(key):
             value = str(one.written(key) or "")
-            if value not in ("", *defaults) and (
-                key == "runtime" or not value.startswith("service:")
-            ):
+            # `relations` translates the values that name another service.
+            names_service = key != "runtime" and value.startswith("service:")
+            if value and value not in defaults and not names_service:
                 one.set_options(key, {label: value})
     for key, label in (("post_start", POST_START), ("pre_stop", PRE_STOP)):
         with one.leniently(key):
             if hooks := cast("list[dict[str, Any]]", one.written(key)):
-                one.set_options(
-                    key, {label: json.dumps(list(map(_convert_hook, hooks)), ensure_ascii=False)}
-                )
+                converted = [_convert_hook(hook) for hook in hooks]
+                one.set_options(key, {label: json.dumps(converted, ensure_ascii=False)})
 
 
 def _resolve_contradictions(one: Translation) -> None:
@@ -64,6 +63,7 @@ def _resolve_contradictions(one: Translation) -> None:
         why = "a global service runs once on each node: remove this key, or `mode`"
         one.at("deploy.replicas").note(Severity.IGNORED, why)
     for uses in (one.service.get("secrets", []), one.service.get("configs", [])):
+        # Of several references with the same target, the last one wins.
         uses[:] = {use.get("target") or use.get("source"): use for use in uses}.values()
 
 
@@ -72,8 +72,8 @@ def _convert_hook(written: dict[str, Any]) -> dict[str, Any]:
 
     The command becomes one line, so that a plan can hide the passwords in it.
     """
-    kept = {key: value for key, value in written.items() if value and not key.startswith("x-")}
-    return {**kept, "command": shlex.join(written.get("command", ()))}
+    set_keys = {key: value for key, value in written.items() if value and not key.startswith("x-")}
+    return {**set_keys, "command": shlex.join(written.get("command", ()))}
 
 
 def _name_services(translation: Translation, services: Services) -> None:
@@ -120,24 +120,29 @@ def privileges(options: list[str], read: Callable[[str], bytes]) -> dict[str, An
 
     `read` returns the content of a seccomp profile.
     """
-    found: dict[str, Any] = {}
+    members: dict[str, Any] = {}
     for option in options:
         match = _OPTION.fullmatch(option)
         name, value = (match[1], match[2] or "") if match else ("", "")
-        part, _, text = value.partition(":")
+        selinux_key, _, selinux_value = value.partition(":")
         if name == "no-new-privileges" and value.lower() in ("", "true", "false"):
-            found["NoNewPrivileges"] = value.lower() != "false"
+            members["NoNewPrivileges"] = value.lower() != "false"
         elif name == "seccomp" and value in ("unconfined", "builtin"):
-            found["Seccomp"] = {"Mode": value.replace("builtin", "default")}
+            members["Seccomp"] = {"Mode": value.replace("builtin", "default")}
         elif name == "seccomp" and value:
-            found["Seccomp"] = {"Mode": "custom", "Profile": base64.b64encode(read(value)).decode()}
+            members["Seccomp"] = {
+                "Mode": "custom",
+                "Profile": base64.b64encode(read(value)).decode(),
+            }
         elif name == "apparmor" and value in ("unconfined", "docker-default"):
-            found["AppArmor"] = {"Mode": "disabled" if value == "unconfined" else "default"}
-        elif name == "label" and (value == "disable" or part in _SELINUX):
-            found.setdefault("SELinuxContext", {})[part.capitalize()] = text or True
+            members["AppArmor"] = {"Mode": "disabled" if value == "unconfined" else "default"}
+        elif name == "label" and (value == "disable" or selinux_key in _SELINUX):
+            members.setdefault("SELinuxContext", {})[selinux_key.capitalize()] = (
+                selinux_value or True
+            )
         else:
             raise InvalidArgumentError(
                 f"a task cannot have {option}: it can have no-new-privileges, seccomp, label and "
                 "apparmor=unconfined"
             )
-    return found
+    return members

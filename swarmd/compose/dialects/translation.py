@@ -60,13 +60,15 @@ class Translation:
         """Translate the key to container labels.  Raises InvalidArgumentError for a bad value."""
         labels = {label: text for label, text in labels.items() if text}
         for label, text in labels.items():
-            with_label(NO_OPTIONS, label, text)
+            with_label(NO_OPTIONS, label, text)  # called only to validate the value
         self.service.setdefault("options", {})[key] = labels
         self.moved[key] = ", ".join(f"labels.{label}" for label in labels)
 
     def add_alias(self, alias: str) -> None:
         """Make the service answer to another name in all its networks."""
-        networks = self.service["networks"] = self.service.get("networks") or {"default": None}
+        networks = self.service.get("networks") or {"default": None}
+        self.service["networks"] = networks
         for name, written in networks.items():
-            network = networks[name] = written or {}
+            network = written or {}
+            networks[name] = network
             network["aliases"] = list(dict.fromkeys([*network.get("aliases", []), alias]))

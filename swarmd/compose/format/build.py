@@ -17,17 +17,17 @@ def normal(build: Json, folder: Folder) -> Json:
         build = {"context": build}
     if not isinstance(build, dict):
         return build
-    found = {
+    normalised = {
         key: _to_mapping(value) if key in _KEYS_WITH_PAIRS else value
         for key, value in build.items()
     }
     if folder.inner:
-        found["context"] = _resolve_path(folder, found.get("context", "."))
-        if isinstance(contexts := found.get("additional_contexts"), dict):
-            found["additional_contexts"] = {
+        normalised["context"] = _resolve_path(folder, normalised.get("context", "."))
+        if isinstance(contexts := normalised.get("additional_contexts"), dict):
+            normalised["additional_contexts"] = {
                 name: _resolve_path(folder, contexts[name]) for name in contexts
             }
-    return found
+    return normalised
 
 
 def _to_mapping(value: Json) -> Json:

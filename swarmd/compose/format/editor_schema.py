@@ -35,8 +35,8 @@ def build_editor_schema() -> Schema:
     }
 
 
-def _describe_labels(of: str) -> Schema:
-    settings = [setting for setting in SETTINGS.values() if setting.of == of]
+def _describe_labels(owner_kind: str) -> Schema:
+    settings = [setting for setting in SETTINGS.values() if setting.of == owner_kind]
     values = {setting.label: _describe_value(setting) for setting in settings}
     labels = either(object_with(values, _NOT_RESERVED), list_of(_describe_line(settings)))
     return either(labels, NULL)
@@ -46,7 +46,8 @@ def _describe_value(setting: Setting) -> Schema:
     schema = SCALAR
     if pattern := _value_pattern(setting):
         schema = string_matching(f"{pattern}|")  # an empty value counts as absent
-        if "examples" not in schema and setting.type.pattern != DURATION_PATTERN:
+        is_choice_of_words = "examples" in schema
+        if not is_choice_of_words and setting.type.pattern != DURATION_PATTERN:
             schema = either(schema, NUMBER)
     default = {"default": setting.default} if setting.default else {}
     return {"description": setting.help, **schema, **default}
@@ -56,6 +57,7 @@ def _describe_line(settings: list[Setting]) -> Schema:
     """Describe `LABEL=VALUE`, an item of a list of labels."""
     patterns = {setting.label.replace(".", r"\."): _value_pattern(setting) for setting in settings}
     return STRING | {
+        # The label is not one of swarmd's, or has a variable in its name, or is a known setting.
         "pattern": rf"{_NOT_RESERVED}|^[^=]*\$|^({'|'.join(patterns)})(=|$)",
         PATTERN_MESSAGE: f"swarmd has no such label for a {settings[0].of}.",
         "allOf": [

@@ -32,18 +32,18 @@ _NO_RELABELLING = (
 @accepts(lambda: list_of(either(STRING, describe(_FIELDS))))
 def volumes(value: Json, at: Place) -> list[Json]:
     """Return all mounts in long syntax."""
-    found: list[Json] = []
+    mounts: list[Json] = []
     for index, item in enumerate(shapes.listed(value, at)):
         place = at / index
         if isinstance(item, str):
-            found.append(_expand_short_syntax(str(item), place))
+            mounts.append(_expand_short_syntax(str(item), place))
         elif isinstance(item, dict):
             if "type" not in item:
                 raise place.mismatch("type is required")
-            found.append(_FIELDS(item, place))
+            mounts.append(_FIELDS(item, place))
         else:
             raise place.mismatch("must be a string or mapping")
-    return found
+    return mounts
 
 
 def resolved(
@@ -84,15 +84,15 @@ def _expand_short_syntax(spec: str, at: Place) -> dict[str, Json]:
     if len(parts) == 1 or len(spec) <= 2:
         return {"type": "volume", "target": spec}
     source, target, *rest = parts
-    found: dict[str, Json] = {
+    mount: dict[str, Json] = {
         "type": "bind" if _is_path(source) else "volume",
         "source": source,
         "target": target,
     }
     if rest:
         for option in rest[0].split(","):
-            _set_option(found, option, at)
-    return found
+            _set_option(mount, option, at)
+    return mount
 
 
 def _set_option(mount: dict[str, Json], option: str, at: Place) -> None:
@@ -108,7 +108,7 @@ def _set_option(mount: dict[str, Json], option: str, at: Place) -> None:
         mount["bind"] = {"propagation": option}
     elif option in ("z", "Z"):
         # In a project, a source that is not an absolute path does not end up as a bind mount.
-        if not (at.is_compose and str(mount["source"])[0] != "/"):
+        if not at.is_compose or str(mount["source"]).startswith("/"):
             at.note(_IGNORED, _NO_RELABELLING)
     elif option not in ("cached", "delegated", "consistent"):  # Linux knows no difference
         at.note(_IGNORED, f"unknown volume option {option}")
@@ -118,7 +118,8 @@ def _split_at_colons(spec: str) -> list[str]:
     """Split a mount at its colons, except for one that follows a drive letter."""
     parts: list[str] = []
     for part in spec.split(":"):
-        if parts and len(parts[-1]) == 1 and parts[-1].isalpha():
+        follows_drive_letter = parts and len(parts[-1]) == 1 and parts[-1].isalpha()
+        if follows_drive_letter:
             parts[-1] += f":{part}"
         else:
             parts.append(part)

@@ -31,19 +31,19 @@ _RANGE = re.compile(r"([0-9]{1,5})(?:-([0-9]{1,5}))?", re.ASCII)
 @accepts(lambda: list_of(either(either(STRING, INTEGER), describe(_FIELDS))))
 def ports(value: Json, at: Place) -> list[Json]:
     """Return all ports in long syntax, in the order in which they were written."""
-    found: list[Json] = []
+    expanded: list[Json] = []
     for index, item in enumerate(shapes.listed(value, at)):
         place = at / index
         if isinstance(item, dict):
-            found.extend(_read_long_syntax(item, place))
+            expanded.extend(_read_long_syntax(item, place))
         elif isinstance(item, bool) or not isinstance(item, str | int):
             raise place.mismatch("must be a number, string or mapping")
         else:
             address, rest = split_short(str(item))
             host_ip = _host_ip(address, place)
-            limit = {"host_ip": host_ip} if host_ip else {}
-            found.extend(port | limit for port in _expand_short_syntax(rest, place))
-    return found
+            address_field = {"host_ip": host_ip} if host_ip else {}
+            expanded.extend(port | address_field for port in _expand_short_syntax(rest, place))
+    return expanded
 
 
 def _expand_short_syntax(spec: str, at: Place) -> list[dict[str, Json]]:
@@ -64,13 +64,13 @@ def _expand_short_syntax(spec: str, at: Place) -> list[dict[str, Json]]:
     if len(targets) == 1:
         return [_make_port(targets[0], port, protocol) for port in _list_published(published, at)]
     first, last = _parse_range(published, at, "hostPort")
-    wanted = range(first, last + 1)
-    if len(targets) != len(wanted):
+    published_ports = range(first, last + 1)
+    if len(targets) != len(published_ports):
         raise at.refusal(
             "invalid ranges specified for container and host Ports: "
             f"{match['target']} and {published}"
         )
-    return [_make_port(*pair, protocol) for pair in zip(targets, wanted, strict=True)]
+    return [_make_port(*pair, protocol) for pair in zip(targets, published_ports, strict=True)]
 
 
 def _list_published(published: str, at: Place) -> range:

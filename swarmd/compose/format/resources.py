@@ -23,13 +23,14 @@ def normalised(
     absolute paths.  Raises ComposeError for an entry that contradicts itself.
     """
     noun = kind.removesuffix("s")
-    found: dict[str, Json] = {}
+    entries: dict[str, Json] = {}
     for name, value in section.items():
         place = at / name
         entry = shapes.mapped(value, place)
         if entry.get("external"):
             _check_external(noun, entry, place)
             full_name = _full_name(noun, name, entry, place)
+            # `name` is given twice so that it is the first key, and overrides the entry's value.
             entry = {"name": full_name, **entry} | {"name": full_name, "external": True}
         elif noun in ("secret", "config"):
             _check_content(noun, entry, place)
@@ -39,8 +40,8 @@ def normalised(
             device = str(shapes.mapped(entry.get("driver_opts", {}), place).get("device", ""))
             if device.startswith("."):
                 entry = entry | {"device_path": absolute(device, folder=folder, environment={})}
-        found[name] = entry
-    return found
+        entries[name] = entry
+    return entries
 
 
 def _path(entry: Mapping[str, Json], at: Place, folder: str, environment: Mapping[str, str]) -> str:

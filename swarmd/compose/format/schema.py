@@ -48,8 +48,8 @@ FORBIDDEN = {
         "`volumes` option and specify the driver there."
     ),
 }
-#: Service keys that a project is refused for, because ignoring them would change what the user
-#: asked for.  Each has its remedy.
+#: Service keys that make `swarmd up` refuse a project, because ignoring them would change what the
+#: user asked for.  Each key maps to the advice in the error.
 REFUSED = {
     "models": "a swarm has no model runner: run the model as a service",
     "pre_start": "run these steps as a job, and name it in `depends_on`",
@@ -132,20 +132,20 @@ def _ulimit(value: Json, at: Place) -> Json:
 def _networks(value: Json, at: Place) -> dict[str, Json]:
     if isinstance(value, list):
         return dict.fromkeys(sorted(unique(value, at)))
-    found = _SERVICE_NETWORKS(shapes.mapped(value, at, "must be a mapping or list"), at)
-    return {name: item or None for name, item in shapes.mapped(found, at).items()}
+    networks = _SERVICE_NETWORKS(shapes.mapped(value, at, "must be a mapping or list"), at)
+    return {name: item or None for name, item in shapes.mapped(networks, at).items()}
 
 
 @accepts(lambda: either(STRING, list_of(either(STRING, describe(_ENV_FILE)))))
 def _env_files(value: Json, at: Place) -> list[Json]:
     """Read paths or `{path, required}` entries, and return all of them in the long form."""
     items = [value] if isinstance(value, str) else shapes.listed(value, at, _TEXT_OR_LIST)
-    found: list[Json] = []
+    entries: list[Json] = []
     for index, item in enumerate(items):
         place = at / index if isinstance(value, list) else at
         entry = {"path": str(item)} if isinstance(item, str) else _ENV_FILE(item, place)
-        found.append(entry)
-    return found
+        entries.append(entry)
+    return entries
 
 
 @accepts(lambda: either(STRING, describe(_EXTENDS)))
@@ -160,13 +160,13 @@ def _extends(value: Json, at: Place) -> Json:
 @accepts(lambda: list_of(either(STRING, describe(_INCLUDE))))
 def _includes(value: Json, at: Place) -> list[Json]:
     """Read paths or `{path, project_directory, env_file}` entries, and return the long form."""
-    found: list[Json] = []
+    entries: list[Json] = []
     for index, item in enumerate(shapes.listed(value, at)):
         entry = {"path": [str(item)]} if isinstance(item, str) else _INCLUDE(item, at / index)
         if "path" not in shapes.mapped(entry, at / index):
             raise (at / index).mismatch("path is required")
-        found.append(entry)
-    return found
+        entries.append(entry)
+    return entries
 
 
 def _expose(value: Json, at: Place) -> Json:
@@ -178,11 +178,11 @@ def _expose(value: Json, at: Place) -> Json:
 @accepts(lambda: list_of(either(STRING, describe(_REFERENCE))))
 def _references(value: Json, at: Place) -> list[Json]:
     """Read a service's references to secrets or configs."""
-    found: list[Json] = []
+    entries: list[Json] = []
     for index, item in enumerate(shapes.listed(value, at)):
         entry = {"source": str(item)} if isinstance(item, str) else _REFERENCE(item, at / index)
-        found.append(entry)
-    return found
+        entries.append(entry)
+    return entries
 
 
 def _mode(value: Json, at: Place) -> int:

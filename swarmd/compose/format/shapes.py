@@ -169,9 +169,8 @@ def command(value: Json, at: Place) -> list[str]:
     """Read a list of words, or a line that is split into words."""
     if not isinstance(value, str):
         return texts(value, at, expected="must be a string or list")
-    return parsed(
-        golang.split_command, _prepare_compose_split(value, at) if at.is_compose else value, at
-    )
+    line = _prepare_compose_split(value, at) if at.is_compose else value
+    return parsed(golang.split_command, line, at)
 
 
 def _prepare_compose_split(line: str, at: Place) -> str:
@@ -211,19 +210,21 @@ def texts(value: Json, at: Place, *, expected: str = "must be a list") -> list[s
 @accepts(lambda: either(mapping_of(SCALAR), list_of(STRING)))
 def pairs(value: Json, at: Place) -> dict[str, Json]:
     """Read a mapping or a list of `KEY=value` into a sorted mapping.  A missing value becomes ""."""
-    found = _pairs(value, at)
-    return {key: "" if item is None else item for key, item in found.items()}
+    entries = _pairs(value, at)
+    return {key: "" if item is None else item for key, item in entries.items()}
 
 
 @accepts(lambda: describe(pairs))
 def environment(value: Json, at: Place) -> dict[str, Json]:
     """Read as `pairs` does, but a missing value becomes None, which selects the client's variable."""
-    found: dict[str, Json] = dict(_pairs(value, at))
+    variables: dict[str, Json] = dict(_pairs(value, at))
     if isinstance(value, list) and at.document.major_version != "3" and not at.is_compose:
         # Rules stay whole: `constraint:node!=a` and `constraint:node!=b` are not one variable.
-        found = {name: item for name, item in found.items() if not name.startswith(CLASSIC_RULES)}
-        found |= {line: None for line in texts(value, at) if line.startswith(CLASSIC_RULES)}
-    return found
+        variables = {
+            name: item for name, item in variables.items() if not name.startswith(CLASSIC_RULES)
+        }
+        variables |= {line: None for line in texts(value, at) if line.startswith(CLASSIC_RULES)}
+    return variables
 
 
 @accepts(lambda: mapping_of(SCALAR))
@@ -247,7 +248,7 @@ def hosts(value: Json, at: Place) -> list[str]:
         ]
     else:
         lines = unique(value, at, "must be a mapping or list")
-    found: list[str] = []
+    entries: list[str] = []
     for index, line in enumerate(lines):
         name, separator, address = line.partition("=" if "=" in line else ":")
         if not separator:
@@ -255,8 +256,8 @@ def hosts(value: Json, at: Place) -> list[str]:
         addresses = address.split(",") if at.is_compose else [address]
         for part in addresses:
             bare = part[1:-1] if part.startswith("[") and part.endswith("]") else part
-            found.append(f"{name}:{bare}")
-    return found
+            entries.append(f"{name}:{bare}")
+    return entries
 
 
 def fields(
@@ -278,16 +279,18 @@ def fields(
         for key in entries:
             if key not in table and not key.startswith("x-"):
                 raise at.stray(key)
-        found: dict[str, Json] = {}
+        normalised: dict[str, Json] = {}
         for key, shape in table.items():
-            if entries.get(key) is not None or (key in needs and key in entries):
-                item = shape(entries[key], at / key)
-                if item or key in keeps or (at.is_compose and item is not None):
-                    found[key] = item
+            if key not in entries or (entries[key] is None and key not in needs):
+                continue
+            item = shape(entries[key], at / key)
+            keeps_zero = key in keeps or (at.is_compose and item is not None)
+            if item or keeps_zero:
+                normalised[key] = item
         for key in sorted(entries):
             if key not in table:
-                found[key] = plain(entries[key])
-        return found
+                normalised[key] = plain(entries[key])
+        return normalised
 
     return read
 
@@ -332,10 +335,10 @@ def one_of(*words: str) -> Shape:
 
     @accepts(lambda: string_matching("|".join(words)))
     def read(value: Json, at: Place) -> str:
-        found = text(value, at)
-        if found not in words:
+        choice = text(value, at)
+        if choice not in words:
             raise at.mismatch(f"must be one of the following: {expected}")
-        return found
+        return choice
 
     return read
 
@@ -356,7 +359,8 @@ def by_dialect(*, stack: Shape, compose: Shape) -> Shape:
 
     @accepts(lambda: describe(compose))
     def read(value: Json, at: Place) -> Json:
-        return (compose if at.is_compose else stack)(value, at)
+        shape = compose if at.is_compose else stack
+        return shape(value, at)
 
     return read
 
@@ -383,11 +387,11 @@ def _pairs(value: Json, at: Place) -> dict[str, str | None]:
             if isinstance(item, dict):
                 raise (at / index).mismatch("must be a string; write KEY=value after a dash")
         parts = [line.partition("=") for line in texts(value, at)]
-        found = {key: content if equals else None for key, equals, content in parts}
+        values = {key: content if equals else None for key, equals, content in parts}
     else:
         entries = mapped(value, at, "must be a mapping or list")
-        found = {key: _text_or_none(item, at / key) for key, item in entries.items()}
-    return {key: found[key] for key in sorted(found)}
+        values = {key: _text_or_none(item, at / key) for key, item in entries.items()}
+    return {key: values[key] for key in sorted(values)}
 
 
 def _text_or_none(value: Json, at: Place) -> str | None:

@@ -44,6 +44,7 @@ def file_steps(text: str) -> int:
 def value_steps(value: object) -> int:
     """Return the cost of a value, including all that it contains."""
     if isinstance(value, Mapping):
+        # A key costs only for its length, since its value is already charged one step.
         return 1 + sum(text_steps(key) - 1 + value_steps(item) for key, item in value.items())
     if isinstance(value, list):
         return 1 + sum(map(value_steps, value))

@@ -97,11 +97,13 @@ class Document:
 
     def line(self, path: Path) -> int:
         """Return the line, counted from 1, of the innermost part of `path` that the file has."""
-        return self._walk(path)[1]
+        _, line = self._walk(path)
+        return line
 
     def depth(self, path: Path) -> int:
         """Return how many leading parts of `path` the file has."""
-        return self._walk(path)[0]
+        depth, _ = self._walk(path)
+        return depth
 
     def lost_indentation(self, path: Path) -> str:
         """Return a hint on indentation if `path` or the key before it has no value, and otherwise "".
@@ -110,9 +112,9 @@ class Document:
         """
         parent: yaml.Node | None = self.root
         for part in path[:-1]:
-            found = parent and self._child(parent, part)
-            parent = found[1] if found else None
-        above: str | None = None
+            child = parent and self._child(parent, part)
+            parent = child[1] if child else None
+        empty_key_above: str | None = None
         if isinstance(parent, yaml.MappingNode):
             for key, value in parent.value:
                 is_empty = (
@@ -122,12 +124,15 @@ class Document:
                     if is_empty:
                         return f"; `{key.value}` is empty: indent what belongs to it"
                     return (
-                        f"; `{above}` above it is empty: indent what belongs to it" if above else ""
+                        f"; `{empty_key_above}` above it is empty: indent what belongs to it"
+                        if empty_key_above
+                        else ""
                     )
-                above = key.value if is_empty else None
+                empty_key_above = key.value if is_empty else None
         return ""
 
     def _walk(self, path: Path) -> tuple[int, int]:
+        """Follow a path as far as the file has it.  Return the depth and the line reached."""
         node = self.root
         line = self.root.start_mark.line + 1
         for depth, part in enumerate(path):
@@ -150,15 +155,17 @@ class Document:
         The result is cached, because every service may get a note.
         """
         if node not in self._keys:
-            found = self._keys[node] = {}
+            children: dict[str, _Child] = {}
+            self._keys[node] = children
+            # The `<<` keys are sorted to the end, so that the mapping's own keys win.
             for key, value in sorted(node.value, key=lambda pair: pair[0].tag == _TAG + "merge"):
                 if key.tag != _TAG + "merge":
-                    found.setdefault(str(key.value), (key, value))
+                    children.setdefault(str(key.value), (key, value))
                     continue
                 sources = value.value if isinstance(value, yaml.SequenceNode) else [value]
                 for source in sources:
                     for name, child in self._children(source).items():
-                        found.setdefault(name, child)
+                        children.setdefault(name, child)
         return self._keys[node]
 
 
@@ -185,12 +192,14 @@ class Place:
     @property
     def service(self) -> str:
         """The name of the enclosing service, or an empty string."""
-        return named(self.path)[0]
+        service, _ = named(self.path)
+        return service
 
     @property
     def key(self) -> str:
         """The dotted key, relative to the service or else to the top of the file."""
-        return named(self.path)[1]
+        _, key = named(self.path)
+        return key
 
     def mismatch(self, text: str) -> ComposeError:
         """Return an error for a schema violation: `services.web.image must be a string`."""
@@ -253,13 +262,13 @@ def parse(
     budget = budget or Budget()
     if not budget.take(file_steps(text)):
         raise ComposeError(TOO_LARGE, file=name, line=1)
-    found = mended(text)
+    repaired = mended(text)
     notes = [
         Note(severity, name, line, "", "", message)
-        for line, (severity, message) in found.notes.items()
+        for line, (severity, message) in repaired.notes.items()
     ]
     documents: list[Document] = []
-    for root in _parse_roots(name, found, budget):
+    for root in _parse_roots(name, repaired, budget):
         if not isinstance(root, yaml.MappingNode):
             line = root.start_mark.line + 1
             raise ComposeError("top-level object must be a mapping", file=name, line=line)
@@ -273,7 +282,7 @@ def parse(
                 root,
                 values,
                 constructor.erased,
-                found.causes,
+                repaired.causes,
                 is_compose,
                 notes,
                 budget=budget,
@@ -286,13 +295,13 @@ def parse(
     return tuple(documents)
 
 
-def _parse_roots(name: str, found: Mended, budget: Budget) -> list[yaml.Node]:
+def _parse_roots(name: str, repaired: Mended, budget: Budget) -> list[yaml.Node]:
     """Return the root node of each document that is not empty.  Raises ComposeError."""
     try:
-        return _compose_nodes(name, found.text, budget)
+        return _compose_nodes(name, repaired.text, budget)
     except yaml.MarkedYAMLError as error:
-        line, problem = explained(found.text, error)
-        if cause := found.causes.get(line):
+        line, problem = explained(repaired.text, error)
+        if cause := repaired.causes.get(line):
             problem = f"{error.problem}; {cause}"
         raise ComposeError(f"yaml: {problem}", file=name, line=line) from error
     except (yaml.YAMLError, UnicodeError) as error:
@@ -308,15 +317,15 @@ def _compose_nodes(name: str, text: str, budget: Budget) -> list[yaml.Node]:
     if len(text) > _SAFE_LENGTH:
         _refuse_excess(name, text, budget)
     loader = Loader(text)
-    found: list[yaml.Node] = []
+    roots: list[yaml.Node] = []
     try:
         while loader.check_node():
             node = loader.get_node()
             if node is not None and node.tag != _TAG + "null":
-                found.append(node)
+                roots.append(node)
     finally:
         loader.dispose()
-    return found
+    return roots
 
 
 def _refuse_excess(name: str, text: str, budget: Budget) -> None:
@@ -324,8 +333,10 @@ def _refuse_excess(name: str, text: str, budget: Budget) -> None:
     # without a limit.  A hundred thousand nested brackets would crash the process.
     depth = 0
     for count, event in enumerate(yaml.parse(text, Loader)):
-        depth += isinstance(event, yaml.CollectionStartEvent)
-        depth -= isinstance(event, yaml.CollectionEndEvent)
+        if isinstance(event, yaml.CollectionStartEvent):
+            depth += 1
+        elif isinstance(event, yaml.CollectionEndEvent):
+            depth -= 1
         if depth > _MAX_DEPTH or count > 2 * budget.left:  # a value has a key too
             mark = event.start_mark
             problem = _EXCESSIVE if depth > _MAX_DEPTH else TOO_LARGE
@@ -344,7 +355,7 @@ class _Constructor:
     def mapping(self, node: yaml.MappingNode, path: Path) -> dict[str, Json]:
         """Convert a mapping.  Its own keys win over merged ones, wherever `<<` is written."""
         self._enter(node, path)
-        own: dict[str, Json] = {}
+        own_entries: dict[str, Json] = {}
         reset: set[str] = set()
         merged: dict[str, Json] = {}
         for key, value in node.value:
@@ -357,16 +368,16 @@ class _Constructor:
                 continue
             name = self._key(key, path)
             self._spend(text_steps(name), key, path)
-            if name in own or name in reset:
+            if name in own_entries or name in reset:
                 raise self._error(key, f'yaml: mapping key "{name}" already defined', (*path, name))
             if value.tag in (_RESET, _OVERRIDE):
                 self.erased.append((*path, name))
             if value.tag == _RESET:
                 reset.add(name)
                 continue
-            own[name] = self._value(value, (*path, name))
+            own_entries[name] = self._value(value, (*path, name))
         self._depth -= 1
-        return {**{name: merged[name] for name in merged if name not in reset}, **own}
+        return {**{name: merged[name] for name in merged if name not in reset}, **own_entries}
 
     def _enter(self, node: yaml.Node, path: Path) -> None:
         # The depth is limited because aliases are expanded, and may be recursive.
@@ -412,7 +423,8 @@ class _Constructor:
             return items
         self._spend(text_steps(node.value) - 1, node, path)
         try:
-            return _scalar(node.tag if node.tag != _OVERRIDE else _plain_tag(node), node.value)
+            tag = _plain_tag(node) if node.tag == _OVERRIDE else node.tag
+            return _scalar(tag, node.value)
         except ValueError as error:
             raise self._error(node, f"yaml: {error}", path) from error
 
@@ -442,6 +454,7 @@ def _scalar(tag: str, text: str) -> Json:
         case "int":
             return _integer(text)
         case "float":
+            # Python writes YAML's `.inf` and `.nan` without the dot.
             return float(re.sub(r"_|\.(?=[in])", "", text.lower()))
         case "str" | "merge":
             return text

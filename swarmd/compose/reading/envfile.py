@@ -14,6 +14,7 @@ password.
 import re
 from collections import ChainMap
 from collections.abc import Callable, Iterator, Mapping
+from typing import NamedTuple
 
 from swarmd.compose.reading.budget import TOO_LARGE, Budget, file_steps
 from swarmd.compose.reading.interpolate import TemplateError, substitute, substitute_as_compose
@@ -42,6 +43,14 @@ EMPTIED_NOTE = (
 )
 
 
+class _Value(NamedTuple):
+    """The value of an assignment, without its quotes."""
+
+    text: str
+    #: Whether it was in single quotes, so that no variables are substituted in it.
+    is_literal: bool
+
+
 def parse_env_file(
     text: str,
     environment: Mapping[str, str] | None = None,
@@ -60,28 +69,26 @@ def parse_env_file(
     InvalidArgumentError with the line's number.
     """
     budget = budget or _make_budget(text, name)
-    known = dict(environment or {})
-    found: dict[str, str] = {}
-    visible = ChainMap(known, found)
-    budget.take(len(known) // _VARIABLES_PER_STEP)
-    for line, key, value in _parse_assignments(
-        text.removeprefix("\ufeff").replace("\r\n", "\n"), name, _read_value
-    ):
+    from_environment = dict(environment or {})
+    variables: dict[str, str] = {}
+    visible = ChainMap(from_environment, variables)
+    budget.take(len(from_environment) // _VARIABLES_PER_STEP)
+    lines = text.removeprefix("\ufeff").replace("\r\n", "\n")
+    for line, key, value in _parse_assignments(lines, name, _read_value):
         if value is None:
-            if key in known:
-                found[key] = known[key]
+            if key in from_environment:
+                variables[key] = from_environment[key]
             continue
-        is_literal, content = value
+        if value.is_literal:
+            variables[key] = value.text
+            continue
         try:
-            found[key] = (
-                content
-                if is_literal
-                else substitute(content, visible, is_loose=True, budget=budget)
-            )
+            variables[key] = substitute(value.text, visible, is_loose=True, budget=budget)
         except TemplateError as error:
-            problem = "variables are nested too deeply" if str(error) == content else str(error)
+            # An error may consist of the value itself, which must not be shown.
+            problem = "variables are nested too deeply" if str(error) == value.text else str(error)
             raise _error(name, line, problem) from None
-    return found
+    return variables
 
 
 def parse_as_compose(
@@ -97,27 +104,28 @@ def parse_as_compose(
     `warn` is called for each line that uses an unset variable.
     """
     budget = budget or _make_budget(text, name)
-    found: dict[str, str] = {}
-    known = dict(environment)
-    visible = ChainMap(known, found)
-    budget.take(len(known) // _VARIABLES_PER_STEP)
+    variables: dict[str, str] = {}
+    from_environment = dict(environment)
+    visible = ChainMap(from_environment, variables)
+    budget.take(len(from_environment) // _VARIABLES_PER_STEP)
     lines = text.removeprefix("\ufeff").replace("\r\n", "\n")
     for line, key, value in _parse_assignments(lines, name, _read_compose_value):
         if value is None:
-            if key in known:
-                found[key] = known[key]
+            if key in from_environment:
+                variables[key] = from_environment[key]
             continue
-        is_literal, content = value
+        if value.is_literal:
+            variables[key] = value.text
+            continue
         try:
-            found[key], unset = (
-                (content, []) if is_literal else substitute_as_compose(content, visible, budget)
-            )
+            variables[key], unset = substitute_as_compose(value.text, visible, budget)
         except TemplateError as error:
-            problem = "invalid ${…}: write $$" if str(error) == content else str(error)
+            # An error may consist of the value itself, which must not be shown.
+            problem = "invalid ${…}: write $$" if str(error) == value.text else str(error)
             raise _error(name, line, problem) from None
         if unset:
             warn(f"{name}:{line}: {key} {EMPTIED_NOTE}")
-    return found
+    return variables
 
 
 def format_variables(variables: Mapping[str, str]) -> str:
@@ -138,17 +146,17 @@ def _make_budget(text: str, name: str) -> Budget:
     return budget
 
 
-def _read_compose_value(text: str, at: int) -> tuple[tuple[bool, str], int]:
+def _read_compose_value(text: str, at: int) -> tuple[_Value, int]:
     """Read a value as `_read_value` does, but with Compose's rules."""
     if single := _COMPOSE_SINGLE.match(text, at):
-        return (True, single[1].replace("\\'", "'")), single.end()
+        return _Value(single[1].replace("\\'", "'"), is_literal=True), single.end()
     if double := _DOUBLE.match(text, at):
         escapes = _COMPOSE_ESCAPES | {"\\": "\\", '"': '"'}
         content = re.sub(r"\\(.)", lambda match: escapes.get(match[1], match[0]), double[1])
-        return (False, content), double.end()
+        return _Value(content, is_literal=False), double.end()
     bare = _BARE.match(text, at)
     assert bare is not None  # it matches the empty string
-    return (False, _COMPOSE_COMMENT.sub("", bare[0]).strip()), bare.end()
+    return _Value(_COMPOSE_COMMENT.sub("", bare[0]).strip(), is_literal=False), bare.end()
 
 
 def has_compose_syntax(text: str) -> bool:
@@ -161,7 +169,7 @@ def parse_service_env(text: str, name: str) -> list[tuple[str, str | None]]:
 
     A name without `=` gets the value None.
     """
-    found: list[tuple[str, str | None]] = []
+    variables: list[tuple[str, str | None]] = []
     for number, raw in enumerate(text.removeprefix("\ufeff").split("\n"), 1):
         line = raw.lstrip().removesuffix("\r")
         if not line or line.startswith("#"):
@@ -171,47 +179,49 @@ def parse_service_env(text: str, name: str) -> list[tuple[str, str | None]]:
             raise _error(name, number, _NO_NAME)
         if " " in key or "\t" in key:
             raise _error(name, number, "the variable name contains whitespace: write NAME=value")
-        found.append((key, value if equals else None))
-    return found
+        variables.append((key, value if equals else None))
+    return variables
 
 
 def _parse_assignments(
-    text: str, name: str, read: Callable[[str, int], tuple[tuple[bool, str], int]]
-) -> Iterator[tuple[int, str, tuple[bool, str] | None]]:
+    text: str, name: str, read: Callable[[str, int], tuple[_Value, int]]
+) -> Iterator[tuple[int, str, _Value | None]]:
     """Yield the line number, the name and the value of each assignment.
 
-    The value is a pair of whether it is literal and its text, or None for a name without a value.
+    The value is None for a name without a value.
     """
-    at = 0
+    offset = 0
     line = 1
-    counted = 0
+    counted_up_to = 0
     while True:
-        skipped = _SKIPPED.match(text, at)
-        at = skipped.end() if skipped else at
-        if at >= len(text):
+        skipped = _SKIPPED.match(text, offset)
+        offset = skipped.end() if skipped else offset
+        if offset >= len(text):
             return
-        line = line + text.count("\n", counted, at)
-        counted = at
-        start = _ASSIGNMENT.match(text, at)
+        line = line + text.count("\n", counted_up_to, offset)
+        counted_up_to = offset
+        start = _ASSIGNMENT.match(text, offset)
         if start is None:
             raise _error(name, line, _NO_NAME)
-        value, value_end = read(text, start.end()) if start[2] else (None, start.end())
+        key, separator = start.groups()
+        value, value_end = read(text, start.end()) if separator else (None, start.end())
         end = _REST_OF_LINE.match(text, value_end)
         if end is None:
             raise _error(name, line, "unexpected text: write NAME=value, or quote the whole value")
-        yield line, start[1], value
-        at = end.end()
+        yield line, key, value
+        offset = end.end()
 
 
-def _read_value(text: str, at: int) -> tuple[tuple[bool, str], int]:
-    """Read the value at `at`.  Return whether it is literal with its text, and where it ends."""
+def _read_value(text: str, at: int) -> tuple[_Value, int]:
+    """Read the value that begins at the offset `at`.  Return it, and the offset where it ends."""
     if single := _SINGLE.match(text, at):
-        return (True, single[1]), single.end()
+        return _Value(single[1], is_literal=True), single.end()
     if double := _DOUBLE.match(text, at):
-        return (False, re.sub(r"\\(.)", _unescape, double[1], flags=re.DOTALL)), double.end()
+        content = re.sub(r"\\(.)", _unescape, double[1], flags=re.DOTALL)
+        return _Value(content, is_literal=False), double.end()
     bare = _BARE.match(text, at)
     assert bare is not None  # it matches the empty string
-    return (False, strip_comment(f" {bare[0]}")), bare.end()
+    return _Value(strip_comment(f" {bare[0]}"), is_literal=False), bare.end()
 
 
 def _unescape(match: re.Match[str]) -> str:

@@ -19,16 +19,17 @@ from swarmd.compose.reading.variables import Variables
 
 def without_erased(documents: Sequence[Document]) -> tuple[Document, ...]:
     """Return the documents, each without the keys that a later one resets or overrides."""
-    found: list[Document] = []
+    remaining: list[Document] = []
     for document in documents:
         for path in document.erased:
-            Place(document, path).spend(sum(1 + _copy_steps(included.values) for included in found))
-            found = [
+            steps = sum(1 + _copy_steps(earlier.values) for earlier in remaining)
+            Place(document, path).spend(steps)
+            remaining = [
                 replace(earlier, values=shapes.mapped(erased(earlier.values, path), Place(earlier)))
-                for earlier in found
+                for earlier in remaining
             ]
-        found.append(document)
-    return tuple(found)
+        remaining.append(document)
+    return tuple(remaining)
 
 
 def _copy_steps(file: Mapping[str, Json]) -> int:
@@ -99,24 +100,23 @@ def _merge_documents(
 ) -> _Draft:
     above = (*above, [document.name for document in documents])
     files = [reader.read(document) for document in documents]
-    includes = [
-        _Include(reader, shapes.mapped(entry, at), at, above)
-        for document, file in zip(documents, files, strict=True)
-        for at in [Place(document, ("include",))]
-        for entry in shapes.listed(file.pop("include", []), at)
-    ]
+    includes = []
+    for document, file in zip(documents, files, strict=True):
+        at = Place(document, ("include",))
+        entries = shapes.listed(file.pop("include", []), at)
+        includes += [_Include(reader, shapes.mapped(entry, at), at, above) for entry in entries]
     Place(documents[-1]).spend((len(files) - 1) * sum(map(_copy_steps, files)))
-    own = _Draft(merge(files, is_compose=documents[0].is_compose))
+    draft = _Draft(merge(files, is_compose=documents[0].is_compose))
     if documents[0].is_compose:
-        for name in section(own.file, "services"):
+        for name in section(draft.file, "services"):
             key = ("services", name, "env_file")
             document = max(reversed(documents), key=lambda document: document.depth(key))
-            own.readers[name] = reader, Place(document, key[:2])
+            draft.readers[name] = reader, Place(document, key[:2])
     if includes:
         included = _load_includes(includes)
-        _override(included, own, documents)
-        own.add(included, includes[0].at)
-    return own
+        _override(included, draft, documents)
+        draft.add(included, includes[0].at)
+    return draft
 
 
 def _load_includes(includes: Sequence["_Include"]) -> _Draft:
@@ -132,24 +132,25 @@ def _load_includes(includes: Sequence["_Include"]) -> _Draft:
     return included
 
 
-def _override(included: _Draft, own: _Draft, documents: Sequence[Document]) -> None:
+def _override(included: _Draft, including: _Draft, documents: Sequence[Document]) -> None:
     """Change the included entries as the including files do, by Compose's rules."""
     for document in documents:
         for path in document.erased:
             at = Place(document, path)
             at.spend(1 + _copy_steps(included.file))
-            included.file = dict(shapes.mapped(erased(included.file, _locate(path)), at))
-    for kind, name in list(included.list_conflicts(own)):
+            included.file = dict(shapes.mapped(erased(included.file, _to_normal_path(path)), at))
+    for kind, name in list(included.list_conflicts(including)):
         entries = section(included.file, kind)
-        override = section(section(own.file, kind), name)
+        override = section(section(including.file, kind), name)
         entries[name] = merge_service(section(entries, name), override, is_compose=True)
-        if "env_file" in override and name in own.readers:
-            included.readers[name] = own.readers[name]
+        if "env_file" in override and name in including.readers:
+            included.readers[name] = including.readers[name]
 
 
-def _locate(path: Path) -> Path:
+def _to_normal_path(path: Path) -> Path:
     """Return the path in the normal form of what was written at this path."""
-    if path[0] == "services" and path[2:] and path[2] in IN_DEPLOY:
+    # The path of a service's key is ("services", NAME, KEY).  Some keys are moved into `deploy`.
+    if path[0] == "services" and len(path) > 2 and path[2] in IN_DEPLOY:
         return (*path[:2], "deploy", *IN_DEPLOY[str(path[2])])
     return path
 
@@ -189,14 +190,14 @@ class _Include:
 
     def _read_defaults(self, project_directory: str) -> dict[str, str]:
         """Return the variables of the entry's `env_file`, or of the `.env` in its folder."""
-        named = [str(path) for path in shapes.listed(self.entry.get("env_file", []), self.at)]
-        found: dict[str, str] = {}
-        for path in named or [posixpath.join(project_directory, ".env")]:
+        named_files = [str(path) for path in shapes.listed(self.entry.get("env_file", []), self.at)]
+        defaults: dict[str, str] = {}
+        for path in named_files or [posixpath.join(project_directory, ".env")]:
             try:
                 text = self.reader.folder.text(path, self.at)
             except FileNotFoundError as error:
-                if named:
+                if named_files:
                     raise self.at.refusal(f"{path} not found") from error
                 return {}
-            found.update(variables_of(text, self.reader.environment, path, self.at))
-        return found
+            defaults.update(variables_of(text, self.reader.environment, path, self.at))
+        return defaults

@@ -143,24 +143,24 @@ class _Template:
         pieces: list[str] = []
         at = 0
         # Docker accepts a stray `$` only if a variable follows it in the same string.
-        is_acceptable = True
+        are_strays_acceptable = True
         while (dollar := part.find("$", at)) >= 0:
-            found = self._expand_dollar(
+            expansion = self._expand_dollar(
                 part, dollar, nesting, is_loose=is_loose and not self.is_compose
             )
-            if found is None and not is_loose and part.startswith("${", dollar):
+            if expansion is None and not is_loose and part.startswith("${", dollar):
                 raise TemplateError(self.whole)
-            if found is None and not (is_loose or self.is_compose):
+            if expansion is None and not (is_loose or self.is_compose):
                 self.dropped.append(dollar)
-                found = ("", dollar + 1)
-                is_acceptable = False
+                expansion = ("", dollar + 1)
+                are_strays_acceptable = False
             elif not part.startswith("$$", dollar):
-                is_acceptable = True
-            piece, end = found or ("$", dollar + 1)
+                are_strays_acceptable = True
+            piece, end = expansion or ("$", dollar + 1)
             self._spend(text_steps(piece))
             pieces += part[at:dollar], piece
             at = end
-        if not is_acceptable:
+        if not are_strays_acceptable:
             raise TemplateError(self.whole)
         return "".join([*pieces, part[at:]])
 

@@ -4,10 +4,11 @@ A stack follows Docker's rules.  A scalar replaces the earlier one, unless it is
 be told from an absent value, which was dropped when the file was read.  Mappings are merged, and
 lists are appended.  Outside `services`, a later entry replaces the earlier one of the same name.
 
-Within a service there are exceptions.  A port replaces one with the same published port, a mount
-one with the same target, and a secret or config one with the same source, and each list is then
-sorted by that value.  Commands, the health check's test, ulimits and a network's aliases replace
-the earlier value.  Logging options are merged only for the same driver.
+Within a service there are exceptions.  A port replaces an earlier port with the same published
+port.  A mount replaces a mount with the same target, and a secret or config replaces one with the
+same source.  Each of these lists is then sorted by that value.  Commands, the health check's test,
+ulimits and a network's aliases replace the earlier value.  Logging options are merged only for the
+same driver.
 
 Two of Docker's quirks are not copied: it appends the health check's test, and it treats `53/tcp`
 and `53/udp` as the same port.
@@ -61,13 +62,13 @@ def _merge_entries(
     base: Section, override: Section, merge_entry: Callable[[Section, Section], Section]
 ) -> dict[str, Json]:
     """Merge two sections entry by entry, and sort the result by name."""
-    found = {**base, **override}
+    merged = {**base, **override}
     for name in base:
         earlier = base[name]
         later = override.get(name)
         if isinstance(earlier, dict) and isinstance(later, dict):
-            found[name] = merge_entry(earlier, later)
-    return {name: found[name] for name in sorted(found)}
+            merged[name] = merge_entry(earlier, later)
+    return {name: merged[name] for name in sorted(merged)}
 
 
 def _replace(base: Section, override: Section) -> Section:
@@ -116,7 +117,11 @@ def once_each(items: Sequence[Json], key: str) -> list[Json]:
 def _identity(item: Json, key: str) -> str:
     if not isinstance(item, dict):
         parts = str(item).split(":")
-        return {"devices": parts[:2][-1], "tmpfs": parts[0]}.get(key, str(item))
+        if key == "devices":  # SOURCE[:TARGET[:PERMISSIONS]]; the target defaults to the source
+            return parts[1] if len(parts) > 1 else parts[0]
+        if key == "tmpfs":  # TARGET[:OPTIONS]
+            return parts[0]
+        return str(item)
     if key == "ports":
         return str((item.get("host_ip"), item.get("target"), _identify_port(item)))
     return str(item.get("target") or item.get("source") or item.get("subnet") or item)
@@ -136,7 +141,9 @@ def _merge_stack_mapping(
 
 
 def _merge_stack_value(base: Json, override: Json, path: tuple[str, ...]) -> Json:
-    if path in _REPLACED_PATHS or path[:-1] == ("ulimits",) or path[2:] == ("aliases",):
+    is_ulimit = path[:-1] == ("ulimits",)
+    is_network_aliases = path[2:] == ("aliases",)
+    if path in _REPLACED_PATHS or is_ulimit or is_network_aliases:
         return override
     if path == ("depends_on",) and type(base) is not type(override):
         base = _as_mapping(base)
@@ -165,19 +172,19 @@ def _has_other_driver(base: Section, override: Section) -> bool:
 def _merge_by_identity(
     base: Sequence[Json], override: Sequence[Json], identity: _Key
 ) -> list[Json]:
-    found = _by_identity(base, identity) | _by_identity(override, identity)
-    return [entry for key in sorted(found) for entry in found[key].values()]
+    merged = _by_identity(base, identity) | _by_identity(override, identity)
+    return [entry for key in sorted(merged) for entry in merged[key].values()]
 
 
 def _by_identity(
     items: Sequence[Json], identity: _Key
 ) -> dict[tuple[str | int, ...], dict[str, Json]]:
     """Group items by identity, then by address: a file may publish a port on several addresses."""
-    found: dict[tuple[str | int, ...], dict[str, Json]] = {}
+    groups: dict[tuple[str | int, ...], dict[str, Json]] = {}
     for item in items:
         if isinstance(item, dict):
-            found.setdefault(identity(item), {})[str(item.get("host_ip", ""))] = item
-    return found
+            groups.setdefault(identity(item), {})[str(item.get("host_ip", ""))] = item
+    return groups
 
 
 def _identify_port(entry: Section) -> tuple[str | int, ...]:

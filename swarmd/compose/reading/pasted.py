@@ -58,10 +58,10 @@ class Mended:
 
 def mended(text: str) -> Mended:
     """Repair characters that would break the text's YAML structure."""
-    found = Mended(text.removeprefix("\ufeff"))  # editors on Windows begin a file with this mark
-    if _SUSPICIOUS.search(found.text):
-        _Mender(found).mend()
-    return found
+    result = Mended(text.removeprefix("\ufeff"))  # editors on Windows begin a file with this mark
+    if _SUSPICIOUS.search(result.text):
+        _Mender(result).mend()
+    return result
 
 
 @dataclass(slots=True)
@@ -77,24 +77,24 @@ class _Block:
 class _Mender:
     """Repairs one file, line by line."""
 
-    def __init__(self, found: Mended) -> None:
-        self._found = found
+    def __init__(self, result: Mended) -> None:
+        self._result = result
         self._block: _Block | None = None
         self._tabbed_lines: list[int] = []
         self._has_space_indent = False
 
     def mend(self) -> None:
         """Repair the text, and record the result and the notes in the `Mended`."""
-        written = self._found.text.split("\n")
+        written = self._result.text.split("\n")
         lines = [self._mend_line(number, line) for number, line in enumerate(written, 1)]
         if self._tabbed_lines and self._has_space_indent:
             # The width of a tab is unknown, so lines with tabs are left as they were written.
             for number in self._tabbed_lines:
                 lines[number - 1] = written[number - 1]
-                self._found.causes[number] = _MIXED_INDENT_NOTE
+                self._result.causes[number] = _MIXED_INDENT_NOTE
         elif self._tabbed_lines:
             self._note(self._tabbed_lines[0], Severity.CORRECTED, _TAB_NOTE)
-        self._found.text = "\n".join(lines)
+        self._result.text = "\n".join(lines)
 
     def _mend_line(self, number: int, line: str) -> str:
         indent = _match_prefix(_INDENT, line)
@@ -127,16 +127,18 @@ class _Mender:
         if value.startswith("#"):
             return _to_plain_spaces(indent) + line[len(indent) :]
         if re.match(_BLOCK_HEADER, value):
-            dashes = before[1] if before[2] else before[1].rstrip()[:-1]
+            dashes, key = before.groups()
+            if not key:  # the block belongs to the last dash, so its column is that of the dash
+                dashes = dashes.rstrip()[:-1]
             self._block = _Block(len(_to_plain_spaces(indent + dashes)))
         if set(_QUOTES) & set(line):
-            self._found.causes[number] = _QUOTES_NOTE
+            self._result.causes[number] = _QUOTES_NOTE
         if re.match(_QUOTED, value):
             self._note(number, Severity.DOUBTFUL, _QUOTES_NOTE)
-        end = value[len(value.rstrip(_BLANKS)) :]
-        if _ODD_SPACES & set(before[0] + end):
+        trailing_blanks = value[len(value.rstrip(_BLANKS)) :]
+        if _ODD_SPACES & set(before[0] + trailing_blanks):
             self._note(number, Severity.CORRECTED, _ODD_SPACE_NOTE)
-            value = value.removesuffix(end)
+            value = value.removesuffix(trailing_blanks)
         return self._mend_indent(number, indent) + before[0].translate(_TO_SPACES) + value
 
     def _mend_indent(self, number: int, indent: str) -> str:
@@ -149,8 +151,8 @@ class _Mender:
         return _to_plain_spaces(indent)
 
     def _note(self, number: int, severity: Severity, text: str) -> None:
-        if (severity, text) not in self._found.notes.values():
-            self._found.notes.setdefault(number, (severity, text))
+        if (severity, text) not in self._result.notes.values():
+            self._result.notes.setdefault(number, (severity, text))
 
 
 def _to_plain_spaces(indent: str) -> str:
@@ -158,5 +160,5 @@ def _to_plain_spaces(indent: str) -> str:
 
 
 def _match_prefix(pattern: str, text: str) -> str:
-    found = re.match(pattern, text)
-    return found[0] if found else ""
+    match = re.match(pattern, text)
+    return match[0] if match else ""

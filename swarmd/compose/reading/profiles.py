@@ -26,32 +26,34 @@ def left_out(
     if not any(profiles.values()):
         return ()
     given = asked or environment.get(VARIABLE, "").replace(" ", "").split(",")
-    wanted = [*given, *(profile for name in named for profile in profiles.get(name, ()))]
+    enabled = [*given, *(profile for name in named for profile in profiles.get(name, ()))]
+    if "*" in enabled:
+        return ()
     return tuple(
         name
-        for name, found in profiles.items()
-        if found and "*" not in wanted and not set(found) & set(wanted)
+        for name, service_profiles in profiles.items()
+        if service_profiles and set(service_profiles).isdisjoint(enabled)
     )
 
 
 def without(file: Mapping[str, Json], names: Sequence[str]) -> dict[str, Json]:
     """Return the merged files without these services, and without the `profiles` key of the others."""
     services = _as_mapping(file.get("services"))
-    kept = {
+    remaining_services = {
         name: {key: value for key, value in _as_mapping(service).items() if key != "profiles"}
         for name, service in services.items()
         if name not in names
     }
-    found: dict[str, Json] = {**file, "services": kept}
+    result: dict[str, Json] = {**file, "services": remaining_services}
     for section in _PAYLOAD_SECTIONS:
-        unused = _list_used([services[name] for name in names], section) - _list_used(
-            kept.values(), section
-        )
+        used_by_removed = _list_used([services[name] for name in names], section)
+        unused = used_by_removed - _list_used(remaining_services.values(), section)
         if unused:
             entries = _as_mapping(file.get(section))
+            # A secret stays if it signs a token that stays.
             unused -= {get_key_name(_as_mapping(entries[name])) for name in entries.keys() - unused}
-            found[section] = {name: entries[name] for name in entries if name not in unused}
-    return found
+            result[section] = {name: entries[name] for name in entries if name not in unused}
+    return result
 
 
 def map_written_paths(file: Mapping[str, Json], names: Sequence[str]) -> dict[str, str]:
@@ -71,19 +73,19 @@ def map_written_paths(file: Mapping[str, Json], names: Sequence[str]) -> dict[st
 
 
 def _profiles(service: Json) -> Sequence[Json]:
-    found = _as_mapping(service).get("profiles")
-    return found if isinstance(found, list) else []
+    profiles = _as_mapping(service).get("profiles")
+    return profiles if isinstance(profiles, list) else []
 
 
 def _list_used(services: Iterable[Json], section: str) -> set[str]:
     """Return the names of the secrets or configs that any of these services uses."""
-    found: set[str] = set()
+    names: set[str] = set()
     for service in services:
         uses = _as_mapping(service).get(section)
         if isinstance(uses, list):
             for use in uses:
-                found.add(str(_as_mapping(use).get("source")))
-    return found
+                names.add(str(_as_mapping(use).get("source")))
+    return names
 
 
 def _as_mapping(value: Json) -> Mapping[str, Json]:

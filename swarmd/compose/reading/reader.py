@@ -81,37 +81,46 @@ class Reader:
         self, service: Json, at: Place, extenders: Sequence[_Base] = ()
     ) -> dict[str, Json]:
         """Return a service in normal form.  `extenders` are the services that extend this one."""
-        found = dict(shapes.mapped(service, at))
-        own = self._fill_variables(shapes.mapped(found.get("environment", {}), at), at)
-        at.spend(value_steps(own) - len(own))  # the client's values may be long
-        inner = self.folder.inner if at.is_compose else ""
+        normalised_service = dict(shapes.mapped(service, at))
+        variables = self._fill_variables(
+            shapes.mapped(normalised_service.get("environment", {}), at), at
+        )
+        at.spend(value_steps(variables) - len(variables))  # the client's values may be long
+        env_file_folder = self.folder.inner if at.is_compose else ""
         entries = (
-            shapes.mapped(entry, at) for entry in shapes.listed(found.get("env_file", []), at)
+            shapes.mapped(entry, at)
+            for entry in shapes.listed(normalised_service.get("env_file", []), at)
         )
         files = [
-            {**entry, "path": posixpath.join(inner, str(entry.get("path", "")))}
+            {**entry, "path": posixpath.join(env_file_folder, str(entry.get("path", "")))}
             for entry in entries
         ]
-        labels = self._read_label_files(found.pop("label_file", []), at / "label_file")
-        read: dict[str, Json] = {"environment": own, "env_file": files, "label_file": labels}
-        found |= {key: value for key, value in read.items() if value}
+        labels = self._read_label_files(normalised_service.pop("label_file", []), at / "label_file")
+        resolved_keys: dict[str, Json] = {
+            "environment": variables,
+            "env_file": files,
+            "label_file": labels,
+        }
+        normalised_service |= {key: value for key, value in resolved_keys.items() if value}
         if not at.is_compose:
-            found = self.with_files(found, at)
-        if "volumes" in found:
-            found["volumes"] = self._resolve_mounts(found["volumes"], at / "volumes")
-        if "build" in found:
-            found["build"] = build.normal(found["build"], self.folder)
-        deploy = shapes.mapped(found.get("deploy", {}), at / "deploy")
-        if "restart" in found and "restart_policy" in deploy:
+            normalised_service = self.with_files(normalised_service, at)
+        if "volumes" in normalised_service:
+            normalised_service["volumes"] = self._resolve_mounts(
+                normalised_service["volumes"], at / "volumes"
+            )
+        if "build" in normalised_service:
+            normalised_service["build"] = build.normal(normalised_service["build"], self.folder)
+        deploy = shapes.mapped(normalised_service.get("deploy", {}), at / "deploy")
+        if "restart" in normalised_service and "restart_policy" in deploy:
             (at / "restart").note(
                 Severity.IGNORED, "deploy.restart_policy is given", has_remedy=False
             )
-        found = _move_into_deploy(found)
-        if "extends" not in found:
-            return found
-        extends = shapes.mapped(found.pop("extends"), at / "extends")
+        normalised_service = _move_into_deploy(normalised_service)
+        if "extends" not in normalised_service:
+            return normalised_service
+        extends = shapes.mapped(normalised_service.pop("extends"), at / "extends")
         return merge_service(
-            self._read_base(extends, at, extenders), found, is_compose=at.is_compose
+            self._read_base(extends, at, extenders), normalised_service, is_compose=at.is_compose
         )
 
     def _read_base(self, extends: Json, at: Place, extenders: Sequence[_Base]) -> dict[str, Json]:
@@ -137,9 +146,11 @@ class Reader:
         value = services[name]
         where.spend(_BASE_STEPS + value_steps(value) + len(at.document.erased) // 16)
         for path in at.document.erased:
-            if path[:2] == at.path[:2] and path[2:]:
+            # What the extending service resets or overrides is removed from its base.
+            if path[:2] == at.path[:2] and len(path) > 2:
                 value = erased(value, path[2:])
-        base = at.document.bases[at.service] = Place(document, ("services", name))
+        base = Place(document, ("services", name))
+        at.document.bases[at.service] = base
         _refuse_forbidden(document, {name: value})
         checked = SERVICE(reader._interpolated(value, base), base)  # noqa: SLF001 - its own class
         return reader._read_service(checked, base, extenders)  # noqa: SLF001 - its own class
@@ -161,37 +172,41 @@ class Reader:
         Docker's stacks do this in each file.  Compose does it after merging the files, so in that
         dialect the paths are relative to the first file's folder.
         """
-        found = dict(service)
-        own = section(service, "environment")
+        merged = dict(service)
+        own_variables = section(service, "environment")
         reader = replace(self, folder=replace(self.folder, inner="")) if at.is_compose else self
-        from_files = reader._read_env_files(found.pop("env_file", []), own, at)  # noqa: SLF001 - its own class
+        from_files = reader._read_env_files(merged.pop("env_file", []), own_variables, at)  # noqa: SLF001 - its own class
         at.spend(value_steps(from_files) - len(from_files))
-        labels = section(found, "label_file") | section(found, "labels")
-        found.pop("label_file", None)
-        for key, both in (("environment", from_files | own), ("labels", labels)):
-            if both:
-                found[key] = {name: both[name] for name in sorted(both)}
-        return found
+        labels = section(merged, "label_file") | section(merged, "labels")
+        merged.pop("label_file", None)
+        for key, values in (("environment", from_files | own_variables), ("labels", labels)):
+            if values:
+                merged[key] = {name: values[name] for name in sorted(values)}
+        return merged
 
-    def _read_env_files(self, files: Json, own: Mapping[str, Json], at: Place) -> dict[str, Json]:
+    def _read_env_files(
+        self, files: Json, own_variables: Mapping[str, Json], at: Place
+    ) -> dict[str, Json]:
         """Read the variables of a service's env files, of which later ones win.
 
         In Compose's dialect, their values may refer to the service's own variables.
         """
-        found: dict[str, Json] = {}
+        variables: dict[str, Json] = {}
         for entry in shapes.listed(files, at):
-            known = (found | dict(own)) if at.is_compose else {}
-            more = {name: str(value) for name, value in known.items() if value is not None}
-            reader = replace(self, environment=Variables(self.environment, more.copy))
-            found.update(reader._read_variables_file(shapes.mapped(entry, at), at / "env_file"))  # noqa: SLF001 - its own class
-        return found
+            visible = (variables | dict(own_variables)) if at.is_compose else {}
+            visible_texts = {
+                name: str(value) for name, value in visible.items() if value is not None
+            }
+            reader = replace(self, environment=Variables(self.environment, visible_texts.copy))
+            variables.update(reader._read_variables_file(shapes.mapped(entry, at), at / "env_file"))  # noqa: SLF001 - its own class
+        return variables
 
     def _read_label_files(self, paths: Json, at: Place) -> dict[str, Json]:
         """Read the labels of label files, which have the syntax of an `env_file`.  Later files win."""
-        found: dict[str, Json] = {}
+        labels: dict[str, Json] = {}
         for path in shapes.listed(paths, at):
-            found.update(self._read_variables_file({"path": path}, at))
-        return {name: value or "" for name, value in found.items()}
+            labels.update(self._read_variables_file({"path": path}, at))
+        return {name: value or "" for name, value in labels.items()}
 
     def _read_variables_file(self, entry: Mapping[str, Json], at: Place) -> dict[str, Json]:
         path = str(entry.get("path", ""))
@@ -218,14 +233,17 @@ class Reader:
         In Docker's stacks an empty variable is filled too, but only from the client's own
         environment: a `.env` must not fill what was emptied on purpose.
         """
-        fills = {} if at.is_compose else self.environment.own
-        return {
-            name: self.environment.get(name) if value is None else value or fills.get(name, "")
-            for name, value in variables.items()
-        }
+        values_for_empty = {} if at.is_compose else self.environment.own
+        filled: dict[str, Json] = {}
+        for name, value in variables.items():
+            if value is None:
+                filled[name] = self.environment.get(name)
+            else:
+                filled[name] = value or values_for_empty.get(name, "")
+        return filled
 
     def _resolve_mounts(self, value: Json, at: Place) -> list[Json]:
-        found: list[Json] = [
+        resolved: list[Json] = [
             mounts.resolved(
                 shapes.mapped(mount, at / index),
                 at / index,
@@ -234,7 +252,7 @@ class Reader:
             )
             for index, mount in enumerate(shapes.listed(value, at))
         ]
-        return once_each(found, "volumes") if at.is_compose else found
+        return once_each(resolved, "volumes") if at.is_compose else resolved
 
 
 def variables_of(text: str, known: Mapping[str, str], name: str, at: Place) -> dict[str, str]:
@@ -248,21 +266,21 @@ def variables_of(text: str, known: Mapping[str, str], name: str, at: Place) -> d
 
 def _move_into_deploy(service: dict[str, Json]) -> dict[str, Json]:
     """Move keys such as `scale` and `mem_limit` into `deploy`, whose own values win."""
-    own = {key: value for key, value in service.items() if key not in IN_DEPLOY}
+    result = {key: value for key, value in service.items() if key not in IN_DEPLOY}
     for key, path in IN_DEPLOY.items():
         if key in service:
             value = service[key]
             for part in reversed(path):
                 value = {part: value}
-            own["deploy"] = merge_service({"deploy": value}, own)["deploy"]
-    return own
+            result["deploy"] = merge_service({"deploy": value}, result)["deploy"]
+    return result
 
 
 def section(file: Mapping[str, Json], key: str) -> dict[str, Json]:
     """Return a section, such as `services` or `networks`, of a file in normal form."""
-    found = file.get(key, {})
-    assert isinstance(found, dict)  # FILE made it
-    return found
+    entries = file.get(key, {})
+    assert isinstance(entries, dict)  # FILE made it
+    return entries
 
 
 def _get_services(document: Document) -> Mapping[str, Json]:
@@ -272,23 +290,26 @@ def _get_services(document: Document) -> Mapping[str, Json]:
 
 
 def _refuse_forbidden(document: Document, services: Mapping[str, Json]) -> None:
-    found: list[tuple[int, Path]] = []
+    locations: list[tuple[int, Path]] = []
     for name, service in services.items():
         if not isinstance(service, dict):
             continue
         for key in service:
             if key in FORBIDDEN and document.major_version != "2":
                 path = ("services", name, key)
-                found.append((document.line(path), path))
-    if found:
-        raise _make_forbidden_error(document, sorted(found))
+                locations.append((document.line(path), path))
+    if locations:
+        raise _make_forbidden_error(document, sorted(locations))
 
 
-def _make_forbidden_error(document: Document, found: Sequence[tuple[int, Path]]) -> ComposeError:
+def _make_forbidden_error(
+    document: Document, locations: Sequence[tuple[int, Path]]
+) -> ComposeError:
     """Return Docker's error for forbidden keys, with the place of each."""
     lines = [
-        f"{path[2]}: {FORBIDDEN[str(path[2])]} ({document.name}:{line}, service {path[1]})"
-        for line, path in found
+        f"{key}: {FORBIDDEN[str(key)]} ({document.name}:{line}, service {service})"
+        for line, (_, service, key) in locations
     ]
+    _, first_path = locations[0]
     problem = "\n\n".join(["Compose file contains unsupported options:", *lines])
-    return Place(document, found[0][1]).error(problem)
+    return Place(document, first_path).error(problem)

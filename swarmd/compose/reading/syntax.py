@@ -53,7 +53,7 @@ def _choose_hint(problem: str, lines: list[str], line: int, column: int) -> str:
 def _explain_extra_colon(above: list[str], written: str) -> str:
     if len(_KEY.findall(written)) > 1:
         return _QUOTE_HINT
-    before = next((line.strip() for line in reversed(above) if line.strip()), "")
-    if before and not _KEY.search(before):
+    previous_line = next((line.strip() for line in reversed(above) if line.strip()), "")
+    if previous_line and not _KEY.search(previous_line):
         return "the line above lacks a colon with a space after it"
     return _OVERINDENTED_HINT
