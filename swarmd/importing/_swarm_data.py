@@ -23,15 +23,15 @@ def _join(names: Iterable[str]) -> str:
 
 def index_containers(containers: object) -> dict[str, Mapping[str, Any]]:
     """Return an engine's containers by the id of their task. Raises InvalidArgumentError."""
-    found = {}
+    by_task = {}
     for container in Field(containers, "the engine's response", "containers").each():
         for mount in container["Mounts"].each():
             for key in ("Destination", "Name"):
                 if mount["Type"].text() == "volume" and not isinstance(mount[key].value, str):
                     raise mount[key].error("must be a string")
         if task_id := container["Labels"].pairs().get(TASK_ID_LABEL):
-            found[task_id] = container.value
-    return found
+            by_task[task_id] = container.value
+    return by_task
 
 
 class ServiceData:
@@ -52,21 +52,24 @@ class ServiceData:
         #: The hosts on which it has run before, but runs no longer.
         self.former_hosts = {hostnames[task["NodeID"].text()] for task in started} - self.hosts
 
-        # A copy, because the report counts each field that is read as translated.
+        # The spec is read through a new `Field`, because reading a field of the original could make
+        # the report count it as translated.
         spec = Field(spec.value, spec.origin)
         mounts = spec["TaskTemplate.ContainerSpec.Mounts"].each()
         targets = [posixpath.normpath(mount["Target"].required()) for mount in mounts]
         is_job = bool(spec["Mode.ReplicatedJob"] or spec["Mode.GlobalJob"])
         writers = [] if is_job else current
-        shown = [task for task in writers if task["ID"].text() in containers]
+        visible_writers = [task for task in writers if task["ID"].text() in containers]
         volumes = [
             find_anonymous_volumes(spec.value, task.value, containers[task["ID"].text()])
-            for task in shown
+            for task in visible_writers
         ]
-        # Several tasks have a volume each, and one name would make them share it.
+        # If there are several tasks, each has its own volume.  Mounting one volume by name would
+        # make them share it, so only a service with a single task can keep its volumes.
         is_single = not spec["Mode.Global"] and spec["Mode.Replicated.Replicas"].count(1) == 1
+        can_keep_volumes = is_single and len(writers) == 1 and len(visible_writers) == 1
         #: The names of the anonymous volumes that the new stack can mount, by their mount paths.
-        self.anonymous_volumes = volumes[0] if is_single and len(writers) == len(shown) == 1 else {}
+        self.anonymous_volumes = volumes[0] if can_keep_volumes else {}
         declared = {
             target
             for target, mount in zip(targets, mounts, strict=True)
@@ -77,7 +80,7 @@ class ServiceData:
         self.lost_paths = declared.union(*volumes) - self.anonymous_volumes.keys()
         #: Whether none of its containers is on this engine. Its image may then have a VOLUME that
         #: the import cannot see.
-        self.is_hidden = bool(writers and not shown)
+        self.is_hidden = bool(writers and not visible_writers)
 
     def choose_host(self) -> str:
         """Return the host where the service runs, or else where it has run.

@@ -42,10 +42,10 @@ def translate_placement(pod: Pod, pods: Pods) -> None:
     for kind, operator in (("podAffinity", "CLUSTER"), ("podAntiAffinity", "UNIQUE")):
         pod.spec[f"affinity.{kind}.{_PREFERRED}"].left_out("tasks spread over nodes by default")
         for term in pod.spec[f"affinity.{kind}.{_REQUIRED}"].each():
-            if [other.main for other in selected(term["labelSelector"], pods)] == [pod.main]:
-                pod.main.constrain(
-                    term, f"{_translate_label(pod, term['topologyKey'].required())} {operator}"
-                )
+            selected_services = [other.main for other in selected(term["labelSelector"], pods)]
+            if selected_services == [pod.main]:
+                topology_key = _translate_label(pod, term["topologyKey"].required())
+                pod.main.constrain(term, f"{topology_key} {operator}")
             else:
                 term.left_out("it selects other pods: add NEAR or APART with their full names")
     for rule in pod.spec["topologySpreadConstraints"].each():
@@ -60,29 +60,37 @@ def _translate_label(pod: Pod, label: str, value: str = "VALUE") -> str:
     key = _CONSTRAINT_KEYS.get(
         label.removeprefix("beta."), "node.labels." + re.sub(r"[^\w.-]", ".", label)
     )
-    if value and (name := key.removeprefix("node.labels.")) != key:
+    if value and key.startswith("node.labels."):
+        name = key.removeprefix("node.labels.")
         pod.stack.steps.append(f"swarmd node update --label-add {name}={shlex.quote(value)} NODE")
     return key
 
 
 def _build_comparison(pod: Pod, label: str, form: str, values: list[str]) -> str:
+    """Return a constraint on a node label.  `form` is its operator, with `{}` for the values."""
+    is_negated = form.startswith("!")
     if label in _MANAGER_LABELS:
-        return f"node.role IS {'worker' if form.startswith('!') else 'manager'}"
-    needed = values[0] if len(values) == 1 and form.startswith(("==", "in")) else "VALUE"
-    key = _translate_label(pod, label, "" if form.startswith("!") else needed)
+        return f"node.role IS {'worker' if is_negated else 'manager'}"
+    if is_negated:
+        value_for_step = ""  # no node needs the label
+    elif len(values) == 1 and form.startswith(("==", "in")):
+        value_for_step = values[0]
+    else:
+        value_for_step = "VALUE"
+    key = _translate_label(pod, label, value_for_step)
     if key == "node.platform.arch":
         values = [_ARCHITECTURES.get(value, value) for value in values]
     return f"{key} {form.format(', '.join(values))}"
 
 
 def _translate_term(pod: Pod, term: Field) -> list[str]:
-    found = []
+    comparisons = []
     for expression in (*term["matchExpressions"].each(), *term["matchFields"].each()):
         if (form := _OPERATORS.get(expression["operator"].text())) is None:
             raise expression["operator"].error(f"must be one of {', '.join(_OPERATORS)}")
         label = expression["key"].required().replace("metadata.name", "kubernetes.io/hostname")
-        found.append(_build_comparison(pod, label, form, expression["values"].texts()))
-    return found
+        comparisons.append(_build_comparison(pod, label, form, expression["values"].texts()))
+    return comparisons
 
 
 def _translate_node_affinity(pod: Pod, affinity: Field) -> None:
@@ -96,8 +104,8 @@ def _translate_node_affinity(pod: Pod, affinity: Field) -> None:
         source.left_out("each alternative of a constraint can have only one condition")
     preferences = []
     for preference in affinity[_PREFERRED].each():
-        if len(found := _translate_term(pod, preference["preference"])) == 1:
-            preferences.append(f"{preference['weight'].count(1)}: {found[0]}")
+        if len(conditions := _translate_term(pod, preference["preference"])) == 1:
+            preferences.append(f"{preference['weight'].count(1)}: {conditions[0]}")
             pod.main.setting(preference, settings.PREFER, "; ".join(preferences))
         else:
             preference.left_out("a preference can have only one condition")
@@ -106,7 +114,8 @@ def _translate_node_affinity(pod: Pod, affinity: Field) -> None:
 def _translate_tolerations(pod: Pod) -> None:
     taints = []
     for toleration in pod.spec["tolerations"].each():
-        if "kubernetes.io/" in (key := toleration["key"].text() or "*"):
+        key = toleration["key"].text() or "*"
+        if "kubernetes.io/" in key:
             toleration.left_out("a swarm has no built-in taints")
         else:
             for part in ("operator", "effect"):
@@ -128,10 +137,12 @@ def _selects(selector: Field, pod: Pod) -> bool:
     for expression in selector["matchExpressions"].each():
         value = labels.get(expression["key"].text())
         operator = expression["operator"].text()
-        is_present = (
-            value in expression["values"].texts() if operator.endswith("In") else value is not None
-        )
-        if is_present == ("Not" in operator):
+        if operator.endswith("In"):  # In or NotIn
+            is_present = value in expression["values"].texts()
+        else:  # Exists or DoesNotExist
+            is_present = value is not None
+        must_be_present = "Not" not in operator
+        if is_present != must_be_present:
             return False
     return bool(selector) and selector["matchLabels"].pairs().items() <= labels.items()
 

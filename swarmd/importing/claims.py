@@ -11,10 +11,10 @@ def storage_of(pod: Pod, claim: Field) -> Field | None:
     volume = _find_bound_volume(pod, claim.text())
     if volume is None or not any(volume["spec"][key] for key in ("nfs", "hostPath", "local")):
         return None
-    name = identity(volume)[1]
+    name = identity(volume).name
     claim.to(f"a mount of the PersistentVolume {name}")
-    if found := pod.find("PersistentVolumeClaim", claim.text()):
-        found["spec"].to(f"a mount of the PersistentVolume {name}")
+    if claim_object := pod.find("PersistentVolumeClaim", claim.text()):
+        claim_object["spec"].to(f"a mount of the PersistentVolume {name}")
     if not volume["spec.nfs"]:
         _keep_on_host(pod, volume)
     return volume["spec"]
@@ -23,12 +23,12 @@ def storage_of(pod: Pod, claim: Field) -> Field | None:
 def ask_data(pod: Pod, claim: str, source: str) -> None:
     """Add a step if the volume `source` starts empty, although its claim has data somewhere."""
     volume = _find_bound_volume(pod, claim)
-    found = pod.find("PersistentVolumeClaim", claim)
+    claim_object = pod.find("PersistentVolumeClaim", claim)
     if volume:
         volume.left_out("this type of volume needs Kubernetes")
-        name = identity(volume)[1]
+        name = identity(volume).name
     else:
-        name = found["spec.volumeName"].text() if found else ""
+        name = claim_object["spec.volumeName"].text() if claim_object else ""
     if name:
         pod.stack.steps.append(
             f"Copy the data of the PersistentVolume {inert(name)} into the volume {source}, "
@@ -44,8 +44,8 @@ def _find_bound_volume(pod: Pod, name: str) -> Field | None:
     """
     claim = pod.find("PersistentVolumeClaim", name)
     volumes = pod.neighbours.volumes
-    if claim and (wanted := claim["spec.volumeName"].text()):
-        return next((volume for volume in volumes if identity(volume)[1] == wanted), None)
+    if claim and (volume_name := claim["spec.volumeName"].text()):
+        return next((volume for volume in volumes if identity(volume).name == volume_name), None)
     for volume in volumes:
         volume_namespace = volume["spec.claimRef.namespace"].text(pod.namespace)
         if (volume_namespace, volume["spec.claimRef.name"].text()) == (pod.namespace, name):
@@ -60,7 +60,8 @@ def _find_bound_volume(pod: Pod, name: str) -> Field | None:
         if kind == "PersistentVolumeClaim"
     )
     is_only_claim = sum(_fits(other, fitting[0]) for other in claims) == 1
-    is_taken = pod.stack.claimed.setdefault(identity(fitting[0])[1], pod.namespace) != pod.namespace
+    claiming_namespace = pod.stack.claimed.setdefault(identity(fitting[0]).name, pod.namespace)
+    is_taken = claiming_namespace != pod.namespace
     return fitting[0] if is_only_claim and not is_taken else None
 
 
@@ -69,7 +70,7 @@ def _fits(claim: Field, volume: Field) -> bool:
     offered = volume["spec"]
     labels = volume["metadata.labels"].pairs()
     return (
-        requested["volumeName"].text() in ("", identity(volume)[1])
+        requested["volumeName"].text() in ("", identity(volume).name)
         and not (offered["claimRef"] or requested["selector.matchExpressions"])
         and requested["storageClassName"].text() == offered["storageClassName"].text()
         and set(requested["accessModes"].texts()) <= set(offered["accessModes"].texts())
@@ -98,5 +99,5 @@ def _keep_on_host(pod: Pod, volume: Field) -> None:
         pod.main.at("deploy.labels")[settings.STICKY] = "yes"
     pod.stack.steps.append(
         f"Constrain {pod.main.name} to the host that has the data of the PersistentVolume "
-        f"{inert(identity(volume)[1])}."
+        f"{inert(identity(volume).name)}."
     )

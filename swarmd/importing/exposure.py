@@ -27,8 +27,16 @@ def expose(stack: Stack, service: Field, pods: Pods) -> None:
             _leave_out(stack, service, is_on_host=bool(selected))
         return
     for pod in reachable:
-        for full in (f"{name}.{namespace(manifest)}" for manifest in (service, pod.owner)):
-            pod.main.alias([name, full, f"{full}.svc", f"{full}.svc.cluster.local"])
+        for manifest in (service, pod.owner):
+            qualified_name = f"{name}.{namespace(manifest)}"
+            pod.main.alias(
+                [
+                    name,
+                    qualified_name,
+                    f"{qualified_name}.svc",
+                    f"{qualified_name}.svc.cluster.local",
+                ]
+            )
     if name in pods.names and all(pod.main.name != name for pod in reachable):
         _ask_rename(stack, name, reachable[0])
     service["metadata.name"].to("network aliases")
@@ -47,8 +55,11 @@ def _translate_ports(stack: Stack, service: Field, reachable: Sequence[Pod]) -> 
     spec["type"].to(f"ports of {reachable[0].main.name}" if is_published else "network aliases")
     for port in spec["ports"].each():
         serving = _map_port_for_pods(reachable, service, port)
-        if serving and is_published and not _withhold_if_restricted(service, port, *serving[0]):
-            _publish(*serving[0], port, kind)
+        if not (serving and is_published):
+            continue
+        first_pod, target = serving[0]
+        if not _withhold_if_restricted(service, port, first_pod, target):
+            _publish(first_pod, target, port, kind)
             _ask_one_backend(f"port {port['port'].count()} of {name}", [pod for pod, _ in serving])
     if addresses := spec["externalIPs"].texts():
         stack.steps.append(
@@ -78,11 +89,7 @@ def _withhold_if_restricted(service: Field, port: Field, pod: Pod, target: int) 
     ranges = source.texts()
     annotations = service["metadata.annotations"].pairs()
     ranges = ranges or annotations.get(_SOURCE_RANGES, "").replace(",", " ").split()
-    is_internal = any(
-        "internal" in (key.rpartition("/")[2] if value == "true" else value).lower()
-        for key, value in annotations.items()
-        if re.search("load-?balancer", key) and re.search("internal|scheme|type", key)
-    )
+    is_internal = any(_marks_as_internal(key, value) for key, value in annotations.items())
     if not is_internal and (not ranges or "0.0.0.0/0" in ranges):
         return False
     for part in (source, service["spec.type"]):
@@ -94,6 +101,17 @@ def _withhold_if_restricted(service: Field, port: Field, pod: Pod, target: int) 
         f"{port['port'].count()}:{target}/{inert(port['protocol'].text('tcp').lower())} to its ports."
     )
     return True
+
+
+def _marks_as_internal(key: str, value: str) -> bool:
+    """Return whether an annotation asks a cloud provider for an internal load balancer.
+
+    Providers write `…-internal: "true"`, `…-scheme: internal` or `…-type: Internal`.
+    """
+    if not (re.search("load-?balancer", key) and re.search("internal|scheme|type", key)):
+        return False
+    setting = key.rpartition("/")[2] if value == "true" else value
+    return "internal" in setting.lower()
 
 
 def separate_namespaces(stack: Stack, pods: Sequence[Pod]) -> None:
@@ -125,9 +143,9 @@ def _get_aliases(pod: Pod) -> list[str]:
     return aliases
 
 
-def _ask_rename(stack: Stack, name: str, meant: Pod) -> None:
+def _ask_rename(stack: Stack, name: str, intended_pod: Pod) -> None:
     stack.steps.append(
-        f"Rename the service {inert(name)}: clients mean {meant.main.name} by that name."
+        f"Rename the service {inert(name)}: clients mean {intended_pod.main.name} by that name."
     )
 
 
@@ -167,9 +185,9 @@ def _ask_one_task(stack: Stack, service: Field, pods: Pods) -> bool:
 
 def _leave_out(stack: Stack, service: Field, *, is_on_host: bool) -> None:
     name = service["metadata.name"].text()
-    if other := service["spec.externalName"].text():
+    if external_name := service["spec.externalName"].text():
         service.left_out("an alias cannot point outside the stack")
-        stack.steps.append(f"Point clients of {inert(name)} at {inert(other)}.")
+        stack.steps.append(f"Point clients of {inert(name)} at {inert(external_name)}.")
     elif is_on_host:
         service.left_out("its pods use the host's network")
         stack.steps.append(f"Point clients of {inert(name)} at the addresses of the nodes.")
@@ -190,8 +208,8 @@ def _translate_headless(service: Field, pod: Pod) -> None:
     else:
         source.to("deploy.endpoint_mode")
         main.put("deploy.endpoint_mode", "dnsrr")
-    if (early := service["spec.publishNotReadyAddresses"]).flag():
-        main.setting(early, EARLY_NAMES, "yes")
+    if (not_ready_addresses := service["spec.publishNotReadyAddresses"]).flag():
+        main.setting(not_ready_addresses, EARLY_NAMES, "yes")
 
 
 def _map_port_for_pods(pods: Sequence[Pod], service: Field, port: Field) -> list[tuple[Pod, int]]:

@@ -62,13 +62,13 @@ class Field:
 
     def entries(self) -> dict[str, "Field"]:
         """The fields of a mapping."""
-        found = self._check_type(dict, "a mapping", {})
-        return {str(key): self._child(key, value, f".{key}") for key, value in found.items()}
+        mapping = self._check_type(dict, "a mapping", {})
+        return {str(key): self._child(key, value, f".{key}") for key, value in mapping.items()}
 
     def each(self) -> list["Field"]:
         """The fields of a list."""
-        found = self._check_type(list, "a list", [])
-        return [self._child(index, value, f"[{index}]") for index, value in enumerate(found)]
+        items = self._check_type(list, "a list", [])
+        return [self._child(index, value, f"[{index}]") for index, value in enumerate(items)]
 
     def _child(self, key: object, value: object, suffix: str) -> "Field":
         if key not in self._children:
@@ -83,7 +83,9 @@ class Field:
     def text(self, default: str = "") -> str:
         """A scalar, as a string."""
         value = self._check_type((str, int, float), "a string", default)
-        return self._spelling or (str(value).lower() if isinstance(value, bool) else str(value))
+        if self._spelling:
+            return self._spelling
+        return str(value).lower() if isinstance(value, bool) else str(value)
 
     def required(self) -> str:
         """A string that must not be empty."""

@@ -47,14 +47,14 @@ class Ingresses:
 
     def __init__(self, stack: Stack) -> None:
         self._stack = stack
-        self._served: dict[str, _WorkloadRoutes] = {}
+        self._routes_by_service: dict[str, _WorkloadRoutes] = {}
         #: The hosts with a restricted path that got no route, each with the reason. Their other
         #: routes would receive that path's requests without the restriction.
         self._unsafe_hosts: dict[str, str] = {}
 
     def add(self, ingress: Field, neighbours: Neighbours, pods: Pods) -> None:
         """Translate one Ingress."""
-        name = inert(identity(ingress)[1])
+        name = inert(identity(ingress).name)
         spec = ingress["spec"]
         manual_step = f"Replace the Ingress {name} where it is left out: add routes by hand."
         options = options_of(self._stack, ingress, neighbours)
@@ -63,7 +63,7 @@ class Ingresses:
             self._stack.steps.append(manual_step)
         for host, entry in _list_paths(spec):
             try:
-                served = self._add_route(
+                workload = self._add_route(
                     host, entry, options, _find_backend(entry, neighbours, pods)
                 )
             except _NoRouteError as error:
@@ -76,9 +76,9 @@ class Ingresses:
                 continue
             tls = [entry for entry in spec["tls"].each() if _covers_host(entry, host.text())]
             redirects = bool(tls) if options.redirects is None else options.redirects
-            self._set_shared_label(served, routes.HTTP, "" if redirects else "serve")
+            self._set_shared_label(workload, routes.HTTP, "" if redirects else "serve")
             for item in tls:
-                self._add_certificate(served, item, neighbours)
+                self._add_certificate(workload, item, neighbours)
 
     def _add_route(
         self, host: Field, entry: Field, options: Options, target: tuple[Pod, int]
@@ -92,51 +92,54 @@ class Ingresses:
             raise _NoRouteError("a route needs a domain name as its host")
         path, strips = _translate_path(entry, options)
         address = host.text().lower() + path
-        if any(address in other.ports for other in self._served.values()):
+        if any(address in other.ports for other in self._routes_by_service.values()):
             raise _NoRouteError("an earlier rule has the same host and path")
-        served = self._served.setdefault(pod.main.name, _WorkloadRoutes(pod))
-        served.ports[address] = port
-        served.closed_because = served.closed_because or options.closed_because
+        workload = self._routes_by_service.setdefault(pod.main.name, _WorkloadRoutes(pod))
+        workload.ports[address] = port
+        workload.closed_because = workload.closed_because or options.closed_because
         for label, value in options.labels.items():
-            self._set_shared_label(served, label, value)
+            self._set_shared_label(workload, label, value)
         if stem(path):
-            self._set_shared_label(served, routes.STRIP_PATH, "yes" if strips else "")
+            self._set_shared_label(workload, routes.STRIP_PATH, "yes" if strips else "")
         for source in (host, entry):
             source.to(f"the label {routes.ROUTE} of {pod.main.name}")
-        return served
+        return workload
 
-    def _set_shared_label(self, served: _WorkloadRoutes, label: str, value: str) -> None:
-        if served.labels.setdefault(label, value) == value:
+    def _set_shared_label(self, workload: _WorkloadRoutes, label: str, value: str) -> None:
+        """Set a label that all paths of a workload share, and handle a conflict between them."""
+        if workload.labels.setdefault(label, value) == value:
             return
         if label in _STRICT_LABELS:
-            served.closed_because = served.closed_because or f"its paths differ in {label}"
+            workload.closed_because = workload.closed_because or f"its paths differ in {label}"
             return
         if label == routes.HTTP:
-            served.labels[label] = ""
+            workload.labels[label] = ""
         self._stack.steps.append(
-            f"Check {label} of {served.pod.main.name}: its paths had different values."
+            f"Check {label} of {workload.pod.main.name}: its paths had different values."
         )
 
-    def _add_certificate(self, served: _WorkloadRoutes, tls: Field, neighbours: Neighbours) -> None:
+    def _add_certificate(
+        self, workload: _WorkloadRoutes, tls: Field, neighbours: Neighbours
+    ) -> None:
         tls["hosts"].to("routes, which all answer HTTPS")
         if name := certificate(self._stack, tls["secretName"], neighbours):
-            self._set_shared_label(served, routes.CERTIFICATE, name)
+            self._set_shared_label(workload, routes.CERTIFICATE, name)
 
     def finish(self) -> None:
         """Write the labels."""
-        for name, served in self._served.items():
-            labels = served.pod.main.at("deploy.labels")
+        for name, workload in self._routes_by_service.items():
+            labels = workload.pod.main.at("deploy.labels")
             labels[routes.ROUTE] = ", ".join(
-                f"{address}:{port}" for address, port in served.ports.items()
+                f"{address}:{port}" for address, port in workload.ports.items()
             )
-            labels |= {label: value for label, value in served.labels.items() if value}
-            hosts = [address.partition("/")[0] for address in served.ports]
-            unsafe = (
+            labels |= {label: value for label, value in workload.labels.items() if value}
+            hosts = [address.partition("/")[0] for address in workload.ports]
+            unsafe_reasons = (
                 why
-                for guarded, why in self._unsafe_hosts.items()
-                if any(routes.host_matches(host, guarded) for host in hosts)
+                for restricted_host, why in self._unsafe_hosts.items()
+                if any(routes.host_matches(host, restricted_host) for host in hosts)
             )
-            if why := served.closed_because or next(unsafe, ""):
+            if why := workload.closed_because or next(unsafe_reasons, ""):
                 labels[routes.AUTH] = _CLOSING_AUTH
                 self._stack.steps.append(
                     f"The routes of {name} are closed, because {why}. Guard them as before, and "
@@ -158,19 +161,21 @@ def _translate_path(entry: Field, options: Options) -> tuple[str, bool]:
     """Return the route's path pattern, and whether the proxy strips it from requests."""
     text = entry["path"].text() or "/"
     kind = entry["pathType"].text()
-    path = {"Exact": text + ENDS, "Prefix": text.removesuffix("/")}.get(kind, beginning_with(text))
+    paths_by_kind = {"Exact": text + ENDS, "Prefix": text.removesuffix("/")}
+    path = paths_by_kind.get(kind, beginning_with(text))
     strips = False
     for (end, target), pattern in _STRIPPING_REWRITES.items():
         if options.rewrite == target and text.endswith(end):
             text = text.removesuffix(end).removesuffix("/")
             strips = True
-            path = text and text + pattern
+            path = text + pattern if text else ""
             break
     # ingress-nginx would rewrite every path to the target. The exception is a rewrite of `/` to
     # `/`, by which manifests mean that nothing changes.
     if options.rewrite and not strips and (text, options.rewrite) != ("/", "/"):
         raise _NoRouteError("a route can only strip its path, as `/api(/|$)(.*)` with `/$2` does")
-    if not is_path(path) or re.search(r"[*$+]" if options.has_patterns else r"[*$]", text):
+    pattern_characters = r"[*$+]" if options.has_patterns else r"[*$]"
+    if not is_path(path) or re.search(pattern_characters, text):
         raise _NoRouteError(
             "a route's path is no pattern, and has only letters, digits and ._~@+=-"
         )
@@ -181,25 +186,25 @@ def _find_backend(entry: Field, neighbours: Neighbours, pods: Pods) -> tuple[Pod
     """Return the workload behind a path's Service, and the port of its container."""
     backend = entry["backend"]
     name = backend["service.name"] or backend["serviceName"]
-    wanted = (
+    port_reference = (
         backend["service.port.number"] or backend["service.port.name"] or backend["servicePort"]
     )
     service = neighbours.named.get(("Service", name.text()))
     if service is None:
         raise _NoRouteError("its backend is no Service in the input")
     selector = service["spec.selector"]
-    chosen: Sequence[Pod] = [
+    selected_pods: Sequence[Pod] = [
         pod for pod in pods.candidates(selector) if pod.has_labels(selector.pairs())
     ]
-    if len(chosen) != 1 or chosen[0].main.is_on_host_network:
+    if len(selected_pods) != 1 or selected_pods[0].main.is_on_host_network:
         raise _NoRouteError("its Service must select one workload, outside the host's network")
     for port in service["spec.ports"].each():
-        is_wanted_port = wanted.text() in (port["port"].text(), port["name"].text())
+        is_wanted_port = port_reference.text() in (port["port"].text(), port["name"].text())
         is_tcp = port["protocol"].text("TCP") == "TCP"
         if (
             is_wanted_port
             and is_tcp
-            and (target := chosen[0].port(port["targetPort"] or port["port"]))
+            and (target := selected_pods[0].port(port["targetPort"] or port["port"]))
         ):
-            return chosen[0], target
+            return selected_pods[0], target
     raise _NoRouteError("its Service or its container lacks that port")

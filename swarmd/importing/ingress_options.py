@@ -65,38 +65,49 @@ def options_of(stack: Stack, ingress: Field, neighbours: Neighbours) -> Options:
     annotations = ingress["metadata.annotations"].entries()
     options = Options()
 
-    def note(name: str) -> Field:
+    def annotation(name: str) -> Field:
         return annotations.get(_NGINX + name, Field(None, ingress.origin))
 
-    allowed = note("allowlist-source-range") or note("whitelist-source-range")
-    options.put(allowed, routes.ALLOW, allowed.text())
-    size = note("proxy-body-size")
-    timeout = note("proxy-read-timeout")
+    allowed_ranges = annotation("allowlist-source-range") or annotation("whitelist-source-range")
+    options.put(allowed_ranges, routes.ALLOW, allowed_ranges.text())
+    size = annotation("proxy-body-size")
+    timeout = annotation("proxy-read-timeout")
     options.put(size, routes.MAX_BODY, "" if size.text() == "0" else size.text())
-    options.put(timeout, routes.TIMEOUT, timeout.text() and timeout.text().removesuffix("s") + "s")
+    duration = timeout.text().removesuffix("s") + "s" if timeout.text() else ""
+    options.put(timeout, routes.TIMEOUT, duration)
     options.labels |= dict.fromkeys((routes.COOKIE, routes.PROTOCOL, routes.AUTH), "")
-    if note("affinity").text() == "cookie":
-        cookie = note("session-cookie-name").to(f"the label {routes.COOKIE}")
-        options.put(cookie or note("affinity"), routes.COOKIE, cookie.text("INGRESSCOOKIE"))
-        note("affinity").to(f"the label {routes.COOKIE}")
-    if (protocol := note("backend-protocol")).text("HTTP").upper() in _PROTOCOLS:
-        options.put(protocol, routes.PROTOCOL, _PROTOCOLS[protocol.text("HTTP").upper()])
+    if annotation("affinity").text() == "cookie":
+        cookie = annotation("session-cookie-name").to(f"the label {routes.COOKIE}")
+        options.put(cookie or annotation("affinity"), routes.COOKIE, cookie.text("INGRESSCOOKIE"))
+        annotation("affinity").to(f"the label {routes.COOKIE}")
+    protocol = annotation("backend-protocol")
+    protocol_name = protocol.text("HTTP").upper()
+    if protocol_name in _PROTOCOLS:
+        options.put(protocol, routes.PROTOCOL, _PROTOCOLS[protocol_name])
     else:
         options.close(protocol, "the proxy speaks only HTTP, HTTPS and h2c to tasks")
-    if note("auth-type").text() == "basic":
+    if annotation("auth-type").text() == "basic":
         for name in ("auth-type", "auth-secret", "auth-secret-type"):
-            note(name).to(f"the label {routes.AUTH}")
-        note("auth-realm").left_out("the realm is the host")
-        is_map = note("auth-secret-type").text() == "auth-map"
+            annotation(name).to(f"the label {routes.AUTH}")
+        annotation("auth-realm").left_out("the realm is the host")
+        is_map = annotation("auth-secret-type").text() == "auth-map"
         _translate_passwords(
-            stack, options, note("auth-secret") or note("auth-type"), neighbours, is_map=is_map
+            stack,
+            options,
+            annotation("auth-secret") or annotation("auth-type"),
+            neighbours,
+            is_map=is_map,
         )
-    for name, value in (("ssl-redirect", "false"), ("force-ssl-redirect", "true")):
-        if note(name).to(f"the label {routes.HTTP}, or its default").text() == value:
-            options.redirects = value == "true"
-    options.rewrite = note("rewrite-target").to(f"{routes.STRIP_PATH}, where it strips").text()
-    options.has_patterns = note("use-regex").text() == "true" or bool(options.rewrite)
-    options.is_canary = note("canary").text() == "true"
+    http_label = f"the label {routes.HTTP}, or its default"
+    if annotation("ssl-redirect").to(http_label).text() == "false":
+        options.redirects = False
+    if annotation("force-ssl-redirect").to(http_label).text() == "true":
+        options.redirects = True
+    options.rewrite = (
+        annotation("rewrite-target").to(f"{routes.STRIP_PATH}, where it strips").text()
+    )
+    options.has_patterns = annotation("use-regex").text() == "true" or bool(options.rewrite)
+    options.is_canary = annotation("canary").text() == "true"
     _close_for_unknown_guards(options, ingress)
     return options
 
@@ -104,10 +115,12 @@ def options_of(stack: Stack, ingress: Field, neighbours: Neighbours) -> Options:
 def _close_for_unknown_guards(options: Options, ingress: Field) -> None:
     """Close the routes for each unread field that may guard them."""
     annotations = ingress["metadata.annotations"].entries()
-    chosen = (
-        note for key, note in annotations.items() if re.search("(class|scheme|entrypoints)$", key)
+    controller_choices = (
+        annotation
+        for key, annotation in annotations.items()
+        if re.search("(class|scheme|entrypoints)$", key)
     )
-    for source in (ingress["spec.ingressClassName"], *chosen):
+    for source in (ingress["spec.ingressClassName"], *controller_choices):
         if _PRIVATE_CONTROLLER.search(source.text()):
             options.close(source, "that controller may be private, and routes are public")
         else:
@@ -128,8 +141,9 @@ def _translate_passwords(
         options.close(source, "its Secret is not in the input, in the same namespace")
         return
     entries = {key: entry for key, entry in data_of(secret).items() if is_map or key == "auth"}
+    # An `auth-map` has an entry for each user.  Otherwise the entry `auth` is an htpasswd file.
     data = b"\n".join(
-        (f"{key}:".encode() if is_map else b"") + entry[1] for key, entry in entries.items()
+        f"{key}:".encode() + content if is_map else content for key, (_, content) in entries.items()
     )
     try:
         users_in(data.decode(errors="replace"), "its Secret")
@@ -145,7 +159,8 @@ def certificate(stack: Stack, source: Field, neighbours: Neighbours) -> str:
     """Declare the secret of a `secretName`, and return its name; empty if it is left out."""
     secret = neighbours.named.get(("Secret", source.text()))
     entries = data_of(secret) if secret else {}
-    parts = [entries[key] for key in ("tls.crt", "tls.key") if key in entries and entries[key][1]]
+    present = [entries[key] for key in ("tls.crt", "tls.key") if key in entries]
+    parts = [(entry, data) for entry, data in present if data]
     if secret is None or len(parts) <= 1:
         source.left_out("the input lacks its certificate or key: the swarm provides a certificate")
         return ""
@@ -159,7 +174,7 @@ def certificate(stack: Stack, source: Field, neighbours: Neighbours) -> str:
 def _declare_secret(
     stack: Stack, secret: Field, kind: str, data: bytes, neighbours: Neighbours
 ) -> str:
-    name = identity(secret)[1]
+    name = identity(secret).name
     key = hashed(name, (neighbours.namespace, name, kind), _NAME_LENGTH)
     stack.payload("secrets", key, data)
     return key

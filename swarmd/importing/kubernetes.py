@@ -91,13 +91,13 @@ def _group_by_namespace(objects: Sequence[Field]) -> list[Sequence[Field]]:
     Charts often name their namespace on only some objects. If only one namespace is named, and no
     two objects clash, all objects therefore belong to it.
     """
-    named = {manifest["metadata.namespace"].text() for manifest in objects} - {""}
-    if len(named) == 1 and len(set(map(identity, objects))) == len(objects):
+    named_namespaces = {manifest["metadata.namespace"].text() for manifest in objects} - {""}
+    if len(named_namespaces) == 1 and len(set(map(identity, objects))) == len(objects):
         return [objects]
-    spaces: dict[str, list[Field]] = {}
+    by_namespace: dict[str, list[Field]] = {}
     for manifest in objects:
-        spaces.setdefault(namespace(manifest), []).append(manifest)
-    return list(spaces.values())
+        by_namespace.setdefault(namespace(manifest), []).append(manifest)
+    return list(by_namespace.values())
 
 
 def _translate_namespace(
@@ -114,18 +114,16 @@ def _translate_namespace(
         translate_placement(pod, pods)
         translate_priority(pod, classes)
         translate_pod(pod)
-    for manifest in sorted(
-        (manifest for manifest in objects if manifest["kind"].text() == "Service"), key=is_headless
-    ):
+    services = [manifest for manifest in objects if manifest["kind"].text() == "Service"]
+    for manifest in sorted(services, key=is_headless):
         expose(stack, manifest, pods)
     for manifest in objects:
-        if manifest["kind"].text() == "PodDisruptionBudget":
+        kind = manifest["kind"].text()
+        if kind == "PodDisruptionBudget":
             translate_budget(manifest, pods)
-        elif manifest["kind"].text() == "Ingress":
+        elif kind == "Ingress":
             ingresses.add(manifest, neighbours, pods)
-        elif manifest["kind"].text() == "HorizontalPodAutoscaler" and not _translate_autoscaler(
-            manifest, pods
-        ):
+        elif kind == "HorizontalPodAutoscaler" and not _translate_autoscaler(manifest, pods):
             add_step(stack, manifest)
     return list(pods)
 
@@ -184,20 +182,21 @@ def _translate_deployment(pod: Pod, spec: Field) -> None:
         for key in ("maxSurge", "maxUnavailable")
     )
     surge = math.ceil(max_surge)
-    missing = math.floor(max_unavailable)
-    config.update(order="start-first" if surge else "stop-first", parallelism=surge or missing or 1)
+    unavailable = math.floor(max_unavailable)
+    config.update(
+        order="start-first" if surge else "stop-first", parallelism=surge or unavailable or 1
+    )
 
 
 def _translate_stateful_set(pod: Pod, spec: Field) -> None:
     _translate_replicated(pod, spec)
     _mark_update_strategy(spec)
-    pod.main.put("hostname", slug(identity(pod.owner)[1]) + "-{{ordinal .Task.Slot}}")
+    pod.main.put("hostname", slug(identity(pod.owner).name) + "-{{ordinal .Task.Slot}}")
     policy = spec["podManagementPolicy"]
     pod.main.setting(policy, settings.ORDERED, "no" if policy.text() == "Parallel" else "yes")
     if (name := spec["serviceName"]).text():
-        pod.main.alias(
-            [name.to(f"task names such as {identity(pod.owner)[1]}-0.{name.text()}").text()]
-        )
+        name.to(f"task names such as {identity(pod.owner).name}-0.{name.text()}")
+        pod.main.alias([name.text()])
 
 
 def _translate_daemon_set(pod: Pod, spec: Field) -> None:
@@ -251,7 +250,8 @@ def _translate_cron_job(pod: Pod, spec: Field) -> None:
         pod.main.setting(policy, settings.CONCURRENCY, policy.text().lower())
     else:
         pod.main.setting(policy, settings.CONCURRENCY, "allow")  # the default in Kubernetes
-    if not spec["startingDeadlineSeconds"].left_out("a run starts at most five minutes late"):
+    deadline = spec["startingDeadlineSeconds"].left_out("a run starts at most five minutes late")
+    if not deadline:
         pod.main.at("deploy.labels")[settings.CATCH_UP] = "yes"
     _translate_suspend(pod, spec)
 
@@ -337,7 +337,7 @@ def _translate_metrics(pod: Pod, spec: Field) -> list[str]:
     label = f"the label {settings.AUTOSCALE}"
     if not spec["metrics"].each() and "cpus" in reserved:
         return [f"cpu={spec['targetCPUUtilizationPercentage'].to(label).count(80)}%"]
-    found = []
+    targets = []
     for metric in spec["metrics"].each():
         resource = metric.to(label)["resource"] or metric["containerResource"]
         name = resource["name"].text()
@@ -348,9 +348,10 @@ def _translate_metrics(pod: Pod, spec: Field) -> list[str]:
         if name not in ("cpu", "memory"):
             metric.left_out("there is no metrics API: write a `prometheus=` target")
         elif value:
-            found.append(f"{name}={cores(quantity(value)) if name == 'cpu' else memory(value)}")
+            amount = cores(quantity(value)) if name == "cpu" else memory(value)
+            targets.append(f"{name}={amount}")
         elif name.replace("cpu", "cpus") in reserved:
-            found.append(f"{name}={percent.count()}%")
+            targets.append(f"{name}={percent.count()}%")
         else:
             metric.left_out("a percentage needs resources.requests")
-    return found
+    return targets

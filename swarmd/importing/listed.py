@@ -19,14 +19,15 @@ _OPTIONAL = ("NodeID", "Description.Hostname")
 
 
 def check_lists(lists: Mapping[str, object]) -> None:
-    """Raise InvalidArgumentError if such a field is missing or has the wrong type."""
+    """Raise InvalidArgumentError if a field in `_REQUIRED` is missing, or any has a wrong type."""
     for kind, required in _REQUIRED.items():
         for item in Field(lists[kind], "the engine's response", kind).each():
-            for path in (*required, *filter(item.__getitem__, _OPTIONAL)):
+            present_optional = [path for path in _OPTIONAL if item[path]]
+            for path in (*required, *present_optional):
                 if not isinstance(item[path].value, str):
                     raise item[path].error("must be a string")
             for mapping in (item["Labels"], item["Spec.Labels"], *item["Endpoint.Ports"].each()):
-                mapping.entries()
+                mapping.entries()  # this raises unless it is a mapping
 
 
 def used_networks(services: object) -> set[str]:

@@ -52,13 +52,16 @@ class Accounts:
         if account and any(map(_is_cloud_role, account["metadata.annotations"].entries())):
             return True
         key = "automountServiceAccountToken"
-        mounted = spec[key] or (account or spec)[key]
-        if mounted and not mounted.flag():
+        automount = spec[key]
+        if account and not automount:  # the pod's setting overrides the account's
+            automount = account[key]
+        if automount and not automount.flag():
             return False
-        spaces = ("", pod.namespace)
-        if any((space, name) in self._bound for space in spaces):
+        namespaces = ("", pod.namespace)
+        if any((space, name) in self._bound for space in namespaces):
             return True
-        # Charts give an account to everything.  One that comes without a binding has no rights.
+        # Charts give an account to every workload, and one that is in the input without a binding
+        # has no rights.  An account that is not in the input may have some.
         return account is None and name != "default"
 
 

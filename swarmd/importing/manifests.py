@@ -6,10 +6,12 @@ import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from fractions import Fraction
+from typing import NamedTuple
 
 from swarmd.importing.fields import Field
 from swarmd.importing.stack import Section, Stack, inert, size
 
+#: The suffixes of a quantity: decimal ones from `n` (nano) to `E` (exa), and binary ones from `Ki`.
 _UNITS = {
     **{unit: Fraction(1000) ** power for power, unit in enumerate([*"num", "", *"kMGTPE"], -3)},
     **{f"{unit}i": Fraction(1024) ** power for power, unit in enumerate("KMGTPE", 1)},
@@ -23,7 +25,9 @@ class Neighbours:
         #: the PersistentVolumes, which belong to no namespace
         self.volumes = volumes
         #: The objects by kind and name. Of several with the same key, the first wins.
-        self.named = {identity(manifest): manifest for manifest in reversed(objects)}
+        self.named: dict[tuple[str, str], Field] = {
+            identity(manifest): manifest for manifest in reversed(objects)
+        }
         self.stateful_sets = [
             manifest for manifest in objects if manifest["kind"].text() == "StatefulSet"
         ]
@@ -96,7 +100,9 @@ class Pods:
         self._all = pods
         self.names = {pod.main.name for pod in pods}
         #: The pods by the kind and name of their workloads.
-        self.owned = {identity(pod.owner): pod for pod in reversed(pods)}
+        self.owned: dict[tuple[str, str], Pod] = {
+            identity(pod.owner): pod for pod in reversed(pods)
+        }
         self._labelled: dict[tuple[str, str], list[Pod]] = {}
         for pod in pods:
             for label in pod.template["metadata.labels"].pairs().items():
@@ -107,14 +113,19 @@ class Pods:
 
     def candidates(self, labels: Field) -> Sequence[Pod]:
         """Return the pods that carry the rarest of these labels, or all pods if there is no label."""
-        found = (self._labelled.get(label, []) for label in labels.pairs().items())
-        return min(found, key=len, default=self._all)
+        pods_per_label = (self._labelled.get(label, []) for label in labels.pairs().items())
+        return min(pods_per_label, key=len, default=self._all)
 
 
-def identity(manifest: Field) -> tuple[str, str]:
+class _Identity(NamedTuple):
+    kind: str
+    name: str
+
+
+def identity(manifest: Field) -> _Identity:
     """Return the object's kind and name."""
     name = manifest["metadata.name"] or manifest["metadata.generateName"]
-    return manifest["kind"].text(), name.text()
+    return _Identity(manifest["kind"].text(), name.text())
 
 
 def namespace(manifest: Field) -> str:
@@ -126,15 +137,15 @@ def data_of(manifest: Field) -> dict[str, tuple[Field, bytes]]:
     """The decoded entries of a ConfigMap or Secret."""
     is_secret = manifest["kind"].text() == "Secret"
     encoded, plain = ("data", "stringData") if is_secret else ("binaryData", "data")
-    found = {}
+    entries = {}
     for key, entry in manifest[encoded].entries().items():
         try:
-            found[key] = entry, base64.b64decode("".join(entry.text().split()), validate=True)
+            entries[key] = entry, base64.b64decode("".join(entry.text().split()), validate=True)
         except ValueError:
             raise entry.error(f"is not base64: encode it, or move it to {plain}") from None
     for key, entry in manifest[plain].entries().items():
-        found[key] = entry, entry.text().encode(errors="replace")
-    return found
+        entries[key] = entry, entry.text().encode(errors="replace")
+    return entries
 
 
 def quantity(source: Field) -> float:
@@ -150,7 +161,9 @@ def pod_count(source: Field, whole: int) -> float:
     match = re.fullmatch("([0-9]{1,9})(%?)", source.text("25%"))
     if match is None:
         raise source.error("must be a count or a percentage")
-    return int(match[1]) * whole / 100 if match[2] else int(match[1])
+    number = int(match[1])
+    is_percentage = bool(match[2])
+    return number * whole / 100 if is_percentage else number
 
 
 def memory(source: Field) -> str:

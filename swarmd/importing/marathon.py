@@ -103,9 +103,9 @@ def _translate_definition(
             member for key in ("apps", "pods", "groups") for member in definition[key].each()
         )
         return [
-            found
+            imported
             for member in members
-            for found in _translate_definition(stack, member, path, dependencies)
+            for imported in _translate_definition(stack, member, path, dependencies)
         ]
     containers = definition["containers"].each()
     images = [container["image.id"] for container in containers]
@@ -162,7 +162,7 @@ def _translate_pod(stack: Stack, pod: Field, main: Section) -> None:
     for index, container in enumerate(pod["containers"].each()):
         name = container["name"].to(f"the service {main.name}")
         service = main
-        if index:
+        if index > 0:  # the other containers are sidecars of the first
             service = stack.service(name, f"{main.name}-{name.required()}")
             service.follow(main)
         service.copy(pod, _SHARED_CONTAINER_FIELDS).copy(container, _CONTAINER_FIELDS)
@@ -197,13 +197,13 @@ def _translate_resources(source: Field, service: Section) -> None:
 
 def _translate_upgrade(strategy: Field, service: Section) -> None:
     replicas = service.at("deploy").get("replicas", 1)
-    healthy = strategy["minimumHealthCapacity"]
-    if healthy.number() > 1:
-        raise healthy.error("must be between 0 and 1")
-    if healthy:
-        service.setting(healthy, settings.MIN_RUNNING, f"{round(healthy.number() * 100)}%")
+    min_healthy = strategy["minimumHealthCapacity"]
+    if min_healthy.number() > 1:
+        raise min_healthy.error("must be between 0 and 1")
+    if min_healthy:
+        service.setting(min_healthy, settings.MIN_RUNNING, f"{round(min_healthy.number() * 100)}%")
     surge = int(strategy["maximumOverCapacity"].to("deploy.update_config").number(1) * replicas)
-    max_unavailable = replicas - math.ceil(healthy.number(1) * replicas)
+    max_unavailable = replicas - math.ceil(min_healthy.number(1) * replicas)
     service.at("deploy.update_config").update(
         order="stop-first" if max_unavailable and not surge else "start-first",
         parallelism=surge or max_unavailable or 1,

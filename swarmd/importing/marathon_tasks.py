@@ -60,25 +60,35 @@ def app_ports(stack: Stack, app: Field, service: Section) -> list[int]:
                 for key in ("containerPort", "hostPort", "servicePort")
             )
         else:
-            container_port = service_port = (
-                (entry if is_number else entry["port"]).to("ports").count()
-            )
+            port_field = entry if is_number else entry["port"]
+            container_port = port_field.to("ports").count()
+            service_port = container_port
             host_port = container_port if app["requirePorts"].to("ports").flag() else 0
-        ports.append(container_port or host_port or _FIRST_PORT + index)
-        names = [f"PORT{index}", *(["PORT"] if index == 0 else [])]
-        names += [f"PORT_{container_port}"] if container_port else []
+        port = container_port or host_port or _FIRST_PORT + index
+        ports.append(port)
+        names = _name_port_variables(index, container_port)
         if not is_number and (name := entry["name"].to("a PORT_ variable").text()):
             names.append(f"PORT_{name.upper()}")
-        service.at("environment").update(dict.fromkeys(names, str(ports[-1])))
+        service.at("environment").update(dict.fromkeys(names, str(port)))
         protocols = "tcp" if is_number else entry["protocol"].to("ports").text("tcp")
         if not is_number:
-            _translate_virtual_ips(stack, service, entry, ports[-1], protocols.split(","))
+            _translate_virtual_ips(stack, service, entry, port, protocols.split(","))
         is_private = mappings and not (service_port or entry["hostPort"])
         if not is_private:
-            _publish(service, ports[-1], host_port, service_port, protocols)
+            _publish(service, port, host_port, service_port, protocols)
     if ports:
         service.at("environment")["PORTS"] = ",".join(map(str, ports))
     return ports
+
+
+def _name_port_variables(index: int, container_port: int) -> list[str]:
+    """Return the variables in which Marathon gives a port to the app, apart from the named one."""
+    names = [f"PORT{index}"]
+    if index == 0:
+        names.append("PORT")
+    if container_port:
+        names.append(f"PORT_{container_port}")
+    return names
 
 
 def _has_own_address(app: Field) -> bool:
@@ -255,7 +265,9 @@ def app_check(stack: Stack, check: Field, service: Section, ports: Sequence[int]
     if scheme == "command":
         _set_health_check(check, service, ["CMD-SHELL", command.required()])
     else:
-        number = port.count() or next(iter(ports[index.count() :]), 0)
+        number = port.count()
+        if not number and index.count() < len(ports):
+            number = ports[index.count()]
         _translate_network_check(stack, check, service, Target(scheme, number, path.text()))
 
 

@@ -10,7 +10,7 @@ from swarmd.model.settings import PRIORITY, TOLERATE
 from swarmd.model.validation.validate import MIN_MEMORY
 
 #: Kubernetes never restarts a pod that is slow to get ready.  This is its default progress deadline.
-_READINESS_START_S = 600
+_READINESS_START_PERIOD_S = 600
 #: The kernel refuses a smaller quota, so Kubernetes raises a limit to this too.
 _MIN_CPU_LIMIT = 0.01
 
@@ -20,7 +20,10 @@ def _read_cpus(source: Field) -> str:
 
 
 def _read_cpu_limit(source: Field) -> str:
-    return cores(quantity(source) and max(quantity(source), _MIN_CPU_LIMIT))
+    limit = quantity(source)
+    if limit:  # 0 means that there is no limit
+        limit = max(limit, _MIN_CPU_LIMIT)
+    return cores(limit)
 
 
 def _read_memory_request(source: Field) -> str:
@@ -75,14 +78,17 @@ def translate_pod(pod: Pod) -> None:
     _translate_network(pod)
     first["name"].to(f"the service {main.name}")
     _translate_container(pod, first, main)
-    previous: dict[str, object] = {}
+    # Init containers run in order: each job waits for the previous one, and `main` for the last.
+    wait_for_previous: dict[str, object] = {}
     for container in spec["initContainers"].each():
         if container["restartPolicy"].to("a sidecar, which starts after the first container"):
             others.append(container)
         elif job := _add_init_job(pod, container):
-            job.body.update(previous)
-            previous = {"depends_on": {job.name: {"condition": "service_completed_successfully"}}}
-    main.body.update(previous)
+            job.body.update(wait_for_previous)
+            wait_for_previous = {
+                "depends_on": {job.name: {"condition": "service_completed_successfully"}}
+            }
+    main.body.update(wait_for_previous)
     for container in others:
         if pod.mode == "replicated-job":
             container.left_out("a job has only one container")
@@ -90,12 +96,13 @@ def translate_pod(pod: Pod) -> None:
                 f"Move the container {inert(container['name'].text())} into the image of {main.name}."
             )
         else:
-            pod.sidecars.append(_add_extra_service(pod, container))
-            pod.sidecars[-1].follow(main)
+            sidecar = _add_extra_service(pod, container)
+            pod.sidecars.append(sidecar)
+            sidecar.follow(main)
             policy = main.at("deploy").get("restart_policy")
             # A native sidecar always restarts, so it does not inherit the pod's policy.
             if policy and not container["restartPolicy"]:
-                pod.sidecars[-1].put("deploy.restart_policy", dict(policy))
+                sidecar.put("deploy.restart_policy", dict(policy))
 
 
 def _translate_network(pod: Pod) -> None:
@@ -124,8 +131,8 @@ def _add_extra_service(pod: Pod, container: Field) -> Section:
 
 
 def _add_init_job(pod: Pod, container: Field) -> Section | None:
-    is_local = container["securityContext.privileged"].flag() or pod.mode != "replicated"
-    if is_local or not mounts_only_files(pod, container):
+    must_run_with_task = container["securityContext.privileged"].flag() or pod.mode != "replicated"
+    if must_run_with_task or not mounts_only_files(pod, container):
         container.left_out("it has to run before each task: move its work into the entrypoint")
         name = container["name"].text()
         pod.stack.steps.append(
@@ -158,17 +165,19 @@ def _translate_container(pod: Pod, container: Field, service: Section) -> None:
     for key, target in (("command", "entrypoint"), ("args", "command")):
         if words := container[key].kept(target).texts():
             service.put(target, [variables.expand(word, container[key]) for word in words])
-    user, group = (pod.security(container, key) for key in ("runAsUser", "runAsGroup"))
-    if shared := pod.spec["securityContext.fsGroup"]:
-        shared.to("group_add, and the group of secrets and configs; volumes keep their owner")
-        service.add("group_add", shared.text())
+    user = pod.security(container, "runAsUser")
+    group = pod.security(container, "runAsGroup")
+    if fs_group := pod.spec["securityContext.fsGroup"]:
+        fs_group.to("group_add, and the group of secrets and configs; volumes keep their owner")
+        service.add("group_add", fs_group.text())
     if user:
         service.put(
             "user", ":".join(str(part.to("user").count()) for part in (user, group) if part)
         )
     for port in container["ports"].each():
         if port["hostPort"].count() and not pod.main.is_on_host_network:
-            target_port, published = (port[k].to("ports") for k in ("containerPort", "hostPort"))
+            target_port = port["containerPort"].to("ports")
+            published = port["hostPort"].to("ports")
             protocol = port["protocol"].to("ports").text("tcp")
             host_ip = port["hostIP"].to("ports").text()
             pod.main.publish(target_port.count(), published.count(), protocol, "host", host_ip)
@@ -226,7 +235,7 @@ def _translate_health_check(
         return
     start = _read_start_period_s(container, probe, "healthcheck.start_period")
     if key == "readinessProbe":
-        start = max(start, _READINESS_START_S)
+        start = max(start, _READINESS_START_PERIOD_S)
     service.at("healthcheck").update(
         test=test,
         interval=probe["periodSeconds"].to("healthcheck.interval").seconds(10),
@@ -237,15 +246,15 @@ def _translate_health_check(
 
 
 def _build_health_test(pod: Pod, probe: Field, variables: ContainerVariables) -> list[str] | None:
-    target = "healthcheck.test; a task that fails it is replaced"
+    where = "healthcheck.test; a task that fails it is replaced"
     if command := probe["exec.command"]:
         words = [variables.expand(word, command) for word in command.texts()]
-        command.to(target)
+        command.to(where)
         return ["CMD", *words]
     if not (probe["httpGet"] or probe["tcpSocket"]):
         probe.left_out("only exec, HTTP and TCP probes can be translated")
-    asked = _read_probe_target(pod, probe, target) if pod.stack.has_network_checks else None
-    return network_check(probe, asked) if asked else None
+    probe_target = _read_probe_target(pod, probe, where) if pod.stack.has_network_checks else None
+    return network_check(probe, probe_target) if probe_target else None
 
 
 def _read_probe_target(pod: Pod, probe: Field, where: str) -> Target | None:

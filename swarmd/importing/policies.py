@@ -31,10 +31,11 @@ def translate_priority(pod: Pod, objects: Sequence[Field]) -> None:
     name = pod.spec["priorityClassName"]
     source = pod.spec["priority"]
     for manifest in objects:
-        kind, title = identity(manifest)
-        if kind == "PriorityClass" and (
-            title == name.text() if name.text() else manifest["globalDefault"].flag()
-        ):
+        kind, class_name = identity(manifest)
+        if kind != "PriorityClass":
+            continue
+        applies = class_name == name.text() if name.text() else manifest["globalDefault"].flag()
+        if applies:
             manifest["globalDefault"].to("the priority of pods without a class")
             source = manifest["value"]
     if name.text() in _BUILT_IN_PRIORITIES:
@@ -57,21 +58,18 @@ def translate_priority(pod: Pod, objects: Sequence[Field]) -> None:
 def translate_budget(budget: Field, pods: Pods) -> None:
     """Translate a PodDisruptionBudget to the minimum of running tasks."""
     spec = budget["spec"]
-    chosen = selected(spec["selector"], pods)
-    if [pod.mode for pod in chosen] != ["replicated"]:
+    selected_pods = selected(spec["selector"], pods)
+    if [pod.mode for pod in selected_pods] != ["replicated"]:
         budget.left_out("it has to select exactly one replicated workload")
         return
-    main = chosen[0].main
+    main = selected_pods[0].main
     spec["selector"].to(f"the service {main.name}")
     replicas = main.at("deploy").get("replicas", 1)
     if min_available := spec["minAvailable"]:
         main.setting(min_available, settings.MIN_RUNNING, min_available.text())
     elif max_unavailable := spec["maxUnavailable"]:
-        main.setting(
-            max_unavailable,
-            settings.MIN_RUNNING,
-            max(0, int(replicas - pod_count(max_unavailable, replicas))),
-        )
+        min_running = int(replicas - pod_count(max_unavailable, replicas))
+        main.setting(max_unavailable, settings.MIN_RUNNING, max(0, min_running))
     if main.at("deploy").get("update_config", {}).get("parallelism") == 0:
         main.at("deploy.labels").pop(settings.MIN_RUNNING, None)
         budget.left_out("it would also apply to updates, which the strategy Recreate forbids")

@@ -80,15 +80,15 @@ def import_files(stack: Stack, files: Sequence[tuple[str, str]]) -> None:
     budget = Budget()
     for name, text in files:
         pasted = _repair_pasted(text.removeprefix("\ufeff"))
-        stack.steps += [
-            f"Look at {inert(name)}:{line}: {inert(note.replace(';', ',').partition(', to quote')[0])}."
-            for line, (_, note) in pasted.notes.items()
-        ]
+        for line, (_, note) in pasted.notes.items():
+            # A step must have no semicolon or quote, so the note's advice on quoting is cut off.
+            problem = note.replace(";", ",").partition(", to quote")[0]
+            stack.steps.append(f"Look at {inert(name)}:{line}: {inert(problem)}.")
         try:
-            found = list(_unwrap_objects(_parse(name, pasted, budget), name))
+            objects = list(_unwrap_objects(_parse(name, pasted, budget), name))
         except RecursionError:
             raise InvalidArgumentError(f"{name} is nested too deeply: {_SUPPORTED}") from None
-        for manifest in found:
+        for manifest in objects:
             if manifest["kind"].value == "Kustomization":
                 raise InvalidArgumentError(
                     f"{name} is a kustomization: run `kubectl kustomize DIR | swarmd import -`"
@@ -98,8 +98,8 @@ def import_files(stack: Stack, files: Sequence[tuple[str, str]]) -> None:
             elif manifest["id"] or manifest["apps"] or manifest["groups"]:
                 definitions.append(manifest)
             else:
-                known = (what for key, what in _OTHER_FORMATS.items() if manifest[key])
-                what = next(known, f"of an unknown format: {_SUPPORTED}")
+                matching_formats = (what for key, what in _OTHER_FORMATS.items() if manifest[key])
+                what = next(matching_formats, f"of an unknown format: {_SUPPORTED}")
                 raise InvalidArgumentError(f"{name} is {what}")
     kubernetes.translate(stack, manifests)
     marathon.translate(stack, definitions)
@@ -136,8 +136,9 @@ def _parse(name: str, pasted: Mended, budget: Budget) -> object:
             ) from error
         problem = getattr(error, "problem", None) or "an invalid character or number"
         if unknown := re.search("undefined alias|the tag", problem):  # its name may be a password
+            noun = "tag" if unknown[0] == "the tag" else "alias"
             raise InvalidArgumentError(
-                f"{place}: invalid YAML (unknown {unknown[0].split()[1]}): "
+                f"{place}: invalid YAML (unknown {noun}): "
                 "put text that begins with * or ! in quotes"
             ) from error
         advice = "render templates first, as with `helm template`" if "{{" in text else _SUPPORTED
@@ -147,10 +148,10 @@ def _parse(name: str, pasted: Mended, budget: Budget) -> object:
 
 def _describe_odd_character(text: str, at: int) -> str:
     """Name the character at which JSON breaks, if it looks like a space or a quote."""
-    found = text[at : at + 1]
-    if found.isascii() or unicodedata.category(found) not in ("Zs", "Cf", "Pi", "Pf", "Ps"):
+    character = text[at : at + 1]
+    if character.isascii() or unicodedata.category(character) not in ("Zs", "Cf", "Pi", "Pf", "Ps"):
         return ""
-    return f". That is a {unicodedata.name(found, 'hidden character').lower()}: type it again"
+    return f". That is a {unicodedata.name(character, 'hidden character').lower()}: type it again"
 
 
 def _check_aliases(name: str, text: str, budget: Budget) -> None:

@@ -63,10 +63,10 @@ class Section:
 
     def at(self, path: str) -> dict[str, Any]:
         """The mapping at the path, created if necessary."""
-        found = self.body
+        mapping = self.body
         for key in filter(None, path.split(".")):
-            found = found.setdefault(key, {})
-        return found
+            mapping = mapping.setdefault(key, {})
+        return mapping
 
     def put(self, path: str, value: object) -> None:
         """Set a value."""
@@ -76,18 +76,23 @@ class Section:
     def add(self, path: str, value: object) -> None:
         """Append to a list, unless it has the value already."""
         parent, _, key = path.rpartition(".")
-        if value not in (values := self.at(parent).setdefault(key, [])):
+        values = self.at(parent).setdefault(key, [])
+        if value not in values:
             values.append(value)
 
     def copy(self, source: Field, table: Table) -> "Section":
         """Translate the fields that the table lists."""
         for key, (path, read) in table.items():
-            if (found := source[key]) and (value := read(found)) not in ([], {}):
+            source_field = source[key]
+            if not source_field:
+                continue
+            value = read(source_field)
+            if value not in ([], {}):
                 self.put(path, value)
-                if value == found.value:
-                    found.kept(path)
+                if value == source_field.value:
+                    source_field.kept(path)
                 else:
-                    found.to(path)
+                    source_field.to(path)
         return self
 
     def setting(self, source: Field, label: str, value: object) -> None:
@@ -97,14 +102,12 @@ class Section:
 
     def probe(self, source: Field, label: str, target: "Target", **options: object) -> None:
         """Translate a field to a probe, or leave it out if a manager would refuse that."""
-        text = shlex.join(
-            (
-                f"{target.scheme}://:{target.port}"
-                + ("" if target.scheme == "tcp" else quote(target.absolute_path, punctuation)),
-                *(f"{name.replace('_', '-')}={value}" for name, value in options.items()),
-                *(f"header={header}" for header in target.headers),
-            )
-        )
+        url = f"{target.scheme}://:{target.port}"
+        if target.scheme != "tcp":
+            url += quote(target.absolute_path, punctuation)
+        settings = [f"{name.replace('_', '-')}={value}" for name, value in options.items()]
+        headers = [f"header={header}" for header in target.headers]
+        text = shlex.join([url, *settings, *headers])
         try:
             with_label(NO_OPTIONS, label, text)
         except InvalidArgumentError:  # its text quotes the input
@@ -290,10 +293,10 @@ def network_check(source: Field, target: Target) -> list[str] | None:
         return None
     if target.scheme == "tcp":
         return ["CMD-SHELL", f"nc -w 1 127.0.0.1 {target.port} </dev/null"]
-    url = shlex.quote(f"{target.scheme}://127.0.0.1:{target.port}{target.absolute_path}")
-    url = "".join(f"--header {shlex.quote(header)} " for header in target.headers) + url
+    arguments = shlex.quote(f"{target.scheme}://127.0.0.1:{target.port}{target.absolute_path}")
+    arguments = "".join(f"--header {shlex.quote(header)} " for header in target.headers) + arguments
     wget = "wget --no-check-certificate" if target.scheme == "https" else "wget"
-    return ["CMD-SHELL", f"curl -fsko /dev/null {url} || {wget} -qO /dev/null {url}"]
+    return ["CMD-SHELL", f"curl -fsko /dev/null {arguments} || {wget} -qO /dev/null {arguments}"]
 
 
 def inert(text: str) -> str:

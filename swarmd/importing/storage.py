@@ -53,7 +53,8 @@ def translate_mounts(pod: Pod, container: Field, service: Section) -> None:
             _mount_directory(pod, service, mount, volume, target)
         elif _is_config_directory(pod, mount, volume):
             # Kubernetes mounts the whole directory, which hides the image's files in it.
-            # Not for Secrets: their directories are often 0700, which old runc would give to root.
+            # A tmpfs does the same.  Secrets get none: their directories often have mode 0700 in
+            # the image, and an old runc would give that mode to the tmpfs, which belongs to root.
             service.mount("tmpfs", "", target, tmpfs={"mode": 0o755})
             mount["mountPath"].to(f"a tmpfs at {target} with the files in it")
         for source in volume["projected.sources"].each() or [volume]:
@@ -90,10 +91,11 @@ def _mount_directory(pod: Pod, service: Section, mount: Field, volume: Field, ta
         source = posixpath.normpath(posixpath.join(path, subpath))
         options["bind"] = _bind_options(mount, storage)
     elif storage["nfs"]:
-        words, volume_namespace = ((claim.text(),), pod.namespace) if claim else (name, "")
+        words = (claim.text(),) if claim else name
+        volume_namespace = pod.namespace if claim else ""
         source = stack.volume(*words, subpath, namespace=volume_namespace)
         stack.top.at("volumes")[source]["driver_opts"] = _nfs_options(storage, subpath)
-    elif volume["metadata"]:
+    elif volume["metadata"]:  # it is one of a StatefulSet's volumeClaimTemplates
         source = stack.volume(*name, subpath)
         options["per"] = "slot"
         _record_subpath(stack, name, subpath)
@@ -120,7 +122,8 @@ def _mount_directory(pod: Pod, service: Section, mount: Field, volume: Field, ta
     is_read_only = (mount["readOnly"].flag() or is_claim_read_only) and bool(source)
     service.mount(kind, source, target, read_only=is_read_only, **options)
     if kind == "volume" and source and not (is_read_only or storage["nfs"]):
-        _ask_owner(pod, service, source + ("" if volume["persistentVolumeClaim"] else "-SLOT"))
+        slot_suffix = "" if volume["persistentVolumeClaim"] else "-SLOT"
+        _ask_owner(pod, service, source + slot_suffix)
 
 
 def _nfs_options(storage: Field, subpath: str) -> dict[str, str]:
@@ -203,7 +206,11 @@ def _is_shared(pod: Pod, mount: Field) -> bool:
         container for container in pod.spec["initContainers"].each() if container["restartPolicy"]
     ]
     containers = (*pod.spec["containers"].each(), *sidecars)
-    names = [mount["name"].text() for each in containers for mount in each["volumeMounts"].each()]
+    names = [
+        other["name"].text()
+        for container in containers
+        for other in container["volumeMounts"].each()
+    ]
     return names.count(mount["name"].text()) > 1
 
 
@@ -214,19 +221,20 @@ def _keep_with_claim(pod: Pod, claim: Field) -> None:
     claim.to("an empty local volume; tasks on different nodes do not share it")
     users = pod.stack.volume_users.setdefault((pod.namespace, claim.text()), set())
     users.add(pod.main.name)
-    if len(users) > 1 or pod.mode != "replicated" or pod.main.at("deploy").get("replicas", 1) > 1:
+    has_several_tasks = pod.mode != "replicated" or pod.main.at("deploy").get("replicas", 1) > 1
+    if len(users) > 1 or has_several_tasks:
         pod.stack.steps.append(
             f"Give the volume {inert(claim.text())} a shared driver such as NFS, or constrain its "
             "services to one node."
         )
-    if found := pod.find("PersistentVolumeClaim", claim.text()):
-        found["spec"].left_out("a local volume has no size, class or access mode")
+    if claim_object := pod.find("PersistentVolumeClaim", claim.text()):
+        claim_object["spec"].left_out("a local volume has no size, class or access mode")
 
 
 def _ask_slot_volume(pod: Pod, claim: str, source: str) -> None:
     """Add a step if the claim is one that a StatefulSet makes for a pod, such as `data-db-0`."""
     for stateful_set in pod.neighbours.stateful_sets:
-        owner = identity(stateful_set)[1]
+        owner = identity(stateful_set).name
         for template in stateful_set["spec.volumeClaimTemplates"].each():
             name = template["metadata.name"].text()
             if match := re.fullmatch(re.escape(f"{name}-{owner}-") + "([0-9]{1,9})", claim):
@@ -245,23 +253,24 @@ def _mount_files(
     """Mount each key of a ConfigMap or Secret as a config or secret of its own."""
     kind, section = _PAYLOADS[prefix]
     owner = (source["secretName"] or source["name"]).to(section).required()
-    found = pod.find(kind, owner)
+    manifest = pod.find(kind, owner)
     is_optional = source["optional"].to(section).flag()
-    if found is None:
+    if manifest is None:
         for part in (mount, source):
             if is_optional:
                 part.left_out(f"the optional {kind} {owner} is not in the input")
             else:
                 pod.ask_for(kind, owner, part)
         return
-    data = data_of(found)
-    default = (source["defaultMode"] or _find_volume(pod, mount)["projected.defaultMode"]).to(
-        section
-    )
+    data = data_of(manifest)
+    default_mode = source["defaultMode"] or _find_volume(pod, mount)["projected.defaultMode"]
+    default_mode.to(section)
     files = [
-        (item["key"].required(), item["path"].required(), item["mode"] or default)
+        (item["key"].required(), item["path"].required(), item["mode"] or default_mode)
         for item in source["items"].to(section).each()
-    ] or [(key, key, default) for key in data]
+    ]
+    if not files:  # without `items`, each key is mounted under its own name
+        files = [(key, key, default_mode) for key in data]
     for key, path, mode in files:
         relative_path = posixpath.relpath(f"/{path}", f"/{mount['subPath'].text()}")
         if relative_path.split("/")[0] == ".." or (is_optional and key not in data):
@@ -274,7 +283,7 @@ def _mount_files(
             entry.to(f"a mount of /dev/null, because {section} cannot be empty")
             service.mount("bind", "/dev/null", file_target, read_only=True)
             continue
-        name = _payload_name(namespace(found), owner, key)
+        name = _payload_name(namespace(manifest), owner, key)
         pod.stack.payload(section, name, content)
         entry.to(f"the {section[:-1]} {name}")
         service.add(section, {"source": name, "target": file_target, **_permissions(pod, mode)})

@@ -62,6 +62,7 @@ def _read_environment(source: Field) -> list[str]:
 
 
 def _read_hosts(source: Field) -> list[str]:
+    """Convert the API's `ADDRESS NAME…` lines to `NAME:ADDRESS`."""
     return [f"{name}:{line.split()[0]}" for line in source.texts() for name in line.split()[1:]]
 
 
@@ -189,7 +190,9 @@ def import_swarm(stack: Stack, lists: Lists, only: str) -> None:
 
 
 def _find_lone_service(lists: Lists, name: str) -> dict[str, Any]:
-    service = next((found for found in lists["services"] if found["Spec"]["Name"] == name), None)
+    service = next(
+        (candidate for candidate in lists["services"] if candidate["Spec"]["Name"] == name), None
+    )
     if service is None:
         raise InvalidArgumentError(
             f"the swarm has no stack {name}, and no such service: `docker stack ls` and "
@@ -236,6 +239,15 @@ def _build_network_command(source: Field) -> str:
     return f"swarmd network create {shlex.join([*words, source['Name'].text()])}"
 
 
+def _build_label_command(host: str, labels: Mapping[str, str]) -> str:
+    """Return the command that gives a node these labels."""
+    words = ["swarmd", "node", "update"]
+    words += [f"--label-add={key}={value}" for key, value in labels.items()]
+    if host.startswith("-"):  # it must not be read as a flag
+        words.append("--")
+    return shlex.join([*words, host])
+
+
 class _SwarmImporter:
     """Adds the objects of one swarm to a stack."""
 
@@ -252,9 +264,9 @@ class _SwarmImporter:
         self._hidden_services: list[str] = []
 
     def _add_to_report(self, kind: str, spec: Mapping[str, Any]) -> Field:
-        found = Field(spec, f"{kind} {spec['Name']}")
-        self._stack.objects.append((found, _REASONS))
-        return found
+        source = Field(spec, f"{kind} {spec['Name']}")
+        self._stack.objects.append((source, _REASONS))
+        return source
 
     def _is_own(self, spec: Mapping[str, Any]) -> bool:
         return self._stack_name in ("", _stack_of(spec))
@@ -271,26 +283,26 @@ class _SwarmImporter:
         service = self._stack.service(spec["Name"], name, is_derived=False)
         service.copy(spec, _SERVICE).copy(task, _TASK).copy(container, _CONTAINER)
         for key, mode in _MODES.items():
-            if found := spec["Mode"][key]:
+            if mode_field := spec["Mode"][key]:
                 service.put("deploy.mode", mode)
-                if not found.value:
-                    found.to("deploy.mode")
+                if not mode_field.value:
+                    mode_field.to("deploy.mode")
         if service.at("deploy").get("mode", "").endswith("-job"):
             self._stack.steps.append(f"Remove the job {service.name} unless it should run again.")
         labels = service.at("deploy").get("labels", {})
         for port in spec["EndpointSpec.Ports"].each():
             body = Section().copy(port, _PORT).body | _find_assigned_port(port.value, record)
             bindings = from_label([port.value], labels) if PUBLISH_ON in labels else [{}]
-            for bound in bindings:
+            for binding in bindings:
                 service.add(
-                    "ports", body | ({"host_ip": bound[HOST_IP]} if HOST_IP in bound else {})
+                    "ports", body | ({"host_ip": binding[HOST_IP]} if HOST_IP in binding else {})
                 )
         labels.pop(PUBLISH_ON, None)
         for attachment in (task["Networks"] or spec["Networks"]).each():
             self._attach(service, attachment)
         self._translate_placement(service, task)
         self._mount_payloads(service, container)
-        tasks = [found for found in self._lists["tasks"] if found.get("ServiceID") == record["ID"]]
+        tasks = [entry for entry in self._lists["tasks"] if entry.get("ServiceID") == record["ID"]]
         data = ServiceData(spec, tasks, self._hostnames, self._containers)
         self._translate_mounts(service, container, data)
 
@@ -312,12 +324,12 @@ class _SwarmImporter:
 
     def _attach(self, service: Section, attachment: Field) -> None:
         target = attachment["Target"].to("networks").text()
-        known = (
+        matching = (
             network
             for network in self._lists["networks"]
             if target in (network["Id"], network["Name"])
         )
-        network = next(known, None)
+        network = next(matching, None)
         if network is None:
             raise attachment["Target"].error("names a network that the swarm does not have")
         name = network["Name"]
@@ -421,17 +433,12 @@ class _SwarmImporter:
     def _add_node_labels(self) -> None:
         """Write the commands that give the hosts their labels in the new swarm."""
         nodes = [Field(node, "the engine's response", "nodes") for node in self._lists["nodes"]]
-        # A host that joined twice has left a record that is down.
+        # A host that joined twice has left an old record, which is down.  Such records are sorted
+        # to the front, so that the labels of the current record replace theirs.
         nodes.sort(key=lambda node: node["Status.State"].text() != "down")
         labels = {self._hostnames[node["ID"].text()]: node["Spec.Labels"].pairs() for node in nodes}
         commands = [
-            shlex.join(
-                ["swarmd", "node", "update", *(f"--label-add={k}={v}" for k, v in pairs.items())]
-                + (["--"] if host.startswith("-") else [])
-                + [host]
-            )
-            for host, pairs in sorted(labels.items())
-            if pairs
+            _build_label_command(host, pairs) for host, pairs in sorted(labels.items()) if pairs
         ]
         stack = self._stack
         if not (commands and stack.has_folder):

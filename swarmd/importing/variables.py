@@ -65,23 +65,24 @@ class ContainerVariables:
         self, text: str, source: Field, *, is_argument: bool = False
     ) -> list[_Part]:
         """The text with `$$` and `$(NAME)` replaced as Kubernetes does."""
-        found = []
+        expanded = []
         for index, piece in enumerate(_REFERENCE.split(text)):
-            name = piece[2:-1] if index % 2 else ""
+            is_match = index % 2 == 1  # `split` puts the matches between the other pieces
+            name = piece[2:-1] if is_match else ""  # the NAME of `$(NAME)`
             parts = [_Part("$")] if piece == "$$" else self._values.get(name)
             if parts and not (is_argument and any(p.is_secret or p.is_template for p in parts)):
                 source.to("the same text with variables expanded")
-                found += parts
+                expanded += parts
                 continue
             if name in self._values:
                 self._pod.stack.steps.append(
                     f"Replace the reference to {inert(name)} in {self._service.name}: "
                     "let a shell expand the variable."
                 )
-            found.append(_Part(piece))
-        if sum(len(part.text) + 1 for part in found) > _MAX_LENGTH:
+            expanded.append(_Part(piece))
+        if sum(len(part.text) + 1 for part in expanded) > _MAX_LENGTH:
             raise source.error("is too long with its variables expanded: put it into a file")
-        return found
+        return expanded
 
     def _set_from_data(self, kind: str, name: str, entry: Field, data: bytes) -> None:
         is_secret = kind == "Secret"
@@ -106,8 +107,8 @@ class ContainerVariables:
             if not (name := source[f"{prefix}Ref.name"].text()):
                 continue
             is_optional = source[f"{prefix}Ref.optional"].flag()
-            if found := self._pod.find(kind, name):
-                for key, entry in data_of(found).items():
+            if manifest := self._pod.find(kind, name):
+                for key, entry in data_of(manifest).items():
                     self._set_from_data(kind, source["prefix"].text() + key, *entry)
                 source.to("environment")
             elif is_optional:
@@ -143,10 +144,10 @@ class ContainerVariables:
     def _add_key(self, name: str, variable: Field, kind: str, reference: Field) -> None:
         owner = reference["name"].text()
         key = reference["key"].text()
-        found = self._pod.find(kind, owner)
+        manifest = self._pod.find(kind, owner)
         is_optional = reference["optional"].flag()
         origin = f"the key {key} of the {kind} {owner}"
-        if found and (entry := data_of(found).get(key)):
+        if manifest and (entry := data_of(manifest).get(key)):
             self._set_from_data(kind, name, *entry)
         elif is_optional:
             variable.left_out(f"it is optional, and {origin} is not in the input")
@@ -160,8 +161,8 @@ class ContainerVariables:
         path = reference["fieldPath"].text()
         reference["apiVersion"].to("environment")
         if match := re.fullmatch(r"(metadata\.(?:labels|annotations))\['(.+)'\]", path):
-            found = pod.template[match[1]].entries().get(match[2])
-            return _Part(found.text()) if found else None
+            entry = pod.template[match[1]].entries().get(match[2])
+            return _Part(entry.text()) if entry else None
         if path == "metadata.namespace":
             return _Part(namespace(pod.owner))
         templates = {
@@ -172,8 +173,8 @@ class ContainerVariables:
         return _Part(templates[path], is_template=True) if path in templates else None
 
     def _read_resource(self, reference: Field) -> _Part | None:
-        own = self._container["name"].text()
-        if not reference or reference["containerName"].text(own) != own:
+        container_name = self._container["name"].text()
+        if not reference or reference["containerName"].text(container_name) != container_name:
             return None
         amount = self._container["resources"][reference["resource"].required()]
         units = quantity(amount) / (quantity(reference["divisor"]) or 1)
@@ -182,10 +183,13 @@ class ContainerVariables:
 
 def _build_template(parts: list[_Part]) -> str:
     """Join the parts into a template, escaping those that are plain text."""
-    template = text = ""
+    template = ""
+    text = ""
     for part in parts:
         if part.is_template:
-            template = template + re.sub(r"\{\Z", '{{"{"}}', literal(text)) + part.text
+            # A final `{` is escaped too, or it would merge with the template's opening `{{`.
+            escaped_text = re.sub(r"\{\Z", '{{"{"}}', literal(text))
+            template += escaped_text + part.text
             text = ""
         else:
             text += part.text
