@@ -84,7 +84,8 @@ def find(source: str, name: str, *, refresh: bool = False) -> Entry:
 def confirm_source(remembered: str, default: str) -> str:
     """Return the catalogue that a stack names, if this user has chosen it before.
 
-    The stack's deployers can write that name, and it is read with this user's credentials.
+    Anyone who may deploy the stack can change that name, but the catalogue would be read with this
+    user's credentials.  So it is trusted only if it is the default, or is in this user's cache.
     """
     if default and _normalize(default) == remembered:
         return default

@@ -74,12 +74,12 @@ def render_env(env: Mapping[str, str]) -> str:
     return "".join(f'{name}="{text.translate(escapes)}"\n' for name, text in env.items())
 
 
-def _map_texts(value: Any, change: Callable[[str, Path], str], path: Path = ()) -> Any:
+def _map_texts(value: Any, transform: Callable[[str, Path], str], path: Path = ()) -> Any:
     if isinstance(value, dict):
-        return {str(key): _map_texts(item, change, (*path, key)) for key, item in value.items()}
+        return {str(key): _map_texts(item, transform, (*path, key)) for key, item in value.items()}
     if isinstance(value, list):
-        return [_map_texts(item, change, (*path, index)) for index, item in enumerate(value)]
-    return change(str(value), path) if isinstance(value, str) else value
+        return [_map_texts(item, transform, (*path, index)) for index, item in enumerate(value)]
+    return transform(str(value), path) if isinstance(value, str) else value
 
 
 class _Converter:
@@ -94,7 +94,7 @@ class _Converter:
         #: by service, the ports that its routes lead to
         self._routed_ports: dict[str, set[str]] = {}
         self._env = {"COMPOSE_PROJECT_NAME": record.stack, **self._values.make_env()}
-        self._inline = self._expand_files()
+        self._inline_files = self._expand_files()
         texts = [(f"{template.entry.name}/{COMPOSE_FILE}", template.entry.compose_text)]
         texts += [("--override", record.override)] if record.override else []
         self._loaded = self._load(texts)
@@ -102,7 +102,7 @@ class _Converter:
         self._model: _Section = {key: written[key] for key in SECTIONS}
         self._files: dict[str, str] = {}
         #: (section, name) → the secrets in that templated file
-        self._included: dict[tuple[str, str], list[str]] = {}
+        self._secrets_in_files: dict[tuple[str, str], list[str]] = {}
         self._secrets: set[str] = set()
 
     def convert(self) -> Converted:
@@ -158,9 +158,9 @@ class _Converter:
         path = posixpath.normpath(posixpath.join(_CODE, name))
         if path == f"{_CODE}/.env":
             return render_env(self._env)
-        if path not in self._inline:
+        if path not in self._inline_files:
             raise InvalidArgumentError(_OUTSIDE)
-        return self._inline[path]
+        return self._inline_files[path]
 
     def _add_routes(self) -> None:
         routes: dict[str, list[str]] = {}
@@ -202,12 +202,12 @@ class _Converter:
         content = payload.pop("content", None)
         if payload.get("external") or GENERATE in payload:
             return
-        text = self._inline.get(file) if file else self._env.get(variable, content)
+        text = self._inline_files.get(file) if file else self._env.get(variable, content)
         if text is None:
             raise at.refusal(_OUTSIDE if file else "the template gives it no data")
         at.spend(text_steps(text))
         if secrets := find_marked(text):
-            self._included[section, name] = secrets
+            self._secrets_in_files[section, name] = secrets
             text = to_go_template(text)
             payload["template_driver"] = "golang"
         payload["file"] = f"{section}/{name}.txt"
@@ -218,17 +218,18 @@ class _Converter:
             raise (at / "build").refusal("a template cannot build on your machine: name an image")
         if any(map(_SECCOMP_FILE.match, service.get("security_opt", ()))):
             raise (at / "security_opt").refusal(_OUTSIDE)
-        for key in [key for key in service if key in ("develop", "profiles") or key[:2] == "x-"]:
-            del service[key]
+        extension_keys = [key for key in service if key.startswith("x-")]
+        for key in ("develop", "profiles", *extension_keys):
+            service.pop(key, None)
         policy = service.get("deploy", {}).get("restart_policy", {})
         if policy.get("condition") in ("always", "unless-stopped"):  # only Compose takes these
             policy["condition"] = "any"
         if service.get("logging", {}).get("options"):
             service["logging"].setdefault("driver", "json-file")  # a node's own may be remote
-        surprises = self._list_surprises(at.service, service)
-        self._warnings += (str(at.refusal(text)) for text in surprises)
+        problems = self._list_service_warnings(at.service, service)
+        self._warnings += (str(at.refusal(text)) for text in problems)
         variables = service.pop("environment", {})
-        kept = {
+        converted = {
             # A variable without a value would take it from the client's environment.
             "environment": {
                 name: self._use_https(name, text, at)
@@ -244,10 +245,10 @@ class _Converter:
                 or self._convert_mount(service, mount, at / "volumes" / index)
             ],
         }
-        service.update({key: value for key, value in kept.items() if value})
+        service.update({key: value for key, value in converted.items() if value})
         self._insert_secrets(service, at)
 
-    def _list_surprises(self, name: str, service: _Section) -> Iterator[str]:
+    def _list_service_warnings(self, name: str, service: _Section) -> Iterator[str]:
         match list(dict.fromkeys(self._list_dropped_ports(name, service))):
             case [port]:
                 yield f"port {port} is not published: {_PUBLISH}"
@@ -267,7 +268,8 @@ class _Converter:
         routed = self._routed_ports.get(name, set())
         for port in service.get("ports", ()):
             protocol = port.get("protocol", "tcp")
-            is_internal = str(port["target"]) in routed or (self._hosts and not routed)
+            is_behind_other_service = self._hosts and not routed
+            is_internal = str(port["target"]) in routed or is_behind_other_service
             if not port.get("published") and not (protocol == "tcp" and is_internal):
                 yield f"{port['target']}/{protocol}"
 
@@ -294,7 +296,7 @@ class _Converter:
             raise at.refusal(f"{_OUTSIDE}, and this path leaves its folder")
         mount.pop("from_home", None)
         mount["source"] = f".{source.removeprefix(_ROOT)}"
-        for path, text in self._inline.items():
+        for path, text in self._inline_files.items():
             if not is_within(path, source):
                 continue
             at.spend(text_steps(text))
@@ -303,11 +305,13 @@ class _Converter:
                 self._files[relative] = text
                 continue
             name = f"inline.{zlib.crc32(relative.encode()):08x}"
-            payload = self._model["configs"][name] = {"content": text}
+            payload = {"content": text}
+            self._model["configs"][name] = payload
             self._convert_payload("configs", name, payload)
             target = posixpath.normpath(mount.get("target", "") + path.removeprefix(source))
             service.setdefault("configs", []).append({"source": name, "target": target})
-        return not find_marked(self._inline.get(source, ""))
+        # If the mount is of a single file with secrets, a config has replaced it.
+        return not find_marked(self._inline_files.get(source, ""))
 
     def _insert_secrets(self, service: _Section, at: Place) -> None:
         """Replace the markers that a node can fill in, and give the service those secrets."""
@@ -315,11 +319,12 @@ class _Converter:
             name
             for section in ("secrets", "configs")
             for reference in service.get(section, ())
-            for name in self._included.get((section, reference.get("source")), ())
+            for name in self._secrets_in_files.get((section, reference.get("source")), ())
         }
 
         def insert(text: str, _path: Path) -> str:
-            names.update(marked := find_marked(text))
+            marked = find_marked(text)
+            names.update(marked)
             return to_go_template(text) if marked else text
 
         for key in service.keys() & {"environment", "entrypoint", "command", "healthcheck"}:
@@ -337,7 +342,8 @@ class _Converter:
         if name in self._model["secrets"] or name not in self._values.generators:
             raise at.refusal(f"the secret {name} must come from one variable alone: rename it")
         self._secrets.add(name)
-        secret = self._model["secrets"][name] = {GENERATE: self._values.generators[name]}
+        secret = {GENERATE: self._values.generators[name]}
+        self._model["secrets"][name] = secret
         if key := get_key_name(secret):
             self._declare_secret(key, at)
 

@@ -43,8 +43,10 @@ def export_plain(
         del model["secrets"][name]
     for service in model["services"].values():
         service.get("labels", {}).pop(COMMAND_SECRETS, None)
-        if own := [item for item in service.pop("secrets", ()) if item not in project.secrets]:
-            service["secrets"] = own
+        if remaining_secrets := [
+            item for item in service.pop("secrets", ()) if item not in project.secrets
+        ]:
+            service["secrets"] = remaining_secrets
     files[PROJECT_FILE] = render({"name": stack, **model}, variables.insert)
     _write_project(folder, files, variables.env)
 

@@ -128,9 +128,14 @@ def _configure(entry: catalogue.Entry, old: Record, choices: Choices) -> App:
     _check_choices(template, old, choices)
     choices = _resolve_aliases(template, old, choices)
     given = choices.settings
-    hidden = {name for name, text in given.items() if text and is_password(template, name, text)}
-    hidden |= {name for name in old.passwords if given.get(name)}
-    kept = {name: text for name, text in old.settings.items() if name not in choices.unset}
+    # A given password goes into a secret.  The record has only its name.
+    given_passwords = {
+        name for name, text in given.items() if text and is_password(template, name, text)
+    }
+    given_passwords |= {name for name in old.passwords if given.get(name)}
+    kept_passwords = set(old.passwords) - {*given, *choices.unset}
+    kept_settings = {name: text for name, text in old.settings.items() if name not in choices.unset}
+    settings = {**kept_settings, **given}
     record = msgspec.structs.replace(
         old,
         template=entry.name,
@@ -139,17 +144,21 @@ def _configure(entry: catalogue.Entry, old: Record, choices: Choices) -> App:
         digest=entry.digest,
         version=entry.meta.version,
         domain=choices.domain.lower() or old.domain,
-        settings={name: text for name, text in {**kept, **given}.items() if name not in hidden},
-        passwords=tuple(sorted(set(old.passwords) - {*given, *choices.unset} | hidden)),
+        settings={name: text for name, text in settings.items() if name not in given_passwords},
+        passwords=tuple(sorted(kept_passwords | given_passwords)),
         override=old.override if choices.override is None else choices.override,
     )
     project = convert(template, record)
-    public = find_public_passwords(template, record, project)
-    project = replace(project, warnings=[*project.warnings, *(item.describe() for item in public)])
+    public_passwords = find_public_passwords(template, record, project)
+    project = replace(
+        project, warnings=[*project.warnings, *(item.describe() for item in public_passwords)]
+    )
     for name in record.passwords:
         if name_secret(template, name) not in project.secrets:
             advice = "leave it out" if name in given else f"add --unset {quote_word(name)}"
-            if flags := " ".join(dict.fromkeys(item.flag for item in public if item.flag)):
+            if flags := " ".join(
+                dict.fromkeys(item.flag for item in public_passwords if item.flag)
+            ):
                 advice += f". To replace its public passwords, add {flags}"
             raise InvalidArgumentError(f"no service of {entry.name} uses {name}: {advice}")
     labels = {
@@ -161,13 +170,16 @@ def _configure(entry: catalogue.Entry, old: Record, choices: Choices) -> App:
         choices=choices,
         record=msgspec.structs.replace(record, secrets=project.secrets, labels=labels),
         project=project,
-        passwords={name_secret(template, name): given[name] for name in sorted(hidden)},
+        passwords={name_secret(template, name): given[name] for name in sorted(given_passwords)},
         is_new=not old.template,
     )
 
 
 def _resolve_aliases(template: Template, old: Record, choices: Choices) -> Choices:
-    """Give each password under the name of the variable that all its users read."""
+    """Rename each password that was given under an alias to the variable that the alias repeats.
+
+    All services then get the same password.  See `resolve_alias`.
+    """
     settings: dict[str, str] = {}
     unset = set(choices.unset)
     for name, text in choices.settings.items():
@@ -175,7 +187,8 @@ def _resolve_aliases(template: Template, old: Record, choices: Choices) -> Choic
         variable = resolve_alias(template, name) if is_alias else name
         if settings.setdefault(variable, text) != text:
             raise InvalidArgumentError(f"{variable} is set under two names: leave one of them out")
-        unset |= {name} & old.settings.keys() - {variable}
+        if name != variable and name in old.settings:
+            unset.add(name)  # an earlier value of the alias would override the variable
     return replace(choices, settings=settings, unset=unset)
 
 
@@ -183,9 +196,10 @@ def _check_choices(template: Template, old: Record, choices: Choices) -> None:
     if choices.domain and ("*" in choices.domain or not is_host(choices.domain.lower())):
         raise InvalidArgumentError("--domain takes a host name, such as blog.example.com")
     override = old.override if choices.override is None else choices.override
-    known = template.list_parameters(override).keys()
+    parameters = template.list_parameters(override).keys()
     unset = set(choices.unset) - {*old.settings, *old.passwords}
-    if name := min({*choices.settings, *unset} - known, default=""):
+    unknown_names = {*choices.settings, *unset} - parameters
+    if name := min(unknown_names, default=""):
         raise InvalidArgumentError(
             f"{template.entry.name} has no parameter {name}: `swarmd app show` lists them"
         )
@@ -194,7 +208,8 @@ def _check_choices(template: Template, old: Record, choices: Choices) -> None:
             raise InvalidArgumentError(f"the value of {name} must be plain UTF-8 text")
         if "{{" in text and escape_templates(text) == text:
             raise InvalidArgumentError(f"a node would expand the {{{{…}}}} in {name}: remove it")
-    if name := min(old.settings.keys() - {*known, *choices.unset}, default=""):
+    obsolete_names = old.settings.keys() - {*parameters, *choices.unset}
+    if name := min(obsolete_names, default=""):
         raise InvalidArgumentError(
             f"{template.entry.name} no longer has {name}: add --unset {quote_word(name)}"
         )
@@ -384,8 +399,11 @@ def _list_objections(
 def _list_needs(needs: Sequence[Json], plan: ProjectPlan, choices: Choices) -> Iterator[Need]:
     """Yield the needs that the user has to allow.
 
-    Only the hosts given to this command count as allowed, since others can write the stored ones.
-    A taken-over image that was copied between nodes before `down` may be copied again.
+    A host name needs no permission if the user has given it to this very command.  The names in the
+    stored record do not count, because anyone who may deploy the stack can change the record.
+
+    A service whose image came from a take-over, and was copied between nodes before `down`, needs
+    no new permission to have it copied again.
     """
     former = plan.data.swarm.former
     inherited = {
@@ -398,8 +416,8 @@ def _list_needs(needs: Sequence[Json], plan: ProjectPlan, choices: Choices) -> I
         subject = need["Object"]
         grant = need["Grant"]
         kind, _, host = grant.partition("=")
-        is_below = domain and f".{host}".endswith(f".{domain}") and "*" not in host
-        is_chosen = kind == "host" and (is_below or host in choices.settings.values())
+        is_in_domain = domain and f".{host}".endswith(f".{domain}") and "*" not in host
+        is_chosen = kind == "host" and (is_in_domain or host in choices.settings.values())
         if is_chosen or grant in _HARMLESS_GRANTS or (subject, grant) in inherited:
             continue
         text = f"{subject} needs {grant}" if grant else f"{subject} may not have {need['Field']}"
@@ -408,7 +426,10 @@ def _list_needs(needs: Sequence[Json], plan: ProjectPlan, choices: Choices) -> I
 
 
 def _complete_specs(specs: compose.StackSpecs, app: App) -> compose.StackSpecs:
-    """Add what the Compose file cannot say, and the user's passwords, which so never reach a file."""
+    """Add the options that a Compose file cannot express, the record, and the user's passwords.
+
+    The passwords are added only here, so that they are never written to a file.
+    """
 
     def add_data(
         payloads: compose.StackPayloads, texts: Mapping[str, str]

@@ -49,20 +49,27 @@ def find_replaceable(text: str, routed: Collection[str], others: Iterable[str]) 
         for service in services.values()
         for key in ("command", "entrypoint", "healthcheck")
     )
-    urls = (match for *_, value in variables for match in URL_PASSWORD.findall(value))
-    rest = "\n".join((*commands, *urls, *others))
-    found = {}
+    url_passwords = (match for *_, value in variables for match in URL_PASSWORD.findall(value))
+    other_texts = "\n".join((*commands, *url_passwords, *others))
+    replaceable = {}
     for name, key, value in variables:
         if name not in routed or (key, value) not in passwords:
             continue
-        is_repeated = value in rest or any(
-            text == value and other != key and owner != name and (other, text) in passwords
-            for owner, other, text in variables
+        is_in_other_service = any(
+            other_value == value
+            and other_key != key
+            and other_service != name
+            and (other_key, other_value) in passwords
+            for other_service, other_key, other_value in variables
         )
-        has_others = any(other == key and text != value for _, other, text in variables)
-        if not (is_repeated or has_others):
-            found[key] = value
-    return found
+        is_repeated = value in other_texts or is_in_other_service
+        # One parameter sets this variable in all services, so they must agree on its value.
+        has_other_values = any(
+            other_key == key and other_value != value for _, other_key, other_value in variables
+        )
+        if not (is_repeated or has_other_values):
+            replaceable[key] = value
+    return replaceable
 
 
 def _read_services(text: str) -> dict[str, Mapping[str, Any]]:
@@ -83,7 +90,8 @@ def _read_services(text: str) -> dict[str, Mapping[str, Any]]:
 def _list_variables(service: Mapping[str, Any]) -> list[tuple[str, str]]:
     variables = service.get("environment")
     if isinstance(variables, list):
-        variables = dict(str(entry).partition("=")[::2] for entry in variables)
+        assignments = [str(entry).partition("=") for entry in variables]
+        variables = {key: value for key, _, value in assignments}
     if not isinstance(variables, Mapping):
         return []
     return [

@@ -45,12 +45,12 @@ def describe_abandoned_data(stack: str, old: Mounts, new: Mounts) -> Iterator[st
 def describe_undone_changes(client: Client, stack: str, planned: Sequence[Json]) -> Iterator[str]:
     """Yield a line for each planned difference that undoes a change made outside `swarmd app`."""
     changed = _fetch_manual_changes(client, stack)
-    doubt = " (the history is too short to tell who set it)" if changed is None else ""
+    caveat = " (the history is too short to tell who set it)" if changed is None else ""
     for value in _list_values(planned, "Before"):
         if changed is None or value in changed:
             service, field, text = value
             subject = f"{field} is {'unset' if text is None else text}" if field else "it exists"
-            yield f"{service}: {subject}{doubt}"
+            yield f"{service}: {subject}{caveat}"
 
 
 def _fetch_manual_changes(client: Client, stack: str) -> set[_Value] | None:
@@ -68,18 +68,22 @@ def _fetch_manual_changes(client: Client, stack: str) -> set[_Value] | None:
             query = {"to": str(revision["Number"])}
             diff = client.get(path("swarmd", "stacks", stack, "diff"), query)
             values.update(_list_values(diff["Differences"], "After"))
-    has_own = any(revision["Message"].startswith(MESSAGE_PREFIX) for revision in revisions)
-    return values if has_own else None
+    has_app_revision = any(revision["Message"].startswith(MESSAGE_PREFIX) for revision in revisions)
+    return values if has_app_revision else None
 
 
 def _list_values(differences: Sequence[Json], side: str) -> Iterator[_Value]:
-    """Yield one side of each change to a service.  A tag's new digest is nobody's choice."""
+    """Yield the values on one side, "Before" or "After", of each change to a service.
+
+    A new digest of the same tag is skipped, because no user has chosen it.
+    """
     for difference in differences:
         name = difference["Name"]
         action = difference["Action"]
         if difference["Kind"] != "service":
             continue
-        if action == {"Before": "remove", "After": "create"}[side]:
+        # A service that is removed exists only before, and one that is created only after.
+        if (side, action) in (("Before", "remove"), ("After", "create")):
             yield name, "", None
         if action != "update":
             continue

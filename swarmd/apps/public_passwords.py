@@ -1,6 +1,7 @@
-"""Names the literal passwords of an app's routed services, and what replaces each.  Pure.
+"""Warns of the literal passwords of an app's routed services, and says how to replace each.  Pure.
 
-A flag is named only if a trial conversion shows that its secret reaches the service.
+A warning suggests `--set NAME=VALUE` only if that would work.  To find out, the template is
+converted again as if the user had set that parameter, and the service must then get its secret.
 """
 
 import re
@@ -70,18 +71,18 @@ def find_public_passwords(
     if trial is None:
         names = [name for name in names[:_MAX_TRIALS] if _try_secrets(template, record, [name])]
         trial = _try_secrets(template, record, names) or project
-    found = []
-    repeated = _list_remaining(trial)
+    passwords = []
+    irreplaceable = _list_remaining(trial)
     for service in routed:
         secrets = trial.model["services"][service].get("secrets", ())
         for name in (name for name in names if name_secret(template, name) in secrets):
             kind = "HASH" if PASSWORD_HASH.search(defaults[name]) else "VALUE"
-            flag = "" if defaults[name] in repeated else f"--set {quote_word(name)}={kind}"
-            found.append(PublicPassword(service, name, flag))
+            flag = "" if defaults[name] in irreplaceable else f"--set {quote_word(name)}={kind}"
+            passwords.append(PublicPassword(service, name, flag))
         for place, value in _list_literals(trial, trial.model["services"][service]):
             if not any(value in text for text in (record.override, *record.settings.values())):
-                found.append(PublicPassword(service, place))
-    return list(dict.fromkeys(found))
+                passwords.append(PublicPassword(service, place))
+    return list(dict.fromkeys(passwords))
 
 
 def _list_candidates(
@@ -112,7 +113,8 @@ def _try_secrets(template: Template, record: Record, names: Sequence[str]) -> Co
 def _list_remaining(trial: Converted) -> set[str]:
     """Return the passwords that no parameter replaces.
 
-    Changing only another copy of such a password would lock the app out.
+    If a parameter has the same value as such a password, setting it would change only one of the
+    copies, and so lock the app out of its database.
     """
     values = set()
     for service in trial.model["services"].values():

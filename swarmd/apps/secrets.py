@@ -42,6 +42,7 @@ def expand_go_template(
     def replace(match: re.Match[str]) -> str:
         name, is_in_url = match.groups()
         if name not in secrets:
+            # Without a name, the action is the escaped brace.  An unknown secret is left as it is.
             return match[0] if name else "{"
         return write(name, quote_plus(secrets[name]) if is_in_url else secrets[name])
 

@@ -117,10 +117,13 @@ def parse(entry: Entry, *, completes_values: bool = True) -> Template:
 def _complete_values(template: Template) -> Template:
     """Supply the values that the template's author has meant, and that would be empty or public."""
     variables = dict(template.variables)
-    if "${" not in variables.get("password", "${"):  # to Dokploy, that name is always the generator
+    # Dokploy always reads `${password}` as the generator, even if a variable has that name.
+    if "password" in variables and "${" not in variables["password"]:
         variables["password"] = "${password}"  # noqa: S105 - a generator
     uses = _COMPOSE_VARIABLE.finditer(template.entry.compose_text)
-    needed = {use[1] for use in uses if use[1] and use[2] is None} - template.env.keys()
+    names_and_defaults = (use.groups() for use in uses)
+    required = {name for name, default in names_and_defaults if name and default is None}
+    needed = required - template.env.keys()
     added = {name: f"${{{name}}}" for name in sorted(needed & {*variables, APP_NAME})}
     return replace(template, variables=variables, env={**template.env, **added})
 
@@ -143,12 +146,12 @@ def _list_unknown_keys(tables: Mapping[str, Any]) -> Iterator[str]:
         yield from (
             f"config.domains.{key}" for key in domain if key not in Domain.__struct_encode_fields__
         )
-    known = set(_Mount.__struct_encode_fields__)
+    mount_keys = set(_Mount.__struct_encode_fields__)
     for mount in config.get("mounts", ()):
         # Many templates describe their volumes here.  Only a mount with a path or a content, but
         # not both, is a mistake.
-        if len(known & mount.keys()) == 1:
-            yield from (f"config.mounts.{key}" for key in mount if key not in known)
+        if len(mount_keys & mount.keys()) == 1:
+            yield from (f"config.mounts.{key}" for key in mount if key not in mount_keys)
 
 
 def _list_env(config: _Config) -> Iterator[tuple[str, str]]:

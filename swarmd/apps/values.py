@@ -55,9 +55,10 @@ def is_password(template: Template, name: str, value: str = "") -> bool:
 
 
 def resolve_alias(template: Template, name: str) -> str:
-    """Return the variable that a password of `config.env` only repeats, or else `name`.
+    """Return the variable for which a password of `config.env` is an alias, or else `name`.
 
-    Setting the repetition alone would give a database another password than its clients.
+    With `DB_PASSWORD = "${db_password}"`, the first name is an alias of the second.  Setting only
+    the alias would give a database another password than its clients.
     Raises InvalidArgumentError if it is not certain that the variable's other uses are meant too.
     """
     match = _REFERENCE.fullmatch(template.env.get(name, ""))
@@ -65,7 +66,8 @@ def resolve_alias(template: Template, name: str) -> str:
         return name
     variable = match[1]
     texts = (*template.variables.values(), *template.env.values(), *template.files.values())
-    is_shared = sum(variable in re.split(r"[${}:]", text) for text in texts if "${" in text) > 1
+    uses = [text for text in texts if "${" in text and variable in re.split(r"[${}:]", text)]
+    is_shared = len(uses) > 1
     if is_shared and variable.lower() != name.lower():
         raise InvalidArgumentError(
             f"{name} repeats {variable}, which has other uses: to change them all, add --set "
@@ -95,14 +97,17 @@ class Values:
         self.generators: dict[str, object] = dict.fromkeys(secrets.values(), "password")
         self.warnings = list(template.warnings)
         self._variables: dict[str, str] = {}
-        self._pending: list[str] = []
+        self._being_expanded: list[str] = []
         self._env = {
             key: text for key, text in self._given.items() if key not in template.variables
         }
-        self._chars = 0
+        self._expanded_chars = 0
         self._budget = Budget()
         names = [name for name, text in template.variables.items() if text == DOMAIN]
-        self._subdomains = sorted(names, key=lambda name: name != "main_domain")[1:]
+        # `main_domain`, or else the first such variable, gets the user's domain itself.
+        names.sort(key=lambda name: name != "main_domain")
+        #: The other variables with `${domain}`, each of which gets a subdomain.
+        self._subdomains = names[1:]
 
     def make_env(self) -> dict[str, str]:
         """Evaluate the variables of the Compose file.  Each may use those before it."""
@@ -134,15 +139,18 @@ class Values:
 
         def replace(match: re.Match[str]) -> str:
             value = self._evaluate(match[1], owner)
-            self._chars += len(value or "")
-            if self._chars > _MAX_CHARS:
+            self._expanded_chars += len(value or "")
+            if self._expanded_chars > _MAX_CHARS:
                 raise self._template.refuse(match[0], f"values exceed {_MAX_CHARS >> 20} MiB")
             return match[0] if value is None else escape(value)
 
         return _REFERENCE.sub(replace, self._use_https(text))
 
     def _use_https(self, text: str) -> str:
-        """A route redirects to HTTPS, so an app that insists on `http://` would loop."""
+        """Replace `http://` by `https://` in front of the app's domain.
+
+        A route redirects to HTTPS, so an app that redirects back to `http://` would loop.
+        """
 
         def replace(match: re.Match[str]) -> str:
             is_domain = self._template.variables.get(match[2], match[1]) == DOMAIN
@@ -173,12 +181,12 @@ class Values:
         if name in self._given:
             return self._given[name]
         if name not in self._variables:
-            if name in self._pending or len(self._pending) > _MAX_DEPTH:
+            if name in self._being_expanded or len(self._being_expanded) > _MAX_DEPTH:
                 problem = f"{name} refers to itself, or is nested too deeply"
                 raise self._template.refuse(f"${{{name}}}", f"{problem}: add --set {name}=VALUE")
-            self._pending.append(name)
+            self._being_expanded.append(name)
             self._variables[name] = self.expand(self._template.variables[name], name)
-            self._pending.pop()
+            self._being_expanded.pop()
         return self._variables[name]
 
     def _generate_plain(self, kind: str, argument: str, owner: str) -> str | None:
@@ -227,7 +235,9 @@ class Values:
             raise ValueError("its key and its claims must be the names of variables")
         key = self._get_variable(key_name) if key_name not in ("", owner) else ""
         key = key or mark(self._declare(f"{owner}.key", "hex:64"))
-        if [key] != list(map(mark, find_marked(key))):
+        key_secrets = find_marked(key)
+        is_single_secret = len(key_secrets) == 1 and key == mark(key_secrets[0])
+        if not is_single_secret:
             raise ValueError(f"its key {key_name} must be a generated or given password")
         text = self._get_variable(claims_name) if claims_name else "{}"
         if find_marked(text):
@@ -238,7 +248,7 @@ class Values:
             claims = {**claims, **json.loads(text)}
         except (TypeError, ValueError, RecursionError):
             raise ValueError(f"its claims {claims_name} must be a JSON object") from None
-        return {"kind": "jwt", "key": find_marked(key)[0], "claims": claims}
+        return {"kind": "jwt", "key": key_secrets[0], "claims": claims}
 
     def _declare(self, owner: str, generator: object) -> str:
         """Add a secret, and return its name.  Further secrets of the same owner are numbered."""
