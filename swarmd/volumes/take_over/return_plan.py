@@ -313,6 +313,10 @@ class ReturnPlan:
         if others or is_lost or is_in_doubt or list_rivals(view, record) or record.requested_node:
             cause = f"the current copy of volume {volume} is missing or in doubt"
             raise self._make_refusal(cause).with_steps(_advise_on_doubt(view, self._stack))
+        if record.condition is Condition.CHOSEN:  # after an accepted loss, no volume exists yet
+            start = NextStep("start the project first", ("swarmd", "-p", self._stack, "start"))
+            cause = f"no task has used volume {volume} since its copy was chosen"
+            raise self._make_refusal(cause).with_steps(start)
         return record
 
     def _add_return(self, volume: str, source: str, file_name: str, home: Node | None) -> None:

@@ -146,6 +146,7 @@ DEAD_ENDS = {
     "a stopped orphan is saved and restored beside its successor": (77, 17),
     "a one-off command waits for a host that is down": (81, 10),
     "a renamed service cannot be stopped on a host that is down": (82, 15),
+    "a hand-back misses a volume whose loss was accepted": (192, 12),
 }
 
 
