@@ -39,8 +39,10 @@ _COMMAND = re.compile(
     r"|(?:^ *|: +)(?P<bare>(?:swarmd|docker) [^`\n]+)$",
     re.MULTILINE,
 )
-#: A command of Docker names its host in a comment, or in its sentence.
-_HOST_COMMAND = re.compile(r"(docker [^`\n]+?)(?: +# on |` on )([\w-]+)")
+#: A command of Docker follows its host on a line of its own, and precedes it in a sentence.
+_HOST_COMMAND = re.compile(
+    r", on (?P<before>[\w-]+): (?P<line>docker [^`\n]+)|(?P<quoted>docker [^`\n]+)` on (?P<after>[\w-]+)"
+)
 #: The modules from which a command takes the time.
 _CLOCK_USERS = ("client.operations", "client.polling")
 _MAX_WAIT_S = 300.0
@@ -58,7 +60,10 @@ def find_commands(text: str, **placeholders: str) -> list[str]:
 
 def find_host_commands(text: str) -> list[tuple[str, str]]:
     """The commands of Docker in a message, in their order, each with the host that it names."""
-    return _HOST_COMMAND.findall(text)
+    return [
+        (match["line"] or match["quoted"], match["before"] or match["after"])
+        for match in _HOST_COMMAND.finditer(text)
+    ]
 
 
 def parse_command(args: Sequence[str]) -> None:

@@ -30,6 +30,8 @@ _PROJECT_FLAGS = {"-f", "-p", "--env-file", "--file", "--project-directory", "--
 _COMMAND = r"(?<![\w/.-])(?<!sudo )swarmd (?=([a-z-]+)(.*))"
 #: Matches the rest of a command that is to be run on a node, where the swarm's name is unknown.
 _ON_NODE = r" join |.*# on |[^`]*` (on|there)\b"
+#: Matches the words that name a node before such a command; see `NextStep.place`.
+_AFTER_NODE = r", on (\S+|'[^']*'): \Z"
 
 
 def address_advice(swarm: str) -> None:
@@ -71,7 +73,10 @@ class _AdviceStream:
 
     def _add_flag(self, command: re.Match[str]) -> str:
         word, rest = command.groups()
-        if word not in self._words or re.match(_ON_NODE, rest):
+        line_start = command.string.rfind("\n", 0, command.start()) + 1
+        before = command.string[line_start : command.start()]
+        is_for_node = re.match(_ON_NODE, rest) or re.search(_AFTER_NODE, before)
+        if word not in self._words or is_for_node:
             return command[0]
         return f"swarmd --swarm {self._swarm} "
 

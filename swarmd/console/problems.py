@@ -77,9 +77,10 @@ def _describe_step(step: NextStep, rights: Rights) -> Json:
         )
     first, *later = (
         {
-            "text": words,
+            "text": words + part.place,
             "args": part.args,
             "command": part.command,
+            "line": part.line,
             "cost": part.cost,
             "losesData": part.loses_data,
         }
@@ -92,7 +93,7 @@ def _leave_to_administrator(step: NextStep) -> NextStep:
     """Move a command that needs an administrator into the words, so that it gets no button."""
     if not step.needs_administrator:
         return step
-    purpose = f"ask an administrator to {step.purpose} with `{step.command}`"
+    purpose = f"ask an administrator to {step.purpose} with `{step.line}`"
     return step._replace(purpose=purpose, args=())
 
 

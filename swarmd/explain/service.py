@@ -553,4 +553,5 @@ def shortest_remedy(nodes: Sequence[NodeSays]) -> str:
     if len(chosen) == 1:
         return " && ".join(refusal.remedy for refusal in chosen[0].refusals)
     commands = " && ".join(shlex.join((*args[:-1], "NODE")) for args in chosen[0].commands)
-    return f"{commands}    # choose NODE from {format_choice(chosen)}"
+    # Without the semicolon, an interactive zsh would take the comment for arguments.
+    return f"{commands};    # choose NODE from {format_choice(chosen)}"

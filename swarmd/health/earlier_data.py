@@ -154,6 +154,7 @@ def _identify(record: VolumeRecord) -> tuple[str, str]:
 
 
 def _describe_rename(stack: str, former: str, volumes: Sequence[str], since: Timestamp) -> Problem:
+    """The problem has no stack, because a caller who is limited to one must not learn of the other."""
     go_back = NextStep(
         f"return to that data, if {stack} is {former} in a renamed folder",
         ("swarmd", "-p", stack, "down"),
@@ -180,6 +181,5 @@ def _describe_rename(stack: str, former: str, volumes: Sequence[str], since: Tim
         command="swarmd volume ls",
         since=since,
         grace=None,
-        stack=stack,
         steps=(go_back, delete),
     )

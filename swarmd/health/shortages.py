@@ -3,7 +3,7 @@
 import re
 from collections.abc import Sequence
 
-from swarmd.dispatcher.scheduler.refusals import Gap
+from swarmd.dispatcher.scheduler.refusals import Gap, is_own_label
 from swarmd.explain.service import NodeSays, choose_nodes_to_change, format_choice
 from swarmd.lib.advice import NextStep
 
@@ -38,7 +38,8 @@ def advise_on_constraints(nodes: Sequence[NodeSays]) -> list[NextStep]:
 
 
 def _advise_labelling(nodes: Sequence[NodeSays], unmet: Sequence[str]) -> list[NextStep]:
-    wanted = filter(None, map(_WANTED_LABEL.fullmatch, unmet))
+    matches = filter(None, map(_WANTED_LABEL.fullmatch, unmet))
+    wanted = [label for label in matches if not is_own_label(label[1])]
     labels = " and ".join(f"the label {label[1]}={label[2]}" for label in wanted)
     if not labels:
         return []

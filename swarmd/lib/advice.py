@@ -23,7 +23,8 @@ class NextStep(NamedTuple):
     cost: str = ""
     #: afterwards, or after those of `then`, a service lacks data that it once had, or may
     loses_data: bool = False
-    #: the command has to run on this host
+    #: The command has to run on this host.  It is a word in capitals if only the reader knows the
+    #: host.  Without one, the client points the command at the swarm that it has asked.
     host: str = ""
     #: no other role may run the command
     needs_administrator: bool = False
@@ -31,10 +32,22 @@ class NextStep(NamedTuple):
     then: Sequence["NextStep"] = ()
 
     @property
-    def command(self) -> str:
+    def line(self) -> str:
         """The line to paste into a shell; empty if there is none."""
-        line = " ".join(map(quote_word, self.args))
-        return f"{line}    # on {quote_word(self.host)}" if self.host else line
+        return " ".join(map(quote_word, self.args))
+
+    @property
+    def command(self) -> str:
+        """The line with its host in a comment, as in the field `Command` of a problem."""
+        return f"{self.line}    # on {quote_word(self.host)}" if self.host else self.line
+
+    @property
+    def place(self) -> str:
+        """The words that name the host before the line; empty if any client can run it.
+
+        A comment after the line would not do, because an interactive zsh takes it for arguments.
+        """
+        return f", on {quote_word(self.host)}" if self.host else ""
 
 
 class Advice(NamedTuple):
@@ -57,7 +70,8 @@ class Advice(NamedTuple):
 def format_step(step: NextStep) -> list[str]:
     """Return a terminal's line for each part of a step.  A command ends it, to be easy to copy."""
     first, *later = (
-        f"{words}: {part.command}" if part.args else words for words, part in list_parts(step)
+        f"{words}{part.place}: {part.line}" if part.args else words
+        for words, part in list_parts(step)
     )
     return [first, *(f"  {line}" for line in later)]
 
@@ -79,12 +93,12 @@ def _format_sentence(words: str, step: NextStep) -> str:
     if not step.args:
         return words
     place = f" on {one_line(step.host)}" if step.host else ""
-    return f"{words}, run `{step._replace(host='').command}`{place}"
+    return f"{words}, run `{step.line}`{place}"
 
 
 def join_commands(step: NextStep) -> str:
     """Return all commands of a step as one line for a shell.  They must run on one host."""
-    line = " && ".join(part._replace(host="").command for part in (step, *step.then) if part.args)
+    line = " && ".join(part.line for part in (step, *step.then) if part.args)
     return f"{line}  # on {quote_word(step.host)}" if step.host else line
 
 

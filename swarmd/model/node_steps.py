@@ -1,6 +1,7 @@
 """The steps by which a person changes the swarm's members, or gets its state back.  Pure.
 
 A `reference` names a node in a command.  It is a word in capitals if only the reader knows the node.
+So is the `host` of a step that must run on another host than the one that was asked.
 A `condition` is a clause that begins with a comma, such as ", if it is lost for good".
 """
 
@@ -68,23 +69,23 @@ def advise_removing(
     return chain_steps(demotion, removal._replace(purpose="remove it"))
 
 
-def advise_readdressing(purpose: str, *, is_bound: bool = False) -> NextStep:
+def advise_readdressing(purpose: str, *, is_bound: bool = False, host: str = "") -> NextStep:
     """The step that gives a swarm's only node another address, and keeps its services and data.
 
     `is_bound` says that it listens on one address, which has to change too.
     """
     args = ("swarmd", "swarm", "init", "--force-new-cluster", "--advertise-addr", "ADDRESS")
     flags = ("--listen-addr", "ADDRESS") if is_bound else ()
-    return NextStep(purpose, (*args, *flags))
+    return NextStep(purpose, (*args, *flags), host=host)
 
 
 def advise_continuing_alone(purpose: str) -> NextStep:
     """The step for a manager that has lost the majority."""
     cost = "it loses the changes that only the other managers have"
-    return NextStep(purpose, ("swarmd", "recover"), cost, loses_data=True)
+    return NextStep(purpose, ("swarmd", "recover"), cost, loses_data=True, host="MANAGER")
 
 
-def advise_restoring_swarm(purpose: str) -> NextStep:
+def advise_restoring_swarm(purpose: str, *, host: str = "HOST") -> NextStep:
     """The step that restores the swarm's state from a file, on a host that is in no swarm."""
     cost = "it loses the later changes"
-    return NextStep(purpose, ("swarmd", "restore", "FILE"), cost, loses_data=True)
+    return NextStep(purpose, ("swarmd", "restore", "FILE"), cost, loses_data=True, host=host)

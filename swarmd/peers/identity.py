@@ -49,12 +49,12 @@ def advise_on_damage(reference: str, role: Role) -> tuple[NextStep, ...]:
         ),
         chain_steps(
             NextStep("if this was one of two managers, move those files and start swarmd"),
-            advise_continuing_alone("let the other one continue alone, on that host"),
+            advise_continuing_alone("let the other one continue alone"),
             rejoining,
         ),
         chain_steps(
             NextStep("if this was the only manager, move those files and start swarmd"),
-            advise_restoring_swarm("restore a backup instead of joining"),
+            advise_restoring_swarm("restore a backup instead of joining", host=""),
         ),
     )
 

@@ -77,8 +77,9 @@ _SWARM_MODE_STEPS = (
     ),
     chain_steps(
         NextStep(
-            "save the services on a manager of that swarm, if only this engine is to leave it",
+            "save the services of that swarm, if only this engine is to leave it",
             ("swarmd", "import", "--swarm"),
+            host="ITS_MANAGER",
         ),
         NextStep("demote this node, if it is a manager", ("docker", "node", "demote", "NODE")),
         NextStep(
@@ -152,7 +153,7 @@ def explain_expiry(reference: str, *, is_manager: bool) -> Advice:
     )
     recovery = chain_steps(
         NextStep("check the clock, if no manager has a leader"),
-        advise_continuing_alone("continue alone, on the manager that ran last"),
+        advise_continuing_alone("continue with the manager that ran last"),
     )
     return Advice(HAS_EXPIRED, (readmission, rejoining, recovery))
 

@@ -24,11 +24,13 @@ from swarmd.wire.swarm import InitRequest
 _IN_SWARM = Advice(
     "this node is part of a swarm",
     (
-        advise_continuing_alone("go on without a backup, on a manager that is left"),
+        advise_continuing_alone("go on without a backup, with a manager that is left"),
         advise_restoring_swarm("restore the backup on a host that is in no swarm"),
         chain_steps(
             NextStep(f"or stop swarmd on this host, {SET_STATE_ASIDE}, and start it"),
-            advise_restoring_swarm("restore the backup here, where the containers keep running"),
+            advise_restoring_swarm(
+                "restore the backup here, where the containers keep running", host=""
+            ),
         ),
     ),
 )

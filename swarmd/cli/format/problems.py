@@ -49,9 +49,11 @@ def _list_steps(problem: Json, effects: Sequence[Json]) -> list[str]:
     ]
     if any(problem["Command"] in (step.command, join_commands(step)) for step in steps):
         return lines
+    line, _, host = problem["Command"].partition("  # on ")
+    place = f", on {host}" if host else ""  # see `NextStep.place`
     if own:
-        return [*lines, f"more: {problem['Command']}"]
-    return [f"next: {problem['Command']}", *lines]
+        return [*lines, f"more{place}: {line.rstrip()}"]
+    return [f"next{place}: {line.rstrip()}", *lines]
 
 
 def _read_advice(problem: Json) -> Advice:

@@ -273,6 +273,8 @@ def _constraint_refusal(failing: str, node: Node, reference: str) -> Refusal:
     text = f"does not meet {failing}: " + (
         f"its label {label} is {value}" if value is not None else f"it has no label {label}"
     )
+    if is_own_label(label):
+        return Refusal(text=text, gaps=gaps)
     if term.operator == "!=":
         change = ("--label-rm", label)
     else:
@@ -282,6 +284,14 @@ def _constraint_refusal(failing: str, node: Node, reference: str) -> Refusal:
         remedy=shlex.join(("swarmd", "node", "update", *change, reference)),
         gaps=gaps,
     )
+
+
+def is_own_label(label: str) -> bool:
+    """Return whether a node's label means something to swarmd, and so is not advised for a constraint.
+
+    Any deployer can write a constraint, but such a label may change the routes or the managers of all.
+    """
+    return label.lower().startswith("swarmd.")
 
 
 def topology(term: Term, node: Node, count: int) -> Refusal:

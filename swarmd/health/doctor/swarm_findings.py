@@ -221,9 +221,11 @@ def _advise_on_certificate(port_error: str) -> str:
     )
     rejoining = chain_steps(
         NextStep(
-            "save that, on the lost node if it is a manager", ("swarmd", "backup", "-o", "FILE")
+            "save that, if the lost node is a manager",
+            ("swarmd", "backup", "-o", "FILE"),
+            host="LOST_NODE",
         ),
-        advise_leaving("let the lost node leave, on that host", force=True),
+        advise_leaving("let that node leave", force=True, host="LOST_NODE"),
         advise_joining("that host", ", on a manager"),
     )
     return str(Advice(cause, (rejoining,)))

@@ -8,7 +8,7 @@ import posixpath
 from collections.abc import Iterator, Mapping
 
 from swarmd.errors import PreconditionError
-from swarmd.lib.advice import Advice, NextStep
+from swarmd.lib.advice import Advice, NextStep, chain_steps
 from swarmd.model.containers.container_options import options_of
 from swarmd.model.deployment.project import TAKEN_FROM_LABEL, short_name
 from swarmd.model.ids import NodeID, ServiceID, TaskID, Version, id_from
@@ -67,13 +67,20 @@ def _advise_recreating(host: str, stack: str, *, builds: bool = False) -> NextSt
     """Return the way to new containers.  Without `host`, any node that has Compose will do."""
     project = ("-p", stack) if stack else ()
     args = ("docker", "compose", *project, "up", "--no-start", "--force-recreate")
-    purpose = f"create containers from the current {'sources' if builds else 'files and images'}"
+    inputs = "sources" if builds else "files and images, which you pull or build first"
+    purpose = f"create containers in the project's folder from the current {inputs}"
     if not host:
-        purpose += " on a node that has Compose"
-    create = NextStep(purpose, (*args, "--build") if builds else args, host=host)
+        purpose += ", on a node that has Compose"
+    create = NextStep(
+        purpose,
+        (*args, "--build") if builds else args,
+        "the old containers' files outside of volumes are deleted",
+        loses_data=True,
+        host=host,
+    )
     hand_back = advise_handing_back(stack, "hand it back")
     afterwards = (create,) if builds else (create, hand_back)
-    return NextStep(_SAVE_BEFORE_RECREATING, then=afterwards)
+    return chain_steps(NextStep(_SAVE_BEFORE_RECREATING), *afterwards)
 
 
 def _advise_new_builds(host: str, stack: str) -> str:
@@ -195,9 +202,11 @@ class ReturnPlan:
             raise self._make_refusal("the swarm has no such project: see `swarmd stack ls`")
         for container in self._site.containers:
             if container.is_running:
-                raise self._make_refusal(f"{container.name} runs there").with_steps(
-                    advise_stopping_compose(self._stack, self._name)
-                )
+                stop = advise_stopping_compose(self._stack, self._name)
+                if container.is_one_off:  # `docker compose stop` skips these
+                    args = ("docker", "stop", container.name)
+                    stop = NextStep(f"stop {container.name}", args, host=self._name)
+                raise self._make_refusal(f"{container.name} runs there").with_steps(stop)
         networks = {self._view.id_by_name("network", name): name for name in self._site.networks}
         for spec in self._list_foreign_specs():
             for attachment in spec.task_template.networks:

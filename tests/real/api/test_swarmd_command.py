@@ -246,7 +246,7 @@ def test_a_nodes_log_outlasts_its_daemon_and_a_report_has_no_secret(
     assert " INFO serving " in before
     victim.end(signal.SIGKILL)
     try:
-        assert "its daemon: swarmd node logs    # on " in ran(swarm, *asking).stderr
+        assert re.search(r"its daemon, on \S+: swarmd node logs", ran(swarm, *asking).stderr)
         swarmd(swarm, "doctor", "--bundle", str(tmp_path / "without"))
     finally:
         swarm.start(3)

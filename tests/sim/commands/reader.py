@@ -233,7 +233,7 @@ class Reader(User):
 
         paragraph = self.type("status --all").out.split("\n\n")[1 + incident["Position"]]
         words = paragraph.lower()
-        steps = (step for step in self._steps if (step.command or step.purpose).lower() in words)
+        steps = (step for step in self._steps if (step.line or step.purpose).lower() in words)
         if step := next(steps, None):
             self._take_step(step, is_over)
         elif not self._follow_sentence(f"{incident['Cause']} {incident['Command']}"):
@@ -248,7 +248,7 @@ class Reader(User):
             step for step in self._steps if step.args and "join-token" not in step.args
         ]:
             step = commands[int(choice) % len(commands)]
-            self._run_advised(step.command, may_lose=step.loses_data)
+            self._run_advised(step.line, may_lose=step.loses_data)
 
     # ---- advice
 
@@ -256,7 +256,7 @@ class Reader(User):
         self._log(f"the user follows: {step.purpose}")
         is_wait = step.purpose.startswith("wait ")
         if step.args:
-            self._run_advised(step.command, may_lose=step.loses_data)
+            self._run_advised(step.line, may_lose=step.loses_data)
         elif not (is_wait or self._work_by_hand(step.purpose)):
             self.judge.failures.append(f"the user cannot follow this advice: {step.purpose}")
         for _ in range((_WAIT_S if is_wait else _EFFECT_S) // _LOOK_INTERVAL_S):

@@ -13,7 +13,7 @@ from swarmd.ports.meters import DiskSpace
 from swarmd.sim.fakes.engine import SimEngine
 from swarmd.sim.fakes.engine_state import volume_path
 from swarmd.sim.fakes.volumes import SimVolumeFiles
-from tests.advice import find_commands
+from tests.advice import find_commands, find_host_commands
 from tests.unit.advice.compose_blog import (
     ANONYMOUS,
     ID,
@@ -377,7 +377,7 @@ def test_composes_writes_are_remembered_beyond_its_containers(blog: MovingBlog) 
     blog.start_by_hand()
     blog.user.wait(25)
     assert "critical: blog also runs under Docker Compose on h2" in list_problems(blog)
-    assert find_commands(blog.refused(HAND_BACK)) == ["docker compose -p blog stop    # on h2"]
+    assert find_host_commands(blog.refused(HAND_BACK)) == [("docker compose -p blog stop", "h2")]
     blog.engine.exited(ID, 0)
     blog.engine.containers[ID] = replace(blog.engine.containers[ID], started_at=0)
     assert "Compose has run since" in blog.refused(HAND_BACK)

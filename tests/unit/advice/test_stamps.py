@@ -67,7 +67,7 @@ def test_a_full_disk_names_what_fills_it_and_its_old_copies(site: Site, monkeypa
     site.user.wait(50)
     status = read_status(site)
     assert "the disk of h2 is 92% full" in status
-    assert re.search(r"It has 92GiB of other files\n +next: du -xh .* # on h2", status)
+    assert re.search(r"It has 92GiB of other files\n +next, on h2: du -xh ", status)
     assert re.search(r"Old copies on h2:\n +blog_data: 0B, left .* ago", status)
     with monkeypatch.context() as patch:  # the old copy may be the last that can be read
         damage = Fault(kind=FaultKind.POOL_SCRUB, count=1)

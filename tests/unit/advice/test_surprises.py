@@ -1,12 +1,15 @@
 """Commands and `status` name what would surprise a user later, and their advice prevents it."""
 
+import functools
 import json
 import re
 from pathlib import Path
 
 import pytest
 
+from swarmd.api.message import Request
 from swarmd.health import earlier_data
+from swarmd.model.user import Caller, Rights, UserRole
 from swarmd.sim.fakes.engine_state import volume_path
 from tests.advice import find_commands
 from tests.unit.advice.conftest import ROW, Site
@@ -64,6 +67,15 @@ def test_status_leads_a_renamed_project_back_to_its_data(renamed: Site) -> None:
     assert "starts empty" not in run(renamed, f"{up} --pull never")
     assert ROW in renamed.swarm.first.engine.directories[volume_path("shop_orders")]
     assert FINE in read_status(renamed), "the volume of corner is the newer one"
+
+
+def test_a_caller_limited_to_the_new_project_learns_nothing_of_the_old_one(
+    renamed: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    assert RENAMED in read_status(renamed)
+    caller = Caller(name="viewer", rights=Rights(role=UserRole.READ, stacks=("corner",)))
+    monkeypatch.setattr("tests.advice.Request", functools.partial(Request, caller=caller))
+    assert "shop" not in json.dumps(connect().get("/swarmd/problems"))
 
 
 def test_the_doubt_about_a_rename_ends_with_the_old_volume(renamed: Site) -> None:
@@ -162,6 +174,15 @@ def test_the_label_for_a_constraint_goes_to_the_node_with_the_data(
     site.check(site.swarm.first, 1)
 
 
+def test_a_constraint_gets_nobody_to_set_a_label_of_swarmd(site: Site) -> None:
+    constraint = "node.labels.swarmd.proxy==yes"
+    run(site, f"swarmd service create -d --name web --constraint {constraint} busybox")
+    site.user.wait(60)
+    for text in (read_status(site), run(site, "swarmd service explain web")):
+        assert constraint in text
+        assert "swarmd.proxy=yes" not in text
+
+
 def test_the_user_chooses_among_nodes_that_lack_the_same_label(site: Site) -> None:
     first, second, third = site.world.machines
     for machine in (second, third):
@@ -171,7 +192,7 @@ def test_the_user_chooses_among_nodes_that_lack_the_same_label(site: Site) -> No
     site.user.wait(60)
     assert "choose one of h2, h3, and give it the label disk=ssd" in read_status(site)
     label = find_commands(run(site, "swarmd service explain web"))[-1]
-    command, _, remark = label.partition("    # ")
+    command, _, remark = label.partition(";    # ")
     assert remark == "choose NODE from h2, h3"
     run(site, command.replace("NODE", "h3"))
     site.user.wait_until(lambda: site.find_hosts() == [third])

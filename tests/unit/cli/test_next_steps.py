@@ -53,7 +53,7 @@ def test_an_incident_has_each_step_once_and_the_safe_ones_first() -> None:
         "no heartbeat",
         "because of it: db waits",
         "Start h3 again",
-        "To read its log: swarmd node logs    # on h3",
+        "To read its log, on h3: swarmd node logs",
         "To restore db.1 (it loses rows): swarmd volume restore db.1",
         "more: swarmd doctor",
     ]
@@ -64,7 +64,7 @@ def test_a_way_of_several_commands_is_one_step() -> None:
     advice = Advice("no heartbeat", (way,))
     assert decode_advice(encode_advice(advice)) == advice
     assert print_status({**OLD, **encode_advice(advice)})[2:-1] == [
-        "To read its log: swarmd node logs    # on h3",
+        "To read its log, on h3: swarmd node logs",
         "Then wait for h3",
         "Then, to restore db.1 (it loses rows): swarmd volume restore db.1",
     ]

@@ -3,15 +3,21 @@
 import contextlib
 import io
 import json
+import re
 import socket
 from pathlib import Path
 
 import pytest
 
 from swarmd.cli.commands import completion, project
+from swarmd.cli.commands.hosts.joining import _READDRESS
 from swarmd.cli.main import root, run
 from swarmd.client import https, remembered
 from swarmd.errors import PreconditionError
+from swarmd.health.doctor.swarm_findings import _advise_on_certificate
+from swarmd.health.quorum import QUORUM_STEPS
+from swarmd.lib.advice import Advice, encode_advice
+from swarmd.wire.errors import LEAVE_SWARM_MODE, explain_expiry
 from tests.unit.cli.canned import Answer, serving
 from tests.unit.cli.conftest import Ran
 
@@ -308,7 +314,30 @@ def test_advice_names_its_swarm_unless_it_is_for_a_node(laptop):
     }
     output = laptop("--swarm prod status").out
     assert "next: swarmd --swarm prod node ls" in output
-    assert "next: swarmd doctor" in output
+    assert "next, on a: swarmd doctor" in output
+
+
+@pytest.mark.parametrize(
+    "advice",
+    [
+        Advice(_advise_on_certificate("unknown ca")),
+        Advice("", QUORUM_STEPS),
+        Advice("", [_READDRESS]),
+        Advice("", explain_expiry("h2", is_manager=True).steps[2:]),
+        Advice(LEAVE_SWARM_MODE),
+    ],
+)
+@pytest.mark.parametrize("has_steps", [True, False])
+def test_a_step_for_another_host_is_not_pointed_at_this_swarm(laptop, advice, has_steps):
+    shown = problem("warning", "swarmd node ls") | {"Cause": str(advice)}
+    laptop.swarms["prod"].answers |= {
+        "GET /swarmd/problems": [Answer([shown | (encode_advice(advice) if has_steps else {})])],
+        **{line: [Answer([])] for line in ("GET /nodes", "GET /services")},
+    }
+    output = laptop("--swarm prod status").out
+    commands = "(swarm leave|swarm init|recover|backup|import)"
+    assert re.search(f"swarmd {commands}", output)
+    assert not re.search(f"--swarm prod {commands}", output)
 
 
 @pytest.mark.parametrize(

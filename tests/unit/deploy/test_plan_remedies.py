@@ -85,9 +85,11 @@ def test_a_global_service_ignores_its_replicas_unless_it_is_to_have_none() -> No
 def test_a_new_tmpfs_that_loses_its_owner_is_writable_and_stays_so() -> None:
     made = plan(a=OWNED)
     assert list_modes(made) == [0o1777, 0o1777, 0o700]
-    assert not word(made).risks
-    assert sum("mode 1777" in line for line in word(made).lines) == 1
-    assert plan(Known(services=made.specs.services), a=OWNED).specs.services == made.specs.services
+    (warning,) = word(made).risks
+    assert "mode 1777" in warning
+    assert "runc 1.1.8" in warning
+    again = plan(Known(services=made.specs.services), a=OWNED)
+    assert (again.specs.services, word(again).risks) == (made.specs.services, [])
 
 
 def test_a_deployed_tmpfs_keeps_its_mode_until_the_remedy_is_followed() -> None:
@@ -95,7 +97,7 @@ def test_a_deployed_tmpfs_keeps_its_mode_until_the_remedy_is_followed() -> None:
     made = plan(Known(services=deployed), a=OWNED)
     assert made.specs.services == deployed
     (warning,) = word(made).risks
-    assert warning.endswith("give mode=1777")
+    assert "give mode=1777" in warning
     mended = plan(Known(services=deployed), a="tmpfs: ['/a:mode=1777,uid=101']")
     assert (list_modes(mended), word(mended).risks) == ([0o1777], [])
 

@@ -234,7 +234,7 @@ def test_status_names_only_former_images_without_a_record(shop: SmallDisks, monk
     shop.wait(50)
     status = shop("status").out
     assert "no record of pulling: 1" in status
-    assert "docker image rm app:0    # on h1" in status
+    assert "on h1: docker image rm app:0" in status
     assert "app:0" in engine.images
 
 

@@ -75,9 +75,9 @@ def test_up_refuses_until_the_writer_is_gone_and_a_later_one_is_critical(user: T
     for command in (f"{UP} --dry-run", UP):
         text = user.refused(manager, command)
         assert "container blog-db-1 of Docker Compose on h2 writes to volume blog_data" in text
-        assert find_commands(text) == [
-            f"docker update --restart=no {foreign[:12]}    # on h2",
-            f"docker stop {foreign[:12]}    # on h2",
+        assert find_host_commands(text) == [
+            (f"docker update --restart=no {foreign[:12]}", "h2"),
+            (f"docker stop {foreign[:12]}", "h2"),
         ]
     assert not manager.daemon.view().services()
     engine.lose(foreign)
@@ -90,7 +90,7 @@ def test_up_refuses_until_the_writer_is_gone_and_a_later_one_is_critical(user: T
     assert "another container writes to the data of blog_db.1 on h2" in received[0][1].title
     ran = user.run(manager, "swarmd status")
     assert ran.code == 1
-    assert f"docker kill {foreign[:12]}    # on h2" in ran.out
+    assert f"on h2: docker kill {foreign[:12]}" in ran.out
     assert ran.out.count("docker kill") == 1
     assert "docker kill" in user.refused(manager, UP)
     engine.lose(foreign)
@@ -114,7 +114,7 @@ def test_a_worker_that_cannot_be_asked_reports_a_later_writer(
     received = user.swarm.world.notifier.received["json://hooks.test/ops"]
     assert "another container writes to the data of blog_db.1 on h2" in received[0][1].title
     assert "volume blog_data is also mounted by blog-db-1. Two writers" in received[0][1].body
-    assert f"docker kill {foreign[:12]}    # on h2" in user.run(manager, "swarmd status").out
+    assert f"on h2: docker kill {foreign[:12]}" in user.run(manager, "swarmd status").out
     user.swarm.second.engine.lose(foreign)
     user.wait(110)
     assert ["resolved" in message.title for _, message in received] == [False, True]
@@ -214,7 +214,7 @@ def test_up_refuses_any_user_of_the_volume_on_an_older_node(
     monkeypatch.setattr("swarmd.volumes.report.WRITERS_LEVEL", 1000)
     start_foreign(user, {})
     text = user.refused(user.swarm.first, UP)
-    assert "docker stop blog-db-1    # on h2" in text
+    assert "on h2: docker stop blog-db-1" in text
     follow_on_engines(user, text)
     user.ok(user.swarm.first, UP)
     assert list_running(user) == {"blog_db"}
@@ -231,7 +231,7 @@ def test_a_stopped_container_is_removed_before_its_volume(user: Terminal) -> Non
     advice = user.ok(manager, "swarmd volume move blog_db h1")
     assert "old copy" in user.ok(manager, "swarmd volume ls")
     for command in ("swarmd volume rm --old-copies --dry-run", find_commands(advice)[-1]):
-        assert "docker rm blog-db-1    # on h2" in user.refused(manager, command)
+        assert "on h2: docker rm blog-db-1" in user.refused(manager, command)
     follow_on_engines(user, advice)
     user.ok(manager, find_commands(advice)[-1])
     assert (list(engine.volumes), list(manager.engine.volumes)) == ([], ["blog_data"])

@@ -24,7 +24,8 @@ from swarmd.wire.errors import IS_REMOVED, LEAVE_SWARM_MODE
 
 #: This advice is only for a swarm of one node, because other nodes would have to join again.
 _READDRESS = advise_readdressing(
-    "give the manager another address of its own, on that host, if no other host can reach this one"
+    "give the manager another address of its own, if no other host can reach this one",
+    host="MANAGER",
 )
 _REPEAT = NextStep("run this command again")
 
