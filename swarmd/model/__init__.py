@@ -12,16 +12,16 @@ has that value (`base`), and a new field is used only from the feature level tha
     base               the base class of records
     meta               the metadata of every object
     ids                id types and their derivation
-    names              names of services and images; what to do when a registry wants a login
+    names              valid names of services, images and stacks; advice on failed logins
     labels             Docker's labels, and label filters
-    spec               what users ask for
+    spec               the specs of services and tasks
     mode               replicated or global, service or job
     sameness           whether two specs are equivalent
     settings           swarmd's own settings, stored in labels
     setting_types      the types of their values
     traefik/           reads the labels of Traefik
     usage              what nodes report of their usage, and sums over nodes
-    cluster            settings, root CA, keys
+    cluster            the cluster's record: its settings, root CA and keys
     time_reset         a correction of cluster time, and the logical time that never goes back
     login              logins at registries
     receiver           receivers of notifications, and what they were told
@@ -29,14 +29,14 @@ has that value (`base`), and a new field is used only from the feature level tha
     grant_advice       the command that gives a caller its missing grants
     node               a node's spec, description and status
     node_names         how a printed command names a node
-    features           what older nodes cannot do
-    service            a spec and its state
+    features           feature levels: which version of swarmd added which feature
+    service            a service, the versions of its spec, and the status of its update
     task               one attempt to run one container
     reason             why the leader made a change
     history            the stored events of the history
     network            a network's spec and allocation
     payload            secrets and configs
-    limits             their maximum sizes
+    limits             the maximum sizes of secrets and configs
     generators         the values of generated secrets
     faults             what a node reports of its own faults
     assignment         messages between dispatcher and agent

@@ -69,9 +69,9 @@ class SessionMessage(Record, frozen=True, kw_only=True):
     trusted: str
     #: newest first
     gossip_keys: tuple[bytes, ...] = ()
-    #: former managers, whatever their certificates say
+    #: the demoted managers, which count as workers even if their certificates say "manager"
     demoted: tuple[Demoted, ...] = ()
-    #: `Cluster.begun_at`
+    #: the time of the swarm's last recovery or restore; see `Cluster.begun_at`
     begun_at: Timestamp = 0
     #: which slots have gained or lost their data on this node; the host stores these on its disk
     homes: HomeChanges = NO_CHANGES
@@ -79,11 +79,12 @@ class SessionMessage(Record, frozen=True, kw_only=True):
     leases: Leases = NO_LEASES
     #: the running operations in which the node takes part
     operations: tuple[Operation, ...] = ()
-    #: `Cluster.rotates_logs`
+    #: whether the logs of containers are rotated by default; see `Cluster.rotates_logs`
     rotates_logs: bool = False
     #: None unless the node may hold the floating address
     floating: FloatingPlan | None = None
-    #: whether the leader accepts a `PlaneRequest`; an older one does not
+    #: whether the node may ask for only the missing parts of its data plane (`PlaneRequest`); an
+    #: older leader always sends all parts
     resumes_planes: bool = False
     #: the mirrors in which the node takes part, without the fields that change with each round
     mirrors: tuple[Mirror, ...] = ()
@@ -119,7 +120,7 @@ class Assignments(Record, frozen=True, kw_only=True):
     is_complete: bool
     #: the added or changed tasks
     tasks: tuple[Task, ...] = ()
-    #: the specs that these tasks are the first to need
+    #: the specs of these tasks, except those that the node has received already
     specs: tuple[StoredSpec, ...] = ()
     #: deleted tasks, whose containers must be removed
     removed: tuple[TaskID, ...] = ()

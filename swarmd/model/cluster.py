@@ -18,7 +18,8 @@ CFSSL = "cfssl"
 HOUR = 3600 * SECOND
 #: How long nodes accept a gossip key.
 GOSSIP_KEY_LIFE: Timestamp = 36 * HOUR
-#: For this long after a recovery or restore, the former managers and silent nodes count as lost.
+#: The length of the first phase after a recovery or restore.  During it, the former managers and
+#: the silent nodes count as lost.
 BEGINNING: Timestamp = 600 * SECOND
 #: Where networks get their subnets, unless `swarm init` names others.
 DEFAULT_ADDR_POOL = ("10.0.0.0/8",)
@@ -191,17 +192,18 @@ class Cluster(Record, frozen=True, kw_only=True):
     gossip_keys_since: Timestamp = 0
     #: includes removed managers, since a manager is demoted before it is removed
     demoted: tuple[Demoted, ...] = ()
-    #: the logical time of the last recovery or restore, or 0; of two epochs, the later one wins
+    #: the logical time of the last recovery or restore, or 0.  Each of these events begins an
+    #: *epoch*, which this time identifies.  If two epochs conflict, the later one wins
     begun_at: Timestamp = 0
     #: from `model.features.LOCK_LEVEL` on
     lock: Lock = Lock()
     #: from `model.features.ROTATION_LEVEL` on; None unless the root is being rotated
     rotation: RootRotation | None = None
-    #: by name; from `model.features.USERS_LEVEL` on
+    #: sorted by name; from `model.features.USERS_LEVEL` on
     users: tuple[User, ...] = ()
     #: by pattern or stack, which need not exist; from `model.features.QUOTAS_LEVEL` on
     quotas: Mapping[str, Quota] = {}
-    #: by name; from `model.features.RIGHTS_LEVEL` on
+    #: sorted by name; from `model.features.RIGHTS_LEVEL` on
     tokens: tuple[Token, ...] = ()
     #: from `model.features.ROUTES_LEVEL` on; None before the first route
     route_ca: RouteCA | None = None
@@ -231,7 +233,7 @@ class Cluster(Record, frozen=True, kw_only=True):
 
     @property
     def restored_at(self) -> Timestamp:
-        """`begun_at` in cluster time."""
+        """The cluster time of the last recovery or restore (`begun_at`)."""
         return from_logical_time(self, self.begun_at)
 
     @property

@@ -1,7 +1,11 @@
 """Feature levels: what each version of swarmd has added to records and tasks.
 
-A node reports its level in its description.  This module imports nothing, because the command line
-uses it.
+A level is a number that rises whenever records or messages gain something that an older swarmd
+would misread.  Each node reports its level in its description.  A new field is stored only once all
+managers have its level (`Cluster.feature_level`), and a task runs only on nodes with the level that
+its spec needs.  Each constant below is the level that introduced one feature.
+
+This module imports nothing, because the command line uses it.
 """
 
 #: The release of each level, without the patch number.  Levels 3 and 4 first came with level 5.
@@ -100,7 +104,7 @@ DEPLOYMENTS_LEVEL = 8
 SHARED_ADDRESSES_LEVEL = 8
 #: Adds the IPAM options of networks.
 IPAM_OPTIONS_LEVEL = 8
-#: Adds to a node when its home labels changed, and what it remembers of that.
+#: Adds to a node's record when its home labels changed.  The host stores these changes too.
 HOME_CHANGES_LEVEL = 8
 #: A node lists its volumes for a manager.
 VOLUME_LISTS_LEVEL = 8
@@ -182,7 +186,8 @@ TRAFFIC_LEVEL = 9
 DNS_CHALLENGE_LEVEL = 9
 #: A proxy has forward auth, rate limits, redirects, response headers, TLS to tasks and the PROXY protocol.
 ROUTE_OPTIONS_LEVEL = 9
-#: Adds the verdict on the answers of an ordinary update, and 4xx to the figures of a canary.
+#: Adds the check of a new version's HTTP answers in an ordinary update, and the count of 4xx
+#: answers to the figures of a canary.
 ANSWER_CHECK_LEVEL = 9
 #: A node can hold the floating address.
 FLOATING_LEVEL = 9
@@ -230,10 +235,10 @@ MIRROR_CONFLICTS_LEVEL = 11
 LOSS_FENCES_LEVEL = 11
 #: Adds a swarm's former epochs, and to each backup who has written it.
 ANCESTRY_LEVEL = 11
-#: Adds the records of where other slots than sticky ones have their volumes, and to a node when
-#: it lost its engine.
+#: Adds the records of the nodes on which non-sticky slots have their volumes.  Also adds to a
+#: node's status when it lost its engine.
 SLOT_VOLUMES_LEVEL = 11
-#: Adds to a spec what its mount of Docker's socket shows.  A node mounts swarmd's in its place.
+#: Adds to a spec whether its mount of Docker's socket leads to the engine or to swarmd.
 DOCKER_SOCKET_LEVEL = 11
 #: A node sizes a pool that grows by itself, and enlarges any pool on request.
 POOL_GROWTH_LEVEL = 11
@@ -258,7 +263,7 @@ ENGINE_WARNINGS_LEVEL = 11
 OPTIONAL_DEPENDENCIES_LEVEL = 11
 #: A node gives a container its domain name.
 DOMAIN_NAME_LEVEL = 11
-#: A node empties the subpaths that a dump covers, before it loads that.
+#: A node empties the subpaths that a dump covers, before it loads the dump.
 DUMPED_PARTS_LEVEL = 11
 #: The leader chooses the homes of a project's data.
 HOME_CHOICE_LEVEL = 11

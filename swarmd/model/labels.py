@@ -16,7 +16,7 @@ TRAFFIC_LABELS = (b'"swarmd.route', b'"swarmd.ready"', b'"swarmd.live"', b'"swar
 def has_labels(labels: Mapping[str, str], wanted: Iterable[str]) -> bool:
     """Whether the labels match every `key` and `key=value` filter in `wanted`."""
     for label in wanted:
-        key, is_pair, value = label.partition("=")
-        if key not in labels or (is_pair and labels[key] != value):
+        key, equals, value = label.partition("=")
+        if key not in labels or (equals and labels[key] != value):
             return False
     return True

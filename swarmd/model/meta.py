@@ -12,7 +12,8 @@ class Meta(Record, frozen=True, kw_only=True, gc=False):
 
     #: index of the entry that last wrote any part of the object
     version: Version = PROPOSED
-    #: index of the entry that last wrote its spec; a client's version must be at least this
+    #: index of the entry that last wrote its spec; a client whose version is older than this has
+    #: missed a change of the spec
     spec_version: Version = PROPOSED
     created_at: Timestamp = 0
     updated_at: Timestamp = 0

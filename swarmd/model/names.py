@@ -104,15 +104,27 @@ def familiar_image(text: str) -> str:
     host, slash, path = text.partition("/")
     if slash and host in _DOCKER_HUB:
         text = path
-    official = text.removeprefix("library/")
-    return text if "/" in official else official
+    without_library = text.removeprefix("library/")
+    is_official = "/" not in without_library
+    return without_library if is_official else text
 
 
 def tagged_image(text: str) -> str:
     """Return the short form of an image reference, with ":latest" if it has no tag or digest."""
     image = familiar_image(text).removesuffix("@")
-    is_bare = image and "@" not in image and ":" not in image.rpartition("/")[2]
-    return f"{image}:latest" if is_bare else image
+    if not image or "@" in image or _has_tag(image):
+        return image
+    return f"{image}:latest"
+
+
+def _has_tag(name: str) -> bool:
+    """Whether a reference without a digest has a tag.  The colon of a port does not count."""
+    last_component = name.rpartition("/")[2]
+    return ":" in last_component
+
+
+def _strip_digest(image: str) -> str:
+    return image.partition("@")[0]
 
 
 def is_mutable(image: str) -> bool:
@@ -125,7 +137,7 @@ def tag_of(image: str) -> str:
     name, _, digest = image.partition("@")
     if not is_mutable(name):
         return ""
-    if ":" in name.rpartition("/")[2]:
+    if _has_tag(name):
         return name
     return "" if digest else f"{name}:latest"
 
@@ -138,9 +150,9 @@ def is_stack_pattern(text: str) -> bool:
 def match_stack(scopes: Iterable[str], stack: str) -> str:
     """Return the first of these names and patterns that covers the stack, or "" if none does."""
     for scope in scopes:
-        if scope == stack or (
-            is_stack_pattern(scope) and stack.startswith(scope[:-1]) and _is_plain_stack(stack)
-        ):
+        if scope == stack:
+            return scope
+        if is_stack_pattern(scope) and stack.startswith(scope[:-1]) and _is_plain_stack(stack):
             return scope
     return ""
 
@@ -166,7 +178,8 @@ def find_scope_problem(scope: str) -> str:
 def built_prefix(stack: str) -> str:
     """Return the prefix of a stack's built images, which no other stack shares."""
     is_plain = "." not in stack and re.fullmatch(_COMPONENT, stack)
-    return f"{BUILT}{stack if is_plain else f'hex.{stack.encode().hex()}'}/"
+    path_component = stack if is_plain else f"hex.{stack.encode().hex()}"
+    return f"{BUILT}{path_component}/"
 
 
 #: The placeholder for the digest of an image that is planned but not built yet.
@@ -175,8 +188,8 @@ NOT_BUILT = "0" * 64
 
 def built_name(stack: str, service: str, architecture: str, digest: str) -> str:
     """Return the name of a built image whose config has this digest."""
-    plain = "-".join(re.findall("[a-z0-9]+", service.lower())) or "image"
-    return f"{built_prefix(stack)}{plain}:{architecture}-{digest.removeprefix('sha256:')}"
+    repository = "-".join(re.findall("[a-z0-9]+", service.lower())) or "image"
+    return f"{built_prefix(stack)}{repository}:{architecture}-{digest.removeprefix('sha256:')}"
 
 
 class Built(NamedTuple):
@@ -190,8 +203,11 @@ class Built(NamedTuple):
 
 def built_parts(image: str) -> Built | None:
     """Split the name of a built image into its parts.  Return None for any other image."""
-    found = _BUILT_NAME.fullmatch(image)
-    return Built(found[1], found[2], f"sha256:{found[3]}") if found and is_image(image) else None
+    match = _BUILT_NAME.fullmatch(image)
+    if not (match and is_image(image)):
+        return None
+    prefix, architecture, digits = match.groups()
+    return Built(prefix, architecture, f"sha256:{digits}")
 
 
 def registry_of(image: str) -> str:
@@ -203,9 +219,10 @@ def registry_of(image: str) -> str:
 def _has_host(image: str) -> bool:
     """Whether the image begins with a registry, as `host:port/` or `Host/` but not `user/`."""
     host, slash, _ = image.partition("/")
-    return bool(slash) and (
-        "." in host or ":" in host or host == "localhost" or host != host.lower()
-    )
+    if not slash:
+        return False
+    has_capitals = host != host.lower()  # a path is always in lower case
+    return "." in host or ":" in host or host == "localhost" or has_capitals
 
 
 def invented_name(seed: str, attempt: int) -> str:
@@ -223,16 +240,24 @@ def short_image(image: str) -> str:
 
     A built image or an image id keeps twelve digits of its digest.
     """
-    if image.startswith("sha256:") and _IMAGE_ID.fullmatch(digits := image.partition(":")[2]):
+    digits = image.removeprefix("sha256:")
+    if image.startswith("sha256:") and _IMAGE_ID.fullmatch(digits):
         return f"sha256:{digits[:12]}"
     if built := _BUILT_NAME.fullmatch(image):
-        return f"{image.removeprefix(built[1]).partition(':')[0]}:{built[3][:12]}"
-    return image.partition("@")[0].rpartition("/")[2]
+        prefix, _, digest = built.groups()
+        service, _, _ = image.removeprefix(prefix).partition(":")
+        return f"{service}:{digest[:12]}"
+    return _get_name_and_tag(image)
+
+
+def _get_name_and_tag(image: str) -> str:
+    return _strip_digest(image).rpartition("/")[2]
 
 
 def image_basename(image: str) -> str:
     """Strip an image of its registry, path, tag and digest, leaving a name such as `redis`."""
-    return image.partition("@")[0].rpartition("/")[2].partition(":")[0]
+    name, _, _ = _get_name_and_tag(image).partition(":")
+    return name
 
 
 def shorten_built_images(text: str) -> str:
@@ -252,7 +277,7 @@ def is_refused_login(error: str, image: str) -> bool:
 
     "Not found" counts too, because some registries hide the images that a login may not read.
     """
-    text = error.replace(image.partition("@")[0], "")
+    text = error.replace(_strip_digest(image), "")  # the image's name may contain such a word
     return bool(
         _REFUSED.search(text) or re.search("forbidden|not found|unknown", text, re.IGNORECASE)
     )
@@ -264,7 +289,7 @@ def login_advice(error: str, image: str, *, has_login: bool, of_swarm: str = "")
     Many registries give the same answer for an image that does not exist.  `of_swarm` is the scope
     of the swarm's login that covers the image.
     """
-    if not _REFUSED.search(error.replace(image.partition("@")[0], "")):
+    if not _REFUSED.search(error.replace(_strip_digest(image), "")):
         return ""
     if of_swarm:
         return (

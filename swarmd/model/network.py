@@ -114,9 +114,10 @@ class Network(Record, frozen=True, kw_only=True):
         bridge_subnets = self.bridge_subnets
         if len(bridge_subnets) < 2:
             return None
-        for ipv4, ipv6 in [segment.subnets for segment in self.segments] or [bridge_subnets]:
+        subnet_pairs = [segment.subnets for segment in self.segments] or [bridge_subnets]
+        for ipv4, ipv6 in subnet_pairs:
             subnet = ipaddress.IPv4Network(ipv4)
-            offset = int(address) - int(ipaddress.IPv6Network(ipv6)[0])
+            offset = int(address) - int(ipaddress.IPv6Network(ipv6).network_address)
             if 0 <= offset < subnet.num_addresses:
                 return subnet[offset]
         return None
@@ -124,10 +125,11 @@ class Network(Record, frozen=True, kw_only=True):
     @property
     def bridge_subnets(self) -> tuple[str, ...]:
         """The subnets of an overlay's bridge.  An engine allows one for IPv4, and one for IPv6."""
-        by_is_ipv6 = {":" in config.subnet: config.subnet for config in reversed(self.subnets)}
-        if by_is_ipv6 and self.supernet:
-            by_is_ipv6[False] = self.supernet
-        return tuple(by_is_ipv6[is_ipv6] for is_ipv6 in (False, True) if is_ipv6 in by_is_ipv6)
+        ipv4 = [config.subnet for config in self.subnets if ":" not in config.subnet]
+        ipv6 = [config.subnet for config in self.subnets if ":" in config.subnet]
+        if self.subnets and self.supernet:
+            ipv4 = [self.supernet]
+        return (*ipv4[:1], *ipv6[:1])
 
     @property
     def used(self) -> tuple[IPAMConfig, ...]:
@@ -137,9 +139,9 @@ class Network(Record, frozen=True, kw_only=True):
             return configs
         if not self.supernet:
             return configs[:1]
-        whole = ipaddress.IPv4Network(self.supernet)
+        supernet = ipaddress.IPv4Network(self.supernet)
         return tuple(
-            config for config in configs if ipaddress.IPv4Network(config.subnet).subnet_of(whole)
+            config for config in configs if ipaddress.IPv4Network(config.subnet).subnet_of(supernet)
         )
 
     @property
@@ -174,13 +176,19 @@ def _build_segments(
     )
     if not ipv6:
         return segments
-    parts = map(str, ipaddress.IPv6Network(ipv6).subnets((len(vnis) - 1).bit_length()))
+    # Halve the IPv6 subnet until there is a part for each segment.  Some parts may stay unused.
+    halvings = (len(vnis) - 1).bit_length()
+    ipv6_parts = map(str, ipaddress.IPv6Network(ipv6).subnets(prefixlen_diff=halvings))
     return tuple(
-        replace(
-            segment, subnets=(subnet, part), gateways=(gateway, _derive_ipv6(gateway, subnet, part))
-        )
-        for segment, (subnet, gateway), part in zip(segments, ipv4, parts, strict=False)
+        _add_ipv6(segment, part) for segment, part in zip(segments, ipv6_parts, strict=False)
     )
+
+
+def _add_ipv6(segment: Segment, ipv6_subnet: str) -> Segment:
+    (subnet,) = segment.subnets
+    (gateway,) = segment.gateways
+    ipv6_gateway = _derive_ipv6(gateway, subnet, ipv6_subnet)
+    return replace(segment, subnets=(subnet, ipv6_subnet), gateways=(gateway, ipv6_gateway))
 
 
 @lru_cache(maxsize=16_384)
@@ -193,9 +201,9 @@ def segment_index(segments: tuple[Segment, ...], address: str) -> int:
 
 def segmented(network: Network) -> Network:
     """Return a copy of a new overlay that has a segment for each IPv4 subnet."""
-    return replace(
-        network, supernet="", more_vnis=(0,) * len(_ipv4_configs(network.spec.ipam_configs)[1:])
-    )
+    further_subnets = _ipv4_configs(network.spec.ipam_configs)[1:]
+    unallocated_vnis = (0,) * len(further_subnets)
+    return replace(network, supernet="", more_vnis=unallocated_vnis)
 
 
 def supernet_of(spec: NetworkSpec) -> str:
@@ -221,16 +229,21 @@ def unused_subnets(network: Network) -> list[str]:
 @lru_cache(maxsize=16_384)
 def _derive_ipv6(address: str, subnet: str, subnet6: str) -> str:
     """Return the IPv6 address at the same offset in its subnet: 10.0.1.5 → fd00::5."""
-    offset = int(ipaddress.IPv4Address(address)) - int(ipaddress.IPv4Network(subnet)[0])
+    offset = int(ipaddress.IPv4Address(address)) - int(
+        ipaddress.IPv4Network(subnet).network_address
+    )
     return str(ipaddress.IPv6Network(subnet6)[offset])
 
 
 def vni_problem(spec: NetworkSpec) -> str:
     """Return what is wrong with the VXLAN ids that a user chose, or "" if they are valid."""
     text = spec.options.get(VXLAN_IDS)
-    if text is None or 0 < len(wished_vnis(spec)) <= max(1, len(_ipv4_configs(spec.ipam_configs))):
+    if text is None:
         return ""
-    several = ", or a different one for each subnet" if _ipv4_configs(spec.ipam_configs)[1:] else ""
+    max_vnis = max(1, len(_ipv4_configs(spec.ipam_configs)))
+    if 0 < len(wished_vnis(spec)) <= max_vnis:
+        return ""
+    several = ", or a different one for each subnet" if max_vnis > 1 else ""
     return (
         f"invalid value {text!r} of {VXLAN_IDS}: it must be a number from 1 to {VNIS[-1]}{several}"
     )
@@ -243,5 +256,6 @@ def wished_vnis(spec: NetworkSpec) -> tuple[int, ...]:
 
 
 def _parse_vni(text: str) -> int:
+    """Parse one VXLAN id.  Return 0 if it is invalid."""
     is_number = text.isascii() and text.isdecimal() and len(text) <= len(str(VNIS.stop))
     return int(text) if is_number and int(text) < VNIS.stop else 0

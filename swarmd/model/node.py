@@ -92,7 +92,8 @@ class TLSInfo(Record, frozen=True, kw_only=True):
         )
 
 
-#: How many of a host's other addresses are reported.  Every node's rules have those of all nodes.
+#: The most `other_addresses` that a host reports.  They are limited because the firewall rules of
+#: every node list the addresses of all nodes.
 MOST_OTHER_ADDRESSES = 32
 
 
@@ -224,9 +225,9 @@ class Node(Record, frozen=True, kw_only=True, weakref=True):
     #: the cluster time until which the node may renew an expired certificate once; from
     #: `READMISSION_LEVEL` on
     readmitted_until: Timestamp = 0
-    #: `home_label` → the label's text, for each slot whose home is this node.  By writing another
-    #: text, a user chooses the home anew.  No level gates this field and the next: if an older
-    #: manager drops them, they are rebuilt from the labels
+    #: `home_label` → the label's text, for each slot whose home is this node.  A user who changes
+    #: that text chooses this node as the home again.  This field and `old_copies` need no feature
+    #: level: if an older manager drops them, they are rebuilt from the node's labels
     homes: Labels = NO_LABELS
     #: volume name → the label's text, for each volume whose copy on this node is marked as old
     old_copies: Labels = NO_LABELS
@@ -295,4 +296,6 @@ class Node(Record, frozen=True, kw_only=True, weakref=True):
 
     def address_in(self, network_id: NetworkID) -> str | None:
         """Return the node's own address in a network, or None if it has none there."""
-        return next((own.address for own in self.addresses if own.network_id == network_id), None)
+        return next(
+            (entry.address for entry in self.addresses if entry.network_id == network_id), None
+        )

@@ -14,6 +14,8 @@ def choose_reference(node_id: str, names: Mapping[str, str]) -> str:
     """
     name = names.get(node_id, "")
     is_shared = any(other == name and key != node_id for key, other in names.items())
-    if not name or name == "self" or name.startswith("-") or is_shared or name in names:
+    # A command would read these as the local node, as a flag, or as a node's id.
+    is_misread = name == "self" or name.startswith("-") or name in names
+    if not name or is_shared or is_misread:
         return node_id
     return name

@@ -45,7 +45,8 @@ class Secret(Record, frozen=True, kw_only=True):
     revision: int = 1
     sealed: bytes = b""
     key: bytes = b""
-    #: since when the name has had data that no service uses yet; 0 means since this revision
+    #: since when the name's newest data has been unused by all services, which may span several
+    #: revisions; 0 means since this revision was created
     ahead_since: Timestamp = 0
     #: whether the swarm generated this data, instead of a client supplying it
     is_generated: bool = False

@@ -19,7 +19,8 @@ class Incident(Record, frozen=True, kw_only=True):
 
     title: str
     since: Timestamp
-    #: see `problems.problem.Problem`
+    #: if this changes while the problem's key stays, a new incident begins
+    #: (`health.problem.Problem`)
     occasion: int = 0
     severity: Severity = Severity.WARNING
     stack: str = ""

@@ -46,7 +46,9 @@ def is_same_work(old: ServiceSpec, new: ServiceSpec) -> bool:
 
 
 def _without_revisions(spec: ServiceSpec) -> ServiceSpec:
-    return in_one_order(with_ids(spec, dict.fromkeys(payload_ids(spec), "")))
+    """Return the sorted spec without the ids of its secrets and configs.  Their names stay."""
+    blank_ids = dict.fromkeys(payload_ids(spec), "")
+    return in_one_order(with_ids(spec, blank_ids))
 
 
 @Memo

@@ -71,6 +71,7 @@ class Figures(Record, frozen=True, kw_only=True):
 
     requests: int = 0
     errors: int = 0
+    #: a histogram of the answer times
     times: tuple[int, ...] = ()
     #: answers with a status of 4xx; from `model.features.ANSWER_CHECK_LEVEL` on
     client_errors: int = 0
@@ -78,7 +79,8 @@ class Figures(Record, frozen=True, kw_only=True):
     @property
     def is_mostly_4xx(self) -> bool:
         """Whether at least 90% of the answers are 4xx.  A lower share is blamed on the clients."""
-        return 10 * self.client_errors >= 9 * (self.requests - self.errors)
+        answers = self.requests - self.errors
+        return 10 * self.client_errors >= 9 * answers
 
 
 class CheckState(StrEnum):
@@ -247,9 +249,10 @@ class Following(Record, frozen=True, kw_only=True):
     deployed: tuple[str, ...] = ()
     #: the digests that were rolled back
     rejected: tuple[str, ...] = ()
-    #: `Cluster.begun_at` as last seen
+    #: the last `Cluster.begun_at` that was seen; another value shows that the swarm was restored
     epoch: int = 0
-    #: whether `latest` is the first answer since a restore, which may have lost its rejection
+    #: whether `latest` is held back because it is the registry's first answer since a restore.  The
+    #: restored records may have forgotten that this digest was rejected
     is_held: bool = False
     #: digest → a node's architecture → a hash of the manifests for it, or "" if there are none;
     #: from `model.features.MANIFESTS_LEVEL` on
@@ -303,7 +306,7 @@ class Service(Record, frozen=True, kw_only=True, weakref=True):
     job: JobStatus | None = None
     #: the host of the registry that the credentials are for; empty means that of the spec's image
     registry: str = ""
-    #: the same for the previous spec
+    #: like `registry`, for the previous spec
     previous_registry: str = ""
     #: set for an autoscaled service; from `model.features.SCALING_LEVEL` on
     scaling: Scaling | None = None
@@ -344,7 +347,9 @@ class Service(Record, frozen=True, kw_only=True, weakref=True):
     @property
     def task_version(self) -> Version:
         """The version of the spec from which new tasks are made."""
-        return (self.job.spec_version if self.job else None) or self.spec_version
+        if self.job and self.job.spec_version:
+            return self.job.spec_version
+        return self.spec_version
 
     @property
     def seen_version(self) -> Version:
@@ -366,8 +371,8 @@ class StoredSpec(Record, frozen=True, kw_only=True):
     #: node → the id of the image that the node ran, if the image has no digest; from
     #: `features.GOOD_VERSIONS_LEVEL` on
     local_images: Mapping[NodeID, str] = {}
-    #: when this version was last seen to work; 0 if it never was, and None if that is unknown, as
-    #: before the same level
+    #: when this version was last seen to work; 0 if it never was.  None means unknown, as for a
+    #: version that was stored before `features.GOOD_VERSIONS_LEVEL`
     proven_at: Timestamp | None = None
     #: whether the version has been promoted from a canary; from `features.CANARY_LEVEL` on
     is_promoted: bool = False

@@ -122,9 +122,10 @@ def _parse_share(label: str, text: str) -> tuple[int, bool]:
     digits = text.removesuffix("%")
     if not (digits.isascii() and digits.isdecimal() and len(digits) <= _SHARE_DIGITS):
         raise InvalidArgumentError(f"label {label}: {text} is neither a count nor a percentage")
-    if digits != text and int(digits) > _PERCENT:
+    is_percentage = text.endswith("%")
+    if is_percentage and int(digits) > _PERCENT:
         raise InvalidArgumentError(f"label {label}: {text} is more than 100%")
-    return int(digits), digits != text
+    return int(digits), is_percentage
 
 
 def _parse_named_ports(label: str, text: str) -> tuple[tuple[str, str, int], ...]:
@@ -137,7 +138,8 @@ def _parse_named_ports(label: str, text: str) -> tuple[tuple[str, str, int], ...
                 f"up to {_MAX_NAMED_PORTS} of name:PORT in lower case, such as http:80,dns:53/udp"
             )
             raise _invalid_value(label, text, form)
-        ports.append((match[1], match[3] or "tcp", int(match[2])))
+        name, port, protocol = match.groups()
+        ports.append((name, protocol or "tcp", int(port)))
     return tuple(ports)
 
 
@@ -153,7 +155,8 @@ def _parse_port_map(label: str, text: str) -> tuple[tuple[str, int, int], ...]:
         protocol = match[3] or "tcp"
         port = int(match[1])
         target = int(match[2])
-        if max(port, target) > _LAST_PORT or targets.setdefault((protocol, port), target) != target:
+        first_target = targets.setdefault((protocol, port), target)
+        if max(port, target) > _LAST_PORT or target != first_target:
             raise invalid
     return tuple((protocol, port, target) for (protocol, port), target in targets.items())
 
@@ -222,15 +225,13 @@ def _parse_host_address(label: str, text: str) -> str:
 
 
 def _parse_listen_address(label: str, text: str) -> tuple[str, int]:
-    found = re.fullmatch(r"([0-9.]*|\[[0-9a-fA-F:.]+\]):([1-9][0-9]{0,4})", text)
+    match = re.fullmatch(r"([0-9.]*|\[[0-9a-fA-F:.]+\]):([1-9][0-9]{0,4})", text)
     invalid = _invalid_value(label, text, ":PORT for all addresses of each manager, or IP:PORT")
-    if found is None or int(found[2]) > _LAST_PORT:
+    if match is None or int(match[2]) > _LAST_PORT:
         raise invalid
-    from ipaddress import ip_address  # noqa: PLC0415 - slow to import
-
     try:
-        host = str(ip_address(found[1].strip("[]"))) if found[1] else ""
-        return host, int(found[2])
+        host = str(ipaddress.ip_address(match[1].strip("[]"))) if match[1] else ""
+        return host, int(match[2])
     except ValueError:
         raise invalid from None
 

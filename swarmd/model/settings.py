@@ -422,7 +422,8 @@ FLOATING_ADDRESS = _define(
 def value(labels: Mapping[str, str], label: str) -> Any:
     """Return a setting's value, or its default, or None if it has neither.
 
-    An invalid value counts as absent, because it was written before the label had a meaning.
+    An invalid value counts as absent.  Validation refuses such values, so it was stored by a
+    version that did not know the label yet.
     """
     setting = SETTINGS[label]
     if text := labels.get(label):
@@ -455,7 +456,10 @@ def turned_on(labels: Mapping[str, str]) -> Iterator[Setting]:
 
 
 def _present_settings(labels: Mapping[str, str], of: str) -> Iterator[Setting]:
-    return (SETTINGS[label] for label in filter(labels.get, SETTINGS) if SETTINGS[label].of == of)
+    """Yield the settings of one kind of object that have a value in these labels."""
+    for label in filter(labels.get, SETTINGS):
+        if SETTINGS[label].of == of:
+            yield SETTINGS[label]
 
 
 def is_sticky(labels: Mapping[str, str]) -> bool:
@@ -486,16 +490,17 @@ def home_label(service: str, slot: int) -> str:
 @functools.lru_cache(maxsize=4096)  # each change of a node asks this of all its labels
 def home_service(label: str) -> str:
     """Return the service that a `home_label` names, or "" for any other label."""
-    return (
-        label.removeprefix(_HOME_PREFIX).rpartition(".")[0]
-        if label.startswith(_HOME_PREFIX)
-        else ""
-    )
+    if not label.startswith(_HOME_PREFIX):
+        return ""
+    service, _, _slot = label.removeprefix(_HOME_PREFIX).rpartition(".")
+    return service
 
 
 def move_after(labels: Mapping[str, str]) -> int | None:
     """Return the nanoseconds until a sticky slot whose node is down starts empty, or None."""
-    return None if failover_max_loss(labels) else value(labels, MOVE_AFTER) or None
+    if failover_max_loss(labels):
+        return None  # the slot starts from a copy, not empty
+    return value(labels, MOVE_AFTER) or None
 
 
 def failover_max_loss(labels: Mapping[str, str]) -> int | None:
@@ -512,16 +517,23 @@ def min_running(labels: Mapping[str, str], replicas: int) -> int | None:
     """Return how many of `replicas` must keep running, or None without a valid label."""
     if (share := value(labels, MIN_RUNNING)) is None:
         return None
-    wanted, is_percentage = share
-    count: int = -(-wanted * replicas // _PERCENT) if is_percentage else min(wanted, replicas)
-    # A sticky task has to stop before its replacement starts.
-    return min(count, replicas - 1) if count and is_sticky(labels) else count
+    amount, is_percentage = share
+    count: int
+    if is_percentage:
+        count = (amount * replicas + _PERCENT - 1) // _PERCENT  # rounded up
+    else:
+        count = min(amount, replicas)
+    if count and is_sticky(labels):
+        # A sticky task has to stop before its replacement starts.
+        return min(count, replicas - 1)
+    return count
 
 
 def is_autoscaled(labels: Mapping[str, str]) -> bool:
     """Whether the labels turn autoscaling on.
 
-    Labels without a maximum do not: they were written before they had a meaning.
+    Validation requires a maximum.  So labels without one were stored by a version that did not know
+    autoscaling, and they are ignored.
     """
     return bool(labels.get(MAX) and (labels.get(AUTOSCALE) or labels.get(TIMETABLE)))
 

@@ -441,9 +441,9 @@ class ServiceSpec(Record, frozen=True, kw_only=True, weakref=True):
     def swap_settings(self) -> tuple[int | None, int | None] | None:
         """The swap limit and the swappiness, or None if neither is set."""
         resources = self.task_template.resources
-        if resources is None or (
-            resources.swap_bytes is None and resources.memory_swappiness is None
-        ):
+        if resources is None:
+            return None
+        if resources.swap_bytes is None and resources.memory_swappiness is None:
             return None
         return resources.swap_bytes, resources.memory_swappiness
 

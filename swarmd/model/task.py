@@ -384,10 +384,15 @@ class Task(Record, frozen=True, kw_only=True, gc=False):
     def ended_within(self, nanoseconds: int) -> bool:
         """Whether an ended task never ran, or ran for less than `nanoseconds`.
 
-        The leader may learn of the end much later, so the node's measure counts too.
+        The leader may learn of the end much later, so the time that the node has measured is used
+        if it is shorter.
         """
-        observed = self.observed_at - self.running_at
-        return not self.running_at or min(observed, self.status.ran_for or observed) < nanoseconds
+        if not self.running_at:
+            return True
+        run_time = self.observed_at - self.running_at
+        if self.status.ran_for:
+            run_time = min(run_time, self.status.ran_for)
+        return run_time < nanoseconds
 
     def stopped_as(self, status: TaskStatus) -> TaskStatus:
         """Return the status to store for a reported one.
@@ -406,11 +411,13 @@ class Task(Record, frozen=True, kw_only=True, gc=False):
     def observed(self, status: TaskStatus, now: Timestamp) -> "Task":
         """Return a copy with the status observed at cluster time `now`.  The state never falls."""
         assert status.state.rank >= self.state.rank, (self.id, self.state, status.state)
-        at = self.observed_at if status.state is self.state else now
+        observed_at = self.observed_at if status.state is self.state else now
         running_at = self.running_at
         if status.state is TaskState.RUNNING and not running_at:
             running_at = now
-        return msgspec.structs.replace(self, status=status, observed_at=at, running_at=running_at)
+        return msgspec.structs.replace(
+            self, status=status, observed_at=observed_at, running_at=running_at
+        )
 
     def assigned_to(self, node_id: NodeID, message: str, now: Timestamp) -> "Task":
         """Return a copy that is ASSIGNED to the node.  A task's node never changes afterwards."""
@@ -436,7 +443,8 @@ def ending(task: Task) -> str:
     if task.is_overdue:
         return "exceeded the time limit"
     if exited := _EXIT_ERROR.fullmatch(error):
-        return f"exited with {exited[1]}" + (f" ({exited[2]})" if exited[2] else "")
+        code, detail = exited.groups()
+        return f"exited with {code} ({detail})" if detail else f"exited with {code}"
     if task.state is TaskState.COMPLETE:
         return "exited with 0"
     verb = "could not start" if task.state is TaskState.REJECTED else "failed"

@@ -10,7 +10,7 @@ from swarmd.ports import Timestamp
 
 
 class TimeReset(Record, frozen=True, kw_only=True):
-    """One step of cluster time.  Its own fields use the time from before the step."""
+    """One step of cluster time.  `at` and `right_until` are read off the clock before the step."""
 
     at: Timestamp
     #: nanoseconds; negative for a step back
@@ -30,11 +30,17 @@ class TimeReset(Record, frozen=True, kw_only=True):
     def to_logical(self, time: Timestamp) -> Timestamp:
         """Convert a corrected time, so that it can be compared with uncorrected ones."""
         if time > self.new_time:
-            return max(time, self.at + (time - self.new_time + 1) // 2)
-        return max(self.right_until, time - self.step) if time > self.right_until else time
+            # Logical time runs on from `at` at half speed, until cluster time has caught up.
+            half_elapsed = (time - self.new_time + 1) // 2
+            return max(time, self.at + half_elapsed)
+        if time > self.right_until:
+            # This time is from before the step, and was shifted.  Undo that.
+            return max(self.right_until, time - self.step)
+        return time
 
     def from_logical(self, time: Timestamp) -> Timestamp:
         """Convert a logical time to a corrected one.  This is the inverse of `to_logical`."""
         if time > self.at:
-            return min(time, self.new_time + 2 * (time - self.at) - 1)
+            elapsed = 2 * (time - self.at) - 1  # `to_logical` has halved it, and rounded up
+            return min(time, self.new_time + elapsed)
         return self.shift(time)

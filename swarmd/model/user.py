@@ -55,7 +55,7 @@ class Rights(Record, frozen=True, kw_only=True):
         return not self.stacks or bool(match_stack(self.stacks, stack))
 
     def sees_problem(self, kind: str, stack: str) -> bool:
-        """Whether a problem is shown.  It is if the caller may list the object concerned."""
+        """Whether a problem is shown, which requires that the caller may list its object."""
         if kind in ("login", "receiver", "token"):
             return self.is_root
         return kind == "node" or self.sees(stack)
@@ -65,7 +65,8 @@ class Rights(Record, frozen=True, kw_only=True):
 
         The cause of a failed deployment may quote a spec.
         """
-        return self.sees_specs or kind != "deployment" or bool(service_id)
+        may_quote_spec = kind == "deployment" and not service_id
+        return self.sees_specs or not may_quote_spec
 
     def sees_verdict(self, stack: str) -> bool:
         """Whether a problem's verdict is shown.  A node's verdict names services of all stacks."""

@@ -5,14 +5,14 @@ from collections.abc import Iterable
 
 def capabilities(names: Iterable[str]) -> list[str]:
     """Return the names sorted, and spelled as in the kernel: "net_admin" → "CAP_NET_ADMIN"."""
-    upper = (name.strip().upper() for name in names)
-    return sorted(
-        {
-            name if name in ("ALL", "RESET") else f"CAP_{name.removeprefix('CAP_')}"
-            for name in upper
-            if name
-        }
-    )
+    normalised = set[str]()
+    for name in names:
+        word = name.strip().upper()
+        if word in ("ALL", "RESET"):
+            normalised.add(word)
+        elif word:
+            normalised.add(f"CAP_{word.removeprefix('CAP_')}")
+    return sorted(normalised)
 
 
 def effective_capabilities(add: Iterable[str], drop: Iterable[str]) -> tuple[list[str], list[str]]:

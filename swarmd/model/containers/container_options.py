@@ -212,13 +212,15 @@ NO_OPTIONS = ContainerOptions()
 def options_of(spec: "ServiceSpec") -> ContainerOptions:
     """Return the options of a stored spec.
 
-    An invalid label is skipped, because it was written before it had a meaning.
+    An invalid label is skipped.  It was stored by a version that did not know the label yet.
     """
     container = spec.task_template.container_spec
     labels = container.labels if container else {}
     if PARSERS.keys().isdisjoint(labels):
         return NO_OPTIONS
-    return _parse_options(tuple(pair for pair in labels.items() if pair[0] in PARSERS))
+    return _parse_options(
+        tuple((label, text) for label, text in labels.items() if label in PARSERS)
+    )
 
 
 @functools.lru_cache(maxsize=256)
@@ -243,7 +245,10 @@ def with_label(options: ContainerOptions, label: str, text: str) -> ContainerOpt
 
     Raises InvalidArgumentError, which names the expected form.
     """
-    return replace(options, **{_FIELDS[label]: PARSERS[label](text)}) if text else options
+    if not text:
+        return options
+    parse = PARSERS[label]
+    return replace(options, **{_FIELDS[label]: parse(text)})
 
 
 def check_options(spec: "ServiceSpec") -> None:
@@ -307,8 +312,9 @@ def _parse_device(text: str) -> Device:
         raise InvalidArgumentError(
             f'"{text}" is invalid: write /dev/NAME[:TARGET][:rwm], or a CDI name'
         )
-    source = posixpath.normpath(match[1])
-    return Device(source, match[2] or source, match[3] or "rwm")
+    path, target, permissions = match.groups()
+    source = posixpath.normpath(path)
+    return Device(source, target or source, permissions or "rwm")
 
 
 def _parse_gpus(text: str) -> Gpus:
@@ -334,12 +340,13 @@ def _parse_probe(text: str, defaults: Probe) -> Probe | None:
     except ValueError as error:
         raise InvalidArgumentError(f"{error}: close the quote") from error
     match = _PROBE.fullmatch(url)
-    if match is None or int(match[2]) > _LAST_PORT or (match[1] == "tcp" and match[3]):
+    scheme, port, path = match.groups("") if match else ("", "", "")
+    if match is None or int(port) > _LAST_PORT or (scheme == "tcp" and path):
         raise InvalidArgumentError(
             f'"{url}" is invalid: write http://:PORT/PATH, https://:PORT/PATH or tcp://:PORT, '
             "without a host"
         )
-    probe = replace(defaults, scheme=match[1], port=int(match[2]), path=match[3] or "/")
+    probe = replace(defaults, scheme=scheme, port=int(port), path=path or "/")
     for option in options:
         name, _, value = option.partition("=")
         probe = _with_probe_option(probe, name, value)
@@ -358,12 +365,13 @@ def _with_probe_option(probe: Probe, name: str, text: str) -> Probe:
                 f"write header=NAME:VALUE, at most {_MAX_HEADERS} times, and only for HTTP"
             )
         return replace(probe, headers=(*probe.headers, f"{match[1]}: {match[2]}"))
-    times = (
-        ("interval", "timeout", "start-period") if probe.start_period else ("interval", "timeout")
-    )
-    if name not in times:
+    duration_options = ["interval", "timeout"]
+    if probe.start_period:  # only a liveness probe has one
+        duration_options.append("start-period")
+    if name not in duration_options:
+        durations = "=, ".join(duration_options)
         raise InvalidArgumentError(
-            f'the option "{name}" is unknown: write {"=, ".join(times)}=, retries= or header='
+            f'the option "{name}" is unknown: write {durations}=, retries= or header='
         )
     with contextlib.suppress(ValueError):
         if (duration := nanoseconds(text)) >= _SECOND:
@@ -396,15 +404,15 @@ def _is_hook(entry: object) -> bool:
 
 def _parse_hook(entry: Mapping[str, Any]) -> Hook:
     try:
-        json.dumps(
-            entry, ensure_ascii=False
-        ).encode()  # raises for a lone surrogate, as JSON allows
+        # JSON allows a lone surrogate, which is not valid text.  Encoding it raises an error.
+        json.dumps(entry, ensure_ascii=False).encode()
         command = tuple(shlex.split(entry.get("command", "")))
     except ValueError as error:
         raise InvalidArgumentError("a hook has an open quote or a broken character") from error
     if not command:
         raise InvalidArgumentError("a hook has no command: give it one")
-    if not (entry.get("working_dir") or "/").startswith("/"):
+    working_dir = entry.get("working_dir")
+    if working_dir and not working_dir.startswith("/"):
         raise InvalidArgumentError("a hook's working_dir is relative: begin it with /")
     variables = entry.get("environment", {}).items()
     environment = tuple(name if value is None else f"{name}={value}" for name, value in variables)

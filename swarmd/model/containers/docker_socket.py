@@ -1,7 +1,8 @@
 """Decides what a task gets for a bind mount of Docker's socket.
 
-The leader records that in the spec, where clients do not see it.  So the mount stays as it was
-written, and no client can drop the decision or forge it.
+The task gets either the engine's own socket or swarmd's.  The leader records its decision in a
+field of the spec that clients do not see.  So the mount stays as it was written, and no client can
+drop the decision or forge it.
 """
 
 import posixpath
@@ -30,7 +31,8 @@ class HeldSocket(NamedTuple):
     """The file of swarmd's socket, if systemd keeps it while swarmd restarts."""
 
     path: str
-    #: a mount keeps its file in use, so no later socket gets the same number meanwhile
+    #: identifies the socket.  A mount keeps the file in use, so while any task has this socket, no
+    #: later socket can get the same inode
     inode: int
 
 

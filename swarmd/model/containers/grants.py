@@ -29,7 +29,8 @@ def parse_grant(text: str) -> str:
     if re.fullmatch(rf"{_FLOATING_PROGRAM}(/[\w.+-]+)+", text):
         return text
     device = text.removeprefix(_DEVICE)
-    is_path = device.startswith("/dev/") and "*" not in device[:-1]
+    has_inner_wildcard = "*" in device.removesuffix("*")
+    is_path = device.startswith("/dev/") and not has_inner_wildcard
     if text.startswith(_DEVICE) and (is_path or is_cdi_name(device)):
         return text.rstrip("/")
     raise InvalidArgumentError(
@@ -64,8 +65,8 @@ def program_grant(name: str) -> str:
 
 def find_floating_program(grants: Iterable[str]) -> str:
     """Return the path of the program that routes the floating address to the node, or ""."""
-    found = (grant for grant in grants if grant.startswith(_FLOATING_PROGRAM))
-    return next(found, "").removeprefix(_FLOATING_PROGRAM)
+    matching = (grant for grant in grants if grant.startswith(_FLOATING_PROGRAM))
+    return next(matching, "").removeprefix(_FLOATING_PROGRAM)
 
 
 def allow_flags(grants: Iterable[str]) -> str:
@@ -80,4 +81,6 @@ def _covers(grant: str, need: str) -> bool:
     """
     if grant == _ALL_DEVICES:
         return need.startswith(_DEVICE)
-    return need == grant or need.startswith(grant[:-1] if grant.endswith("*") else f"{grant}/")
+    if grant.endswith("*"):
+        return need.startswith(grant.removesuffix("*"))
+    return need == grant or need.startswith(f"{grant}/")

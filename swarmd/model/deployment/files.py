@@ -1,6 +1,7 @@
 """The files that a revision keeps.
 
-They are apart from `stack`, so that `up` can read them without importing the services' specs.
+These records are not in the module `stack`, so that `up` can read them without importing the
+services' specs.
 """
 
 from collections.abc import Mapping

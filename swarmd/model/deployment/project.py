@@ -1,8 +1,8 @@
 """The settings with which `swarmd up` makes tasks behave like the containers of Docker Compose.
 
-The settings are service labels, and the names below are derived from them.  If they were in the
-task template, they would replace the running tasks of a project that an earlier version has
-deployed.
+The settings are service labels, and the names of containers are derived from them.  They are not in
+the task template, because any change of that replaces the running tasks.  Adding them there would
+have restarted every project that an earlier version of swarmd had deployed.
 """
 
 import re
@@ -98,8 +98,8 @@ def main_address(task: "Task", spec: "ServiceSpec") -> str:
     addresses = {
         str(attachment.network_id): attachment.addresses for attachment in task.attachments
     }
-    targets = (network.target for network in spec.task_template.networks)
-    for network_id in (*targets, *addresses):
+    own_network_ids = (network.target for network in spec.task_template.networks)
+    for network_id in (*own_network_ids, *addresses.keys()):
         if addresses.get(network_id):
             return addresses[network_id][0]
     return ""

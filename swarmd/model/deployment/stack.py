@@ -20,7 +20,7 @@ from swarmd.ports import Timestamp
 EXPIRE = "expire"
 #: The outcome of a revision whose services all came up.
 CONVERGED = "converged"
-#: The outcome of an atomic deployment that a later change overtook before its verdict.
+#: The outcome of an atomic deployment that a later change overtook before it succeeded or failed.
 SUPERSEDED = "superseded"
 
 
@@ -95,7 +95,7 @@ class StackRevision(Record, frozen=True, kw_only=True):
 
     @property
     def is_undecided(self) -> bool:
-        """Whether the deployment is atomic, and has no verdict.
+        """Whether the deployment is atomic, and its outcome was never decided.
 
         Either the leader still watches it, or it was superseded.
         """

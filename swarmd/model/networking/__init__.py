@@ -1,9 +1,12 @@
 """What nodes must know of networks: the data plane and its parts.
 
-The leader sends each node only what has changed.  The invariant is that a node which has applied
-every change has the plane that the leader has computed for it.  A digest of the parts checks that
-(`dataplane_delta`).  Unchanged records keep their identity from one plane to the next, so
-`dataplane_diff` finds a change without visiting every task.
+A node's *data plane* is one record that describes its overlays, their endpoints, and the backends
+of their services.  The leader computes it, and sends each node only the parts that have changed.
+
+The invariant is that a node which has applied every change has the plane that the leader has
+computed for it.  A digest of the parts checks that (`dataplane_delta`).  An unchanged record stays
+the same Python object from one plane to the next, so `dataplane_diff` finds a change without
+visiting every task.
 
 Modules:
 

@@ -122,9 +122,9 @@ class PlaneNetwork(Record, frozen=True, kw_only=True, weakref=True):
     def task_endpoints(self) -> tuple[Endpoint, ...]:
         """Return all endpoints except the nodes' own."""
         if isinstance(self.endpoints, Ordered):
-            return self.endpoints[
-                bisect_right(self.endpoints, NO_TASK, key=attrgetter("task_id")) :
-            ]
+            # The nodes' own endpoints have an empty task id, so they sort first.
+            first_task = bisect_right(self.endpoints, NO_TASK, key=attrgetter("task_id"))
+            return self.endpoints[first_task:]
         return tuple(endpoint for endpoint in self.endpoints if endpoint.task_id)
 
     def node_endpoint(self, node_id: NodeID) -> Endpoint | None:
@@ -132,11 +132,13 @@ class PlaneNetwork(Record, frozen=True, kw_only=True, weakref=True):
         return _find(self.endpoints, attrgetter("task_id", "node_id"), (NO_TASK, node_id))
 
     def node_endpoints(self, node_ids: Iterable[NodeID]) -> Iterator[Endpoint]:
-        """Return the own endpoints of those of these nodes that take part."""
+        """Return each node's own endpoint.  Nodes that are not in this network are skipped."""
         if isinstance(self.endpoints, Ordered):
             return filter(None, map(self.node_endpoint, node_ids))
-        own = {endpoint.node_id: endpoint for endpoint in self.endpoints if not endpoint.task_id}
-        return filter(None, map(own.get, node_ids))
+        by_node = {
+            endpoint.node_id: endpoint for endpoint in self.endpoints if not endpoint.task_id
+        }
+        return filter(None, map(by_node.get, node_ids))
 
     def node_addresses(self, node_id: NodeID) -> tuple[str, ...]:
         """Return a node's own addresses in this network, if it takes part."""
@@ -152,8 +154,8 @@ class Backend(Record, frozen=True, kw_only=True, gc=False):
     task_id: TaskID
     #: the names that resolve to it in this network: its container's name and its hostname
     names: tuple[str, ...] = ()
-    #: whether it has names but no service's traffic: a standalone container, or a task's early
-    #: names
+    #: whether its names resolve although it gets no traffic of a service.  That holds for a
+    #: standalone container, and for a task with `swarmd.early-names` that is not ready yet
     is_plain: bool = False
     #: for a canary, the percentage of new connections that its service's canaries get together
     canary_share: int | None = None

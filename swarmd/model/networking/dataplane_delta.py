@@ -108,7 +108,8 @@ class PlaneChange(Record, frozen=True, kw_only=True):
     is_marked: bool = False
     #: the expected digest of the node's parts; 0 if this message has none
     digest: int = 0
-    #: the sender's `form()`; a node with another one cannot compare the digest
+    #: the hash of the sender's schema (`form()`).  A node with another schema encodes the parts
+    #: differently, and so cannot compare the digest
     form: int = 0
     #: in the first answer to a `PlaneRequest`, the shards that the node must remove first
     stale: tuple[int, ...] = ()
@@ -215,9 +216,10 @@ class _SortedMap(Generic[K, V]):
         """Set a key's value, or remove the key if `value` is None.  Return the previous value."""
         before = self._added.pop(key, None)
         index = bisect_left(self._keys, key)
-        if self._keys[index : index + 1] == [key]:
+        if index < len(self._keys) and self._keys[index] == key:
             del self._keys[index]
-            before = self._removed[key] = self._values.pop(index)
+            before = self._values.pop(index)
+            self._removed[key] = before
         if value is not None:
             self._added[key] = value
         return before
@@ -240,7 +242,7 @@ class _SortedMap(Generic[K, V]):
 
 
 class _Network:
-    """The parts of one network that have arrived."""
+    """The parts of one network that have arrived.  Its *header* is the part without endpoints."""
 
     def __init__(self, header: NetworkPart) -> None:
         self.header = header
@@ -312,8 +314,8 @@ class _Service:
 
     def _assemble_network(self, header: ServicePart) -> ServiceNetwork:
         assert header.part is not None
-        known = self.backends.get(header.network_id)
-        backends = () if known is None else known.to_tuple()
+        backend_map = self.backends.get(header.network_id)
+        backends = () if backend_map is None else backend_map.to_tuple()
         return msgspec.structs.replace(header.part, backends=backends)
 
 
@@ -344,7 +346,9 @@ class PlaneMirror:
         if change.is_marked:
             self._marked_digest = self._digest.total
         if change.digest:
-            self.is_right = change.form != form() or change.digest == self._marked_digest
+            # A digest from a version with another schema cannot be compared, and is accepted.
+            is_comparable = change.form == form()
+            self.is_right = not is_comparable or change.digest == self._marked_digest
         if change.is_complete:
             self._reset(change)
         for part in change.parts:
@@ -357,8 +361,8 @@ class PlaneMirror:
         """Apply the first answer to a `PlaneRequest`, which names each network that stays."""
         self._node_id = head.node_id
         self._vxlan_port = head.vxlan_port
-        named = {part.id for part in head.parts if isinstance(part, NetworkPart)}
-        for network_id in sorted(self._networks.keys() - named):
+        remaining_ids = {part.id for part in head.parts if isinstance(part, NetworkPart)}
+        for network_id in sorted(self._networks.keys() - remaining_ids):
             self._apply_part(NetworkPart(id=network_id))
 
     def parts(self) -> Iterator[Part]:
@@ -386,49 +390,52 @@ class PlaneMirror:
                     )
 
     def _apply_part(self, part: Part) -> None:
-        replace = self._digest.replace
+        """Store or remove one part, and update the digest."""
+        digest = self._digest
         match part:
             case NodePart():
-                node = self._nodes.set(part.id, part.node)
-                before = msgspec.structs.replace(part, node=node) if node else None
-                replace("", before, part if part.node else None)
+                old_node = self._nodes.set(part.id, part.node)
+                old_part = msgspec.structs.replace(part, node=old_node) if old_node else None
+                digest.replace("", old_part, part if part.node else None)
             case NetworkPart():
                 self._set_network(part)
             case EndpointPart():
-                endpoint = self._networks[part.network_id].set_endpoint(part)
-                replace(part.network_id, endpoint, part if part.endpoint else None)
+                old_endpoint = self._networks[part.network_id].set_endpoint(part)
+                digest.replace(part.network_id, old_endpoint, part if part.endpoint else None)
             case ServicePart():
-                header = self._service_to_change(part.id).set_header(part)
-                replace(part.network_id, header, part if part.part else None)
-                self._prune(part.id)
+                old_header = self._service_to_change(part.id).set_header(part)
+                digest.replace(part.network_id, old_header, part if part.part else None)
+                self._remove_if_empty(part.id)
             case BackendPart():
-                backend = self._service_to_change(part.service_id).set_backend(part)
-                replace(part.network_id, backend, part if part.backend else None)
-                self._prune(part.service_id)
+                old_backend = self._service_to_change(part.service_id).set_backend(part)
+                digest.replace(part.network_id, old_backend, part if part.backend else None)
+                self._remove_if_empty(part.service_id)
             case _:
                 assert_never(part)
 
     def _set_network(self, part: NetworkPart) -> None:
-        known = self._networks.get(part.id)
         if part.network is None:
-            self._digest.drop(part.id)
+            self._remove_network(part.id)
+        elif (network := self._networks.get(part.id)) is not None:
+            self._digest.replace(part.id, network.header, part)
+            network.replace_header(part)
         else:
-            self._digest.replace(part.id, known.header if known else None, part)
-        if part.network is None:
-            self._networks.pop(part.id, None)
-            for service_id in list(self._services):
-                self._service_to_change(service_id).drop(part.id)
-                self._prune(service_id)
-        elif known is not None:
-            known.replace_header(part)
-        else:
+            self._digest.replace(part.id, None, part)
             self._networks[part.id] = _Network(part)
+
+    def _remove_network(self, network_id: NetworkID) -> None:
+        """Remove a network with its endpoints, and with the services' parts in it."""
+        self._digest.drop(network_id)
+        self._networks.pop(network_id, None)
+        for service_id in list(self._services):
+            self._service_to_change(service_id).drop(network_id)
+            self._remove_if_empty(service_id)
 
     def _service_to_change(self, service_id: ServiceID) -> _Service:
         self._changed_service_ids.add(service_id)
         return self._services.setdefault(service_id, _Service())
 
-    def _prune(self, service_id: ServiceID) -> None:
+    def _remove_if_empty(self, service_id: ServiceID) -> None:
         if self._services[service_id].is_empty:
             del self._services[service_id]
 

@@ -1,12 +1,12 @@
 """Finds the differences between two data planes, without looking at each task.
 
-A plane carries the difference that the leader sent.  That does not help a loop which has skipped a
-plane, or whose plane lacks the dead backends.  Then records are compared by identity, which works
-because a plane shares all unchanged records with the previous one.
+Each plane remembers how it differs from the one before it, as the leader sent that.  This is of no
+use to a caller that has skipped a plane, or that has removed the dead backends from its plane.  For
+such a caller the records are compared by identity.  That works because a plane shares all unchanged
+records with the previous one.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from itertools import filterfalse
 from operator import attrgetter
 from typing import Generic, TypeVar
 
@@ -39,7 +39,8 @@ class Revised(Ordered[T]):
     """Sorted records that keep their difference from their predecessor, as the leader sent it."""
 
     def __init__(self, _records: Iterable[T] = (), /) -> None:
-        #: a token that identifies these records; a reference would keep them alive in the successor
+        #: a token that identifies this tuple.  The successor stores the token and not the tuple,
+        #: so that old tuples can be freed
         self.mark = object()
         #: the `mark` of the predecessor
         self.follows = object()
@@ -120,8 +121,9 @@ def is_same_but_tasks(old: DataPlane, new: DataPlane) -> bool:
 def narrowed(old: DataPlane, new: DataPlane) -> tuple[DataPlane, DataPlane] | None:
     """Return both planes without services, and with only the tasks and nodes of the change.
 
-    These are the tasks and nodes that differ, the nodes of those tasks, and this node.  What is
-    derived from them for each task or node differs as it would between the whole planes.
+    The narrowed planes have the tasks and nodes that differ, the nodes of those tasks, and this
+    node.  A caller that derives entries for each task or node finds the same differences between
+    the narrowed planes as between the whole ones, but much faster.
 
     The result is None unless the only changes are that tasks came or went, and that other nodes
     joined or described themselves further.  Any other change may concern the tasks that stayed.
@@ -131,6 +133,7 @@ def narrowed(old: DataPlane, new: DataPlane) -> tuple[DataPlane, DataPlane] | No
     differences = _diff_endpoints(old, new)
     old_nodes, new_nodes = differing(old.nodes, new.nodes)
     new_paths = {node.id: node.data_path for node in new_nodes}
+    joined_node_ids = new_paths.keys() - {node.id for node in old_nodes}
     nodes_entering_networks = [
         endpoint.node_id for _, added in differences for endpoint in added if not endpoint.task_id
     ]
@@ -142,7 +145,7 @@ def narrowed(old: DataPlane, new: DataPlane) -> tuple[DataPlane, DataPlane] | No
         # This node has entered a network, or has changed.
         or new.node_id in nodes_entering_networks
         or old.node(old.node_id) != new.node(new.node_id)
-        or _had_tasks(old, differences, new_paths.keys() - {node.id for node in old_nodes})
+        or _had_tasks(old, differences, joined_node_ids)
     ):
         return None
     endpoint_nodes = (
@@ -155,10 +158,14 @@ def narrowed(old: DataPlane, new: DataPlane) -> tuple[DataPlane, DataPlane] | No
     )
 
 
-def _had_tasks(old: DataPlane, moved: Sequence[Difference[Endpoint]], joined: set[NodeID]) -> bool:
+def _had_tasks(
+    old: DataPlane, differences: Sequence[Difference[Endpoint]], joined_node_ids: set[NodeID]
+) -> bool:
     """Whether a node that is new in the swarm or in a network had tasks there before."""
-    for network, (_, added) in zip(old.networks, moved, strict=True):
-        newcomers = joined.union(endpoint.node_id for endpoint in added if not endpoint.task_id)
+    for network, (_, added) in zip(old.networks, differences, strict=True):
+        newcomers = joined_node_ids.union(
+            endpoint.node_id for endpoint in added if not endpoint.task_id
+        )
         if newcomers and not _nodes_with_tasks(network).isdisjoint(newcomers):
             return True
     return False
@@ -202,20 +209,24 @@ def tasks_here(known: TasksHere, old: DataPlane, new: DataPlane) -> TasksHere:
 
     If nothing has changed, the result is `known` itself.
     """
-    before = {}
+    old_endpoints = {}
     if old.node_id == new.node_id:
-        before = {network.id: network.endpoints for network in old.networks}
-    found = {}
+        old_endpoints = {network.id: network.endpoints for network in old.networks}
+    local_tasks = {}
     for network in new.networks:
-        removed, added = (
-            [endpoint for endpoint in side if endpoint.task_id and endpoint.node_id == new.node_id]
-            for side in differing(before.get(network.id, ()), network.endpoints)
-        )
-        endpoints = known[network.id] if network.id in before else ()
+        all_removed, all_added = differing(old_endpoints.get(network.id, ()), network.endpoints)
+        removed = set(_select_tasks_on(new.node_id, all_removed))
+        added = _select_tasks_on(new.node_id, all_added)
+        endpoints = known[network.id] if network.id in old_endpoints else ()
         if removed or added:
-            endpoints = (*filterfalse(set(removed).__contains__, endpoints), *added)
-        found[network.id] = endpoints
-    return known if found == known else found
+            remaining = [endpoint for endpoint in endpoints if endpoint not in removed]
+            endpoints = (*remaining, *added)
+        local_tasks[network.id] = endpoints
+    return known if local_tasks == known else local_tasks
+
+
+def _select_tasks_on(node_id: NodeID, endpoints: Iterable[Endpoint]) -> list[Endpoint]:
+    return [endpoint for endpoint in endpoints if endpoint.task_id and endpoint.node_id == node_id]
 
 
 def has_same_networks(old: DataPlane, new: DataPlane) -> bool:
@@ -242,15 +253,18 @@ def changed_memberships(
     old: DataPlane, new: DataPlane
 ) -> Iterator[tuple[tuple[ServiceID, NetworkID], Membership | None, Membership | None]]:
     """Yield (key, old membership, new membership) for each network of a changed service."""
-    removed, added = (
-        {
-            (service.id, part.network_id): (service, part)
-            for service in plane.services
-            for part in service.networks
-        }
-        for plane in changed_services(old, new)
-    )
+    old_plane, new_plane = changed_services(old, new)
+    removed = _index_memberships(old_plane)
+    added = _index_memberships(new_plane)
     return ((key, removed.get(key), added.get(key)) for key in removed | added)
+
+
+def _index_memberships(plane: DataPlane) -> dict[tuple[ServiceID, NetworkID], Membership]:
+    return {
+        (service.id, part.network_id): (service, part)
+        for service in plane.services
+        for part in service.networks
+    }
 
 
 class Derived(msgspec.Struct, Generic[K, V], frozen=True):
@@ -271,7 +285,12 @@ class Derived(msgspec.Struct, Generic[K, V], frozen=True):
 
         `derive` gets the key of each changed source, the source, and its last value.
         """
-        old, new = (self.plane, plane) if self.has_clash else changed_services(self.plane, plane)
+        if self.has_clash:
+            # An unchanged service may share a key with a changed one, so derive all values again.
+            old = self.plane
+            new = plane
+        else:
+            old, new = changed_services(self.plane, plane)
         removed = dict(sources(old))
         added = list(sources(new))
         values = edited(
@@ -279,5 +298,6 @@ class Derived(msgspec.Struct, Generic[K, V], frozen=True):
             removed,
             {key: derive(key, item, self.values.get(key)) for key, item in added},
         )
-        has_clash = len(values) != len(self.values) - len(removed) + len(added)
+        count_without_clash = len(self.values) - len(removed) + len(added)
+        has_clash = len(values) != count_without_clash
         return Derived(plane, values, has_clash)

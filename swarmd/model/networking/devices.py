@@ -56,8 +56,9 @@ def vxlan_name(vni: int) -> str:
 
 def tunnel_address(node_id: NodeID) -> str:
     """Return a node's address in the tunnel.  Every node can derive it from the node's id."""
-    head = ipaddress.ip_network(TUNNEL_PREFIX).network_address.packed[:6]
-    return str(ipaddress.ip_address(head + hashlib.sha256(node_id.encode()).digest()[:10]))
+    prefix_bytes = ipaddress.ip_network(TUNNEL_PREFIX).network_address.packed[:6]
+    host_bytes = hashlib.sha256(node_id.encode()).digest()[:10]
+    return str(ipaddress.ip_address(prefix_bytes + host_bytes))
 
 
 def mac_of(addresses: Sequence[str]) -> str:
@@ -69,7 +70,8 @@ def mac_of(addresses: Sequence[str]) -> str:
     return _mac(addresses[0])
 
 
-# Each comparison of entries asks for every endpoint, so the cache must hold them all to ever hit.
+# Callers go through all endpoints in turn.  A cache that cannot hold them all would evict each
+# address before it is asked for again.
 @lru_cache(maxsize=65_536)
 def _mac(address: str) -> str:
     packed = ipaddress.ip_address(address).packed

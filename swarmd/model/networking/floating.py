@@ -38,8 +38,9 @@ def select_proxies(nodes: Collection[Node]) -> list[Node]:
     out.
     """
     choices = [settings.value(node.spec.labels, routes.PROXY) for node in nodes]
-    wanted = True if any(choices) else None
-    return [node for node, choice in zip(nodes, choices, strict=True) if choice is wanted]
+    pairs = list(zip(nodes, choices, strict=True))
+    opted_in = [node for node, choice in pairs if choice]
+    return opted_in or [node for node, choice in pairs if choice is None]
 
 
 def plan_floating(labels: Mapping[str, str], nodes: Collection[Node]) -> FloatingPlan | None:
@@ -68,15 +69,19 @@ def plan_floating(labels: Mapping[str, str], nodes: Collection[Node]) -> Floatin
 def _find_source(node: Node, address: str) -> str:
     """Return the node's own address in the floating address's subnet, or "" if it has none."""
     assert node.description is not None
-    own = (*node.host_addresses(), *node.description.other_addresses)
-    return _find_neighbour(address, own, node.description.subnets)
+    own_addresses = (*node.host_addresses(), *node.description.other_addresses)
+    return _find_neighbour(address, own_addresses, node.description.subnets)
 
 
 @lru_cache(maxsize=1 << 14)  # this is called again at each change of a node
-def _find_neighbour(address: str, own: tuple[str, ...], subnets: tuple[str, ...]) -> str:
+def _find_neighbour(address: str, own_addresses: tuple[str, ...], subnets: tuple[str, ...]) -> str:
+    """Return one of `own_addresses` that shares a subnet with `address`, or "".
+
+    The smallest subnets are tried first.
+    """
     networks = [subnet for subnet in subnets if is_host_in(address, subnet)]
     for network in sorted(map(ip_network, networks), key=lambda network: -network.prefixlen):
-        for neighbour in own:
+        for neighbour in own_addresses:
             if neighbour != address and ip_address(neighbour) in network:
                 return neighbour
     return ""

@@ -27,7 +27,8 @@ HOST_IP = "HostIP"
 
 _SHORT_SYNTAX = re.compile(r"(.*):([^:\[\]]*:[^:\[\]]*)")
 _ENTRY = re.compile(
-    r"(\[[^\]]+\]|[^:\[\]]+):(:?)([1-9][0-9]{0,4})(?:-([1-9][0-9]{0,4}))?(?:/(tcp|udp|sctp))?"
+    r"(?P<address>\[[^\]]+\]|[^:\[\]]+):(?P<target_mark>:?)"
+    r"(?P<first>[1-9][0-9]{0,4})(?:-(?P<last>[1-9][0-9]{0,4}))?(?:/(?P<protocol>tcp|udp|sctp))?"
 )
 _LAST_PORT = 65535
 #: The most addresses of one port.
@@ -49,7 +50,10 @@ class Key(NamedTuple):
     @classmethod
     def of(cls, protocol: str | None, published: int | None, target: int) -> "Key":
         """Return the key of a port in a spec."""
-        return cls((protocol or "tcp").lower(), not published, published or target)
+        protocol = (protocol or "tcp").lower()
+        if published:
+            return cls(protocol, is_target=False, number=published)
+        return cls(protocol, is_target=True, number=target)
 
     def __str__(self) -> str:
         return f"{'the port to ' if self.is_target else 'port '}{self.number}/{self.protocol}"
@@ -57,8 +61,8 @@ class Key(NamedTuple):
 
 def split_short(text: str) -> tuple[str, str]:
     """Split a port's short syntax into its address, which may be empty, and the rest."""
-    found = _SHORT_SYNTAX.fullmatch(text)
-    return (found[1], found[2]) if found else ("", text)
+    match = _SHORT_SYNTAX.fullmatch(text)
+    return (match[1], match[2]) if match else ("", text)
 
 
 def normal_address(text: str) -> str:
@@ -99,20 +103,21 @@ def of_family(addresses: Iterable[str], *, is_ipv6: bool) -> list[str]:
 
 def matches(addresses: Iterable[str], address: str) -> bool:
     """Whether `address` is one of the addresses, or lies in one of the prefixes."""
-    own = ipaddress.ip_address(address)
-    return any(own in ipaddress.ip_network(network) for network in addresses)
+    parsed = ipaddress.ip_address(address)
+    return any(parsed in ipaddress.ip_network(network) for network in addresses)
 
 
 def on_host(addresses: Addresses, own: Iterable[str]) -> list[str]:
     """Return those of the addresses that a host with the addresses `own` can bind."""
-    found = {address for address in own if matches(addresses, address)}
-    # A host lists only the first of its loopback addresses.  A link-local one would need a zone.
-    found |= {
+    bindable = {address for address in own if matches(addresses, address)}
+    # A host can bind any loopback address, although it lists only the first one.
+    bindable |= {
         address
         for address in addresses
         if "/" not in address and ipaddress.ip_address(address).is_loopback
     }
-    return sorted(address for address in found if not address.startswith("fe80:"))
+    # A link-local address cannot be bound without a zone.
+    return sorted(address for address in bindable if not address.startswith("fe80:"))
 
 
 # ---- the label
@@ -121,28 +126,28 @@ def on_host(addresses: Addresses, own: Iterable[str]) -> list[str]:
 @lru_cache(maxsize=16)
 def _parse_label(label: str) -> Mapping[Key, Addresses]:
     """Return the addresses of each port that the label names.  Raises InvalidArgumentError."""
-    found: dict[Key, set[str]] = {}
+    addresses_by_port: dict[Key, set[str]] = {}
     count = 0
     for entry in label.replace(",", " ").split():
         address, keys = _parse_entry(entry)
         for key in keys:
             count += 1
-            found.setdefault(key, set()).add(address)
-            if count > _MAX_LABEL_ADDRESSES or len(found[key]) > _MAX_PORT_ADDRESSES:
+            addresses_by_port.setdefault(key, set()).add(address)
+            if count > _MAX_LABEL_ADDRESSES or len(addresses_by_port[key]) > _MAX_PORT_ADDRESSES:
                 raise InvalidArgumentError(
                     f"a port may have {_MAX_PORT_ADDRESSES} addresses, and a service "
                     f"{_MAX_LABEL_ADDRESSES} in all: use prefixes"
                 )
-    return {key: tuple(sorted(addresses)) for key, addresses in found.items()}
+    return {key: tuple(sorted(addresses)) for key, addresses in addresses_by_port.items()}
 
 
 def _parse_entry(entry: str) -> tuple[str, Iterator[Key]]:
-    if (found := _ENTRY.fullmatch(entry)) and (address := normal_address(found[1])):
-        first = int(found[3])
-        last = int(found[4] or found[3])
+    if (match := _ENTRY.fullmatch(entry)) and (address := normal_address(match["address"])):
+        first = int(match["first"])
+        last = int(match["last"] or first)
         if first <= last <= _LAST_PORT:
-            protocol = found[5] or "tcp"
-            is_target = bool(found[2])
+            protocol = match["protocol"] or "tcp"
+            is_target = bool(match["target_mark"])
             return address, (Key(protocol, is_target, n) for n in range(first, last + 1))
     raise InvalidArgumentError(
         f"{entry} is not one address and a published port: write 127.0.0.1:5432 or "
@@ -152,23 +157,25 @@ def _parse_entry(entry: str) -> tuple[str, Iterator[Key]]:
 
 def _look_up_addresses(labels: Mapping[str, str], keys: Iterable[Key]) -> dict[Key, Addresses]:
     try:
-        named = _parse_label(labels.get(PUBLISH_ON, ""))
+        addresses_by_port = _parse_label(labels.get(PUBLISH_ON, ""))
     except InvalidArgumentError:
         return dict.fromkeys(keys, _FALLBACK_ADDRESSES)
-    return {key: named.get(key, ()) for key in keys}
+    return {key: addresses_by_port.get(key, ()) for key in keys}
 
 
 def _format_entries(ports: Iterable[tuple[str, Key]]) -> Iterator[str]:
     """Yield the label's entries.  Consecutive ports of one address become a range."""
-    wanted = set(ports)
-    for address, key in sorted(wanted):
-        if (address, key._replace(number=key.number - 1)) not in wanted:
+    pairs = set(ports)
+    for address, key in sorted(pairs):
+        is_start_of_range = (address, key._replace(number=key.number - 1)) not in pairs
+        if is_start_of_range:
             last = key.number
-            while (address, key._replace(number=last + 1)) in wanted:
+            while (address, key._replace(number=last + 1)) in pairs:
                 last += 1
             numbers = f"{key.number}-{last}" if last > key.number else last
             protocol = "" if key.protocol == "tcp" else f"/{key.protocol}"
-            yield f"{bracketed(address)}:{':' if key.is_target else ''}{numbers}{protocol}"
+            separator = "::" if key.is_target else ":"
+            yield f"{bracketed(address)}{separator}{numbers}{protocol}"
 
 
 # ---- for clients
@@ -182,34 +189,34 @@ def to_label(
     Returns the ports, and the label if there is one.  `given` is a label that the user wrote.
     Raises InvalidArgumentError.
     """
-    plain: dict[object, dict[str, Any]] = {}
+    unique_ports: dict[object, dict[str, Any]] = {}
     limited: list[tuple[str, Key]] = []
     unlimited: set[Key] = set()
     for index, port in enumerate(ports):
-        rest = {name: value for name, value in port.items() if name != HOST_IP}
+        without_address = {name: value for name, value in port.items() if name != HOST_IP}
         if address := port.get(HOST_IP):
             limited.append((address, key_of(port)))
             identity = key_of(port), port["TargetPort"], port.get("PublishMode") or "ingress"
-            plain.setdefault(identity, rest)
+            unique_ports.setdefault(identity, without_address)
         else:
             unlimited.add(key_of(port))
-            plain[index] = rest
+            unique_ports[index] = without_address
     for address, key in limited:
         if key in unlimited:
             raise InvalidArgumentError(
                 f"{key} is published on {address} and on all addresses: remove one of the two"
             )
     label = ",".join(filter(None, (given, *_format_entries(limited))))
-    return list(plain.values()), {PUBLISH_ON: label} if label else {}
+    return list(unique_ports.values()), {PUBLISH_ON: label} if label else {}
 
 
 def from_label(ports: Sequence[_Json], labels: Mapping[str, str]) -> list[dict[str, Any]]:
     """Reverse `to_label`: return the ports, each listed once for each of its addresses."""
-    named = _look_up_addresses(labels, map(key_of, ports))
+    addresses_by_port = _look_up_addresses(labels, map(key_of, ports))
     return [
         {**port, HOST_IP: address} if address else dict(port)
         for port in ports
-        for address in named[key_of(port)] or ("",)
+        for address in addresses_by_port[key_of(port)] or ("",)
     ]
 
 
@@ -260,10 +267,10 @@ def check_addresses(spec: "ServiceSpec", stored: "ServiceSpec | None") -> None:
     if stored and stored.labels.get(PUBLISH_ON) == spec.labels.get(PUBLISH_ON):
         return
     try:
-        named = _parse_label(spec.labels.get(PUBLISH_ON, ""))
+        addresses_by_port = _parse_label(spec.labels.get(PUBLISH_ON, ""))
     except InvalidArgumentError as error:
         raise InvalidArgumentError(f"label {PUBLISH_ON}: {error}") from error
-    if named and (unknown := named.keys() - _all_ports(spec).keys()):
+    if addresses_by_port and (unknown := addresses_by_port.keys() - _all_ports(spec).keys()):
         raise InvalidArgumentError(
             f"label {PUBLISH_ON} names {min(unknown)}, which the service does not publish: give "
             "the published port, not the target"
@@ -273,7 +280,9 @@ def check_addresses(spec: "ServiceSpec", stored: "ServiceSpec | None") -> None:
 def opened(old: "ServiceSpec", new: "ServiceSpec") -> list[str]:
     """Return a warning if an update opens a port that was limited to some addresses.
 
-    `docker stack deploy` does that.  Another port to the same target may have been open already.
+    `docker stack deploy` opens such ports.  If all ports to a target were limited, any open port to
+    that target gets the warning.  Otherwise the target was open already, and only a port that was
+    itself limited gets it.
     """
     if PUBLISH_ON not in old.labels:
         return []
@@ -287,8 +296,8 @@ def opened(old: "ServiceSpec", new: "ServiceSpec") -> list[str]:
         if len(limited) == len(ports) and now_open:
             key = limited[0]
             what = f"target port {target}/{protocol}"
-        elif same := set(limited).intersection(now_open):
-            key = min(same)
+        elif newly_open := set(limited).intersection(now_open):
+            key = min(newly_open)
             what = str(key)
         else:
             continue
@@ -298,12 +307,14 @@ def opened(old: "ServiceSpec", new: "ServiceSpec") -> list[str]:
 
 
 def _group_by_target(spec: "ServiceSpec") -> dict[tuple[str, int], dict[Key, Addresses]]:
-    named = _all_ports(spec)
-    found: dict[tuple[str, int], dict[Key, Addresses]] = {}
+    addresses_by_port = _all_ports(spec)
+    ports_by_target: dict[tuple[str, int], dict[Key, Addresses]] = {}
     for port in spec.ports:
         key = Key.of(port.protocol, port.published_port, port.target_port)
-        found.setdefault((key.protocol, port.target_port), {})[key] = named[key]
-    return found
+        ports_by_target.setdefault((key.protocol, port.target_port), {})[key] = addresses_by_port[
+            key
+        ]
+    return ports_by_target
 
 
 def _all_ports(spec: "ServiceSpec") -> dict[Key, Addresses]:

@@ -65,22 +65,25 @@ def _split_network(network: PlaneNetwork, node_id: NodeID) -> Iterator[PlaneNetw
         yield network
         return
     endpoints_by_segment = _group_endpoints(network)
-    own = network.node_addresses(node_id)
-    for index, (segment, gateway) in enumerate(
-        zip(network.segments, gateways(network, node_id), strict=True)
-    ):
-        shared = [_gateway_endpoint(gateway, node_id)] if own and gateway != own else []
+    own_addresses = network.node_addresses(node_id)
+    segment_gateways = gateways(network, node_id)
+    for index, segment in enumerate(network.segments):
+        # Where the node has no address of its own, it uses the segment's shared gateway address.
+        gateway = segment_gateways[index]
+        uses_shared_gateway = own_addresses and gateway != own_addresses
+        shared = [_gateway_endpoint(gateway, node_id)] if uses_shared_gateway else []
         yield replace(
             network,
             id=segment_id(network.id, index),
             vni=segment.vni,
             subnets=segment.subnets,
             endpoints=(*shared, *endpoints_by_segment[index]),
-            gateway_mac=mac_of(own) if shared else "",
+            gateway_mac=mac_of(own_addresses) if shared else "",
         )
 
 
-# The memo hits, because a network stays the same object while only others or services change.
+# Caching by identity works, because a network stays the same object while only other networks or
+# the services change.
 @Memo
 def _group_endpoints(network: PlaneNetwork) -> list[list[Endpoint]]:
     """Return the endpoints of each segment."""
@@ -106,14 +109,16 @@ def _gateway_endpoint(addresses: tuple[str, ...], node_id: NodeID) -> Endpoint:
 def gateways(network: PlaneNetwork, node_id: NodeID) -> list[tuple[str, ...]]:
     """Return a node's addresses on each bridge of a network.
 
-    These are its own in the segment that holds them, and the shared gateway's in the others.
+    In the segment that contains the node's own addresses, it uses those.  In every other segment it
+    uses the gateway addresses that all nodes share.
     """
-    own = network.node_addresses(node_id)
-    if not (own and network.segments):
-        return [own] * (len(network.segments) or 1)
-    home = segment_index(network.segments, own[0])
+    own_addresses = network.node_addresses(node_id)
+    if not (own_addresses and network.segments):
+        return [own_addresses] * (len(network.segments) or 1)
+    own_index = segment_index(network.segments, own_addresses[0])
     return [
-        own if index == home else segment.gateways for index, segment in enumerate(network.segments)
+        own_addresses if index == own_index else segment.gateways
+        for index, segment in enumerate(network.segments)
     ]
 
 
@@ -122,10 +127,10 @@ def by_segment(plane: DataPlane, tasks: Iterable[LocalTask]) -> Iterator[LocalTa
     segments = {network.id: network.segments for network in plane.networks if network.segments}
     for task in tasks:
         addresses = {}
-        for network_id, own in task.addresses.items():
+        for network_id, task_addresses in task.addresses.items():
             if network_id in segments:
-                index = segment_index(segments[network_id], own[0])
-                addresses[segment_id(network_id, index)] = own
+                index = segment_index(segments[network_id], task_addresses[0])
+                addresses[segment_id(network_id, index)] = task_addresses
             else:
-                addresses[network_id] = own
+                addresses[network_id] = task_addresses
         yield replace(task, addresses=addresses)

@@ -34,7 +34,10 @@ class StandaloneContainer(Record, frozen=True, kw_only=True):
 
     def in_network(self, network_id: str) -> Attachment | None:
         """Return the container's attachment to this network, or None."""
-        return next((a for a in self.attachments if a.network_id == network_id), None)
+        return next(
+            (attachment for attachment in self.attachments if attachment.network_id == network_id),
+            None,
+        )
 
 
 class AttachRequest(Record, frozen=True, kw_only=True):

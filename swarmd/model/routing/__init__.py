@@ -1,8 +1,9 @@
 """HTTP routes: their labels, options, guards and certificates.
 
-A route that a user has guarded must not become public by mistake.  So an invalid option raises an
-error instead of counting as absent (`routes.option`), and `route_guards` reports guards that are
-misspelt, bypassed or lost in an update.
+A *guard* restricts the access to a route: an allow-list, a password or forward auth.  A guarded
+route must not become public by mistake.  So an invalid option raises an error instead of counting
+as absent (`routes.option`), and `route_guards` reports guards that are misspelt, bypassed or lost
+in an update.
 
 routes          HTTP routes and their options, stored in labels
 route_options   parses their headers, rate limits and forward auth

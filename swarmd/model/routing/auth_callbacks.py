@@ -15,13 +15,15 @@ from swarmd.model.spec import ServiceSpec
 
 def admits_stack(auth: ServiceSpec, stack: str) -> bool:
     """Whether another stack may use this auth service."""
-    return not {stack, "*"}.isdisjoint(settings.value(auth.labels, FORWARD_AUTH_FOR) or ())
+    admitted = settings.value(auth.labels, FORWARD_AUTH_FOR) or ()
+    return stack in admitted or "*" in admitted
 
 
 def list_offered_callbacks(auth: ServiceSpec) -> list[Route]:
-    """Return the routes whose hosts other stacks may have.
+    """Return the routes of the auth service that may be callback paths on other stacks' hosts.
 
-    The host of the first route always stays the auth service's own.
+    The host of the first route always stays the auth service's own.  So does any host that it
+    routes as a whole, without a path.
     """
     if not (auth.labels.get(FORWARD_AUTH_FOR) and (routes := routes_of(auth))):
         return []
@@ -34,33 +36,39 @@ def yields_host(
 ) -> bool:
     """Whether the claimant's stack may have the host of this route of the auth service.
 
-    `earlier` are the stack's specs so far.  The route might as well be a second login page.  So the
-    stack must have guarded the route's path with `auth` before, or must do so now and be admitted
-    by its name.
+    `earlier` are the stack's specs before this change.  The route alone does not show whether it is
+    a callback or a second login page of the auth service.  So one of two things must hold.  Either
+    the stack has already guarded the route's path with `auth`.  Or the claimant guards it now, and
+    the auth service admits the stack by name, not just by `*`.
     """
     stack = claimant.labels.get(NAMESPACE_LABEL, "")
     if not admits_stack(auth, stack) or route not in list_offered_callbacks(auth):
         return False
     is_named = stack in settings.value(auth.labels, FORWARD_AUTH_FOR)
-    guards = [*earlier, claimant] if is_named else earlier
-    return any(is_callback(auth, route, [spec]) for spec in guards)
+    specs = [*earlier, claimant] if is_named else earlier
+    return any(is_callback(auth, route, [spec]) for spec in specs)
 
 
 def is_callback(auth: ServiceSpec, route: Route, owners: Iterable[ServiceSpec]) -> bool:
     """Whether `auth` guards the route of `owners` that would otherwise get these requests."""
     enclosing = [
-        (len(path_key(outer.path)), outer, spec)
+        (outer, spec)
         for spec in owners
         for outer in routes_of(spec)
         if outer.host == route.host and covers(outer.path, route.path)
     ]
     if not enclosing or route not in list_offered_callbacks(auth):
         return False
-    length, outer, guarded = max(enclosing, key=lambda candidate: candidate[0])
-    address = settings.value(guarded.labels, FORWARD_AUTH)
+    # Without the callback, the enclosing route with the longest path would get the requests.
+    outer, guarded = max(enclosing, key=lambda pair: _path_length(pair[0]))
+    auth_address = settings.value(guarded.labels, FORWARD_AUTH)
     return (
-        length < len(path_key(route.path))
+        _path_length(outer) < _path_length(route)
         and not outer.redirect_to
-        and bool(address and address.service == auth.name)
+        and bool(auth_address and auth_address.service == auth.name)
         and admits_stack(auth, guarded.labels.get(NAMESPACE_LABEL, ""))
     )
+
+
+def _path_length(route: Route) -> int:
+    return len(path_key(route.path))

@@ -58,7 +58,9 @@ class Certificate(Record, frozen=True, kw_only=True):
     @property
     def open_challenge(self) -> DnsChallenge | None:
         """The challenge of the order under way, if it has one."""
-        return next((found for found in self.challenges if found.order == self.url), None)
+        return next(
+            (challenge for challenge in self.challenges if challenge.order == self.url), None
+        )
 
     def __repr__(self) -> str:
         return f"Certificate({self.id}, {self.host})"

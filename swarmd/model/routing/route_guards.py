@@ -32,7 +32,7 @@ _SYNONYMS = {
 _LABELS_BY_NAME = {label.partition(".")[2]: label for label in routes.SETTINGS} | _SYNONYMS
 _MIN_SIMILARITY = 0.75
 _MAX_DOUBTFUL_GUARDS = 3
-_PREFIXED = re.compile(r"(?:io\.)?([a-z]{4,8})[._-](.{1,40})")
+_PREFIX_AND_NAME = re.compile(r"(?:io\.)?([a-z]{4,8})[._-](.{1,40})")
 _MIDDLEWARES = re.compile(r"traefik\.http\.routers\.([^.]+)\.middlewares")
 
 
@@ -48,6 +48,7 @@ def describe_ineffective_guards(spec: ServiceSpec) -> Iterator[str]:
             yield f"the label {label} is unknown: write {guard}, or remove it"
     container = spec.task_template.container_spec
     labels = container.labels if container else {}
+    # This maps each label of the container to the guard that it is meant as, or to "".
     misplaced = {label: _guess_guard(label) for label in labels if labels[label]}
     misplaced |= {label: label for label in _list_guards(labels, spec)}
     for label, guard in misplaced.items():
@@ -63,8 +64,11 @@ def list_guard_gaps(spec: ServiceSpec) -> tuple[str, ...]:
     """Return a sentence, with its remedy, for each way to reach the service without its guard."""
     if not routes.routes_of(spec):
         return ()
-    dropped = (describe_dropped_guard(spec, *pair) for pair in list_dropped_guards(spec))
-    return (*_describe_bypass_ports(spec), *describe_ineffective_guards(spec), *islice(dropped, 1))
+    first_dropped = [
+        describe_dropped_guard(spec, address, guard)
+        for address, guard in list_dropped_guards(spec)[:1]
+    ]
+    return (*_describe_bypass_ports(spec), *describe_ineffective_guards(spec), *first_dropped)
 
 
 def list_guard_warnings(spec: ServiceSpec) -> list[str]:
@@ -110,26 +114,31 @@ def describe_dropped_guard(spec: ServiceSpec, address: str, guard: RouterGuard) 
 
 
 def _describe_bypass_ports(spec: ServiceSpec) -> Iterator[str]:
+    """Yield a warning for each published port that leads past the proxy to a guarded port."""
     if not spec.ports:
         return
     has_guard = any(map(spec.labels.get, _GUARDS))
     middlewares = _middlewares_by_route(spec)
-    guarded = {
+    guarded_ports = {
         route.port
         for route in routes.routes_of(spec)
         if has_guard or middlewares.get((route.host, route.path))
     }
-    accepted = settings.value(spec.labels, routes.BYPASS_PORTS) or frozenset()
+    accepted_ports = settings.value(spec.labels, routes.BYPASS_PORTS) or frozenset()
     for port in spec.ports:
         number = port.published_port or port.target_port
-        if port.protocol != "tcp" or port.target_port not in guarded or number in accepted:
+        if (
+            port.protocol != "tcp"
+            or port.target_port not in guarded_ports
+            or number in accepted_ports
+        ):
             continue
         addresses = addresses_of(port_addresses(spec, is_ingress=port.is_ingress), port)
         if addresses and all(ipaddress.ip_network(address).is_loopback for address in addresses):
             continue
         name = f"port {number}" if port.published_port else f"the published port to {number}"
         reset = " (`ports: !reset []` in an override file)" if len(spec.ports) == 1 else ""
-        numbers = ",".join(map(str, sorted({*accepted, number})))
+        numbers = ",".join(map(str, sorted({*accepted_ports, number})))
         yield (
             f"{name} reaches {spec.name} without the guards of its routes: remove the port{reset}, "
             f'or publish it on 127.0.0.1. To accept it, add `{routes.BYPASS_PORTS}: "{numbers}"` '
@@ -141,11 +150,11 @@ def list_lost_guards(old: ServiceSpec, new: ServiceSpec) -> list[str]:
     """Return the labels that guard the routes of `old`, but no longer those of `new`."""
     if not (routes.routes_of(old) and routes.routes_of(new)):
         return []
-    kept = {label.lower() for label in _list_guards(new.labels, new)}
+    remaining = {label.lower() for label in _list_guards(new.labels, new)}
     return [
         label
         for label in _list_guards(old.labels, old)
-        if label.lower() not in kept and (label in _GUARDS or _names_middlewares(label, new))
+        if label.lower() not in remaining and (label in _GUARDS or _names_middlewares(label, new))
     ]
 
 
@@ -178,12 +187,16 @@ def list_lost_middlewares(old: ServiceSpec, new: ServiceSpec) -> list[str]:
     after = _middlewares_by_route(new)
     for (host, path), guards in before.items():
         # The route with the longest path gets these requests now.
-        successors = [key for key in after if key[0] == host and covers(key[1], path)]
-        if not successors:
+        enclosing_paths = [
+            new_path for new_host, new_path in after if new_host == host and covers(new_path, path)
+        ]
+        if not enclosing_paths:
             continue
-        kept = after[max(successors, key=lambda key: len(path_key(key[1])))]
+        longest_path = max(enclosing_paths, key=lambda new_path: len(path_key(new_path)))
+        new_guards = after[host, longest_path]
         for kind, name in guards.items():
-            if not (kind in kept or name in kept.values() or new.labels.get(kind)):
+            has_middleware = kind in new_guards or name in new_guards.values()
+            if not (has_middleware or new.labels.get(kind)):
                 lost.add(name)
     return sorted(lost)
 
@@ -205,13 +218,14 @@ def _middlewares_by_route(spec: ServiceSpec) -> dict[tuple[str, str], dict[str, 
 
 def _guess_guard(label: str) -> str:
     """Return the guard that the label resembles more than any other option, or ""."""
-    match = _PREFIXED.fullmatch(label.lower())
+    # Both parts of the label may be misspelt: the prefix `swarmd`, and the name after it.
+    match = _PREFIX_AND_NAME.fullmatch(label.lower())
     if not (match and difflib.get_close_matches(match[1], ["swarmd"], 1, _MIN_SIMILARITY)):
         return ""
     name = re.sub("[._]", "-", match[2])
-    close = difflib.get_close_matches(name, _LABELS_BY_NAME, 1, _MIN_SIMILARITY)
-    meant = _LABELS_BY_NAME.get(close[0] if close else f"route-{name}", "")
-    return meant if meant in _GUARDS else ""
+    similar_names = difflib.get_close_matches(name, _LABELS_BY_NAME, 1, _MIN_SIMILARITY)
+    meant_label = _LABELS_BY_NAME.get(similar_names[0] if similar_names else f"route-{name}", "")
+    return meant_label if meant_label in _GUARDS else ""
 
 
 def _list_guards(labels: Mapping[str, str], spec: ServiceSpec) -> Iterator[str]:
@@ -223,6 +237,7 @@ def _list_guards(labels: Mapping[str, str], spec: ServiceSpec) -> Iterator[str]:
 
 
 def _names_middlewares(label: str, spec: ServiceSpec) -> bool:
+    """Whether the label lists the middlewares of a Traefik router that the service has."""
     match = _MIDDLEWARES.fullmatch(label.lower())
     routers = traefik_labels(spec).routers if spec.reads_traefik else ()
     return match is not None and any(router.name == match[1] for router in routers)

@@ -108,7 +108,8 @@ def parse_rate(label: str, text: str) -> tuple[int, int]:
         raise InvalidArgumentError(
             f"label {label}: write a rate such as 20/s, 100/m, 500/h or 20/s,burst=100"
         )
-    return check_rate(label, int(match[1]), _PERIODS_US[match[2]], int(match[3] or match[1]))
+    requests, unit, burst = match.groups()
+    return check_rate(label, int(requests), _PERIODS_US[unit], int(burst or requests))
 
 
 def check_rate(label: str, requests: int, period_us: int, burst: int) -> tuple[int, int]:

@@ -60,7 +60,8 @@ class Route(NamedTuple):
 
 def host_matches(pattern: str, host: str) -> bool:
     """Whether a certificate for `pattern` is valid for a route's host."""
-    return pattern in (host, f"*.{host.partition('.')[2]}")
+    _, _, parent_domain = host.partition(".")
+    return pattern in (host, f"*.{parent_domain}")
 
 
 def _split_entries(label: str, text: str) -> list[str]:
@@ -90,29 +91,29 @@ def _parse_route(entry: str) -> Route:
 
 
 def _parse_routes(label: str, text: str) -> tuple[Route, ...]:
-    found: dict[str, Route] = {}
+    routes_by_address: dict[str, Route] = {}
     for entry in _split_entries(label, text):
         try:
             route = _parse_route(entry)
         except ValueError as error:
             raise InvalidArgumentError(f"label {label}: route {entry!r:.300}: {error}") from None
-        if found.setdefault(route.address, route) != route:
+        if routes_by_address.setdefault(route.address, route) != route:
             raise InvalidArgumentError(f"label {label}: {route.address} has two ports: remove one")
-    return tuple(found.values())
+    return tuple(routes_by_address.values())
 
 
 def networks(label: str, text: str) -> tuple[str, ...]:
     """Parse the networks in a label's value.  Raises InvalidArgumentError."""
-    found = []
+    parsed = []
     for entry in _split_entries(label, text):
         try:
             # Make an IPv6 address with a zone invalid, because the zone could be any text.
-            found.append(str(ipaddress.ip_network(entry.replace("%", "?"), strict=False)))
+            parsed.append(str(ipaddress.ip_network(entry.replace("%", "?"), strict=False)))
         except ValueError:
             raise InvalidArgumentError(
                 f"label {label}: {entry!r:.80} is no network: write 192.0.2.0/24 or 192.0.2.7"
             ) from None
-    return tuple(found)
+    return tuple(parsed)
 
 
 def _parse_ports(label: str, text: str) -> frozenset[int]:
@@ -152,8 +153,8 @@ def _parse_timeout_s(label: str, text: str) -> int:
 
 
 def _parse_email(label: str, text: str) -> str:
-    found = re.fullmatch(r"[A-Za-z0-9._+=~-]{1,64}@([^*]+\.[^*]+)", text)
-    if not (found and is_host(found[1].lower())):
+    match = re.fullmatch(r"[A-Za-z0-9._+=~-]{1,64}@([^*]+\.[^*]+)", text)
+    if not (match and is_host(match[1].lower())):
         raise InvalidArgumentError(f"label {label}: write one address, such as ops@example.com")
     return text
 
@@ -165,15 +166,16 @@ def _parse_dns_providers(label: str, text: str) -> dict[str, str]:
     """
     providers: dict[str, str] = {}
     for entry in _split_entries(label, text.lower()):
-        found = re.fullmatch(r"([^*=]+\.[^.=]+)\.?=([a-z][a-z0-9]{1,19})", entry)
+        match = re.fullmatch(r"([^*=]+\.[^.=]+)\.?=([a-z][a-z0-9]{1,19})", entry)
+        zone, provider = match.groups() if match else ("", "")
         # A challenge's name may be a zone of its own.  Lexicon's `auto` only guesses a provider.
-        domain = found[1].removeprefix("_acme-challenge.") if found else ""
-        if not (found and is_host(domain)) or found[2] == "auto":
+        domain = zone.removeprefix("_acme-challenge.")
+        if not (match and is_host(domain)) or provider == "auto":
             raise InvalidArgumentError(
                 f"label {label}: write ZONE=PROVIDER, such as example.com=cloudflare"
             )
-        if providers.setdefault(found[1], found[2]) != found[2]:
-            raise InvalidArgumentError(f"label {label}: {found[1]} has two providers: remove one")
+        if providers.setdefault(zone, provider) != provider:
+            raise InvalidArgumentError(f"label {label}: {zone} has two providers: remove one")
     return providers
 
 
@@ -186,9 +188,12 @@ def _parse_resolvers(label: str, text: str) -> tuple[str, ...]:
 
 
 def _parse_directory(label: str, text: str) -> str:
-    place = r"(?:[A-Za-z0-9][A-Za-z0-9.-]{0,252}|\[[0-9a-fA-F:]+\])(?::[0-9]{1,5})?"
+    host_and_port = r"(?:[A-Za-z0-9][A-Za-z0-9.-]{0,252}|\[[0-9a-fA-F:]+\])(?::[0-9]{1,5})?"
     with contextlib.suppress(ValueError):
-        if re.fullmatch(rf"https://{place}(?:/[!-~]{{0,500}})?", text) and urlsplit(text).port != 0:
+        if (
+            re.fullmatch(rf"https://{host_and_port}(?:/[!-~]{{0,500}})?", text)
+            and urlsplit(text).port != 0
+        ):
             return text
     raise InvalidArgumentError(f"label {label}: write a URL such as https://ca.internal/directory")
 
@@ -436,12 +441,12 @@ def has_traefik_routers(spec: "ServiceSpec") -> bool:
 
 def with_traefik(spec: "ServiceSpec", cluster: "Cluster | None") -> "ServiceSpec":
     """Return the spec with `reads_traefik` set for this swarm, or itself if that is right."""
-    wanted = reads_traefik(cluster) and has_traefik_routers(spec)
-    if spec.reads_traefik == wanted:
+    should_read = reads_traefik(cluster) and has_traefik_routers(spec)
+    if spec.reads_traefik == should_read:
         return spec
     from msgspec.structs import replace  # noqa: PLC0415 - clients load this and must start fast
 
-    return replace(spec, reads_traefik=wanted)
+    return replace(spec, reads_traefik=should_read)
 
 
 def claimed_routes(spec: "ServiceSpec") -> tuple[Route, ...]:
@@ -450,7 +455,11 @@ def claimed_routes(spec: "ServiceSpec") -> tuple[Route, ...]:
         return routes_of(spec)
     routes = []
     for (host, path), (router, *_) in leading_routers(spec).items():
-        is_vague = any(target.problem for target in router.targets if target[:2] == (host, path))
+        is_vague = any(
+            target.problem
+            for target in router.targets
+            if (target.host, target.path) == (host, path)
+        )
         routes.append(Route(host, path, router.port, is_vague))
     return tuple(routes)
 
@@ -464,21 +473,28 @@ def routes_of(spec: "ServiceSpec") -> tuple[Route, ...]:
     if spec.reads_traefik and has_traefik_routers(spec):
         return claimed_routes(spec)
     try:
-        own: tuple[Route, ...] = option(spec.labels, ROUTE) or ()
+        declared: tuple[Route, ...] = option(spec.labels, ROUTE) or ()
     except InvalidArgumentError:
         return ()
-    if not own:
+    if not declared:
         return ()
-    return own + _preview_routes(own, preview_of(spec.labels)) + _redirect_routes(own, spec.labels)
+    return (
+        declared
+        + _preview_routes(declared, preview_of(spec.labels))
+        + _redirect_routes(declared, spec.labels)
+    )
 
 
-def _redirect_routes(own: tuple[Route, ...], labels: Mapping[str, str]) -> tuple[Route, ...]:
+def _redirect_routes(declared: tuple[Route, ...], labels: Mapping[str, str]) -> tuple[Route, ...]:
     """Return the redirects, which lead to the first host that is not a wildcard."""
-    with contextlib.suppress(InvalidArgumentError):  # the label predates its meaning
-        if target := next((route for route in own if route.host[0] != "*"), None):
-            hosts = option(labels, REDIRECT_FROM) or ()
-            return tuple(Route(host, "", target.port, redirect_to=target.host) for host in hosts)
-    return ()
+    target = next((route for route in declared if not route.host.startswith("*")), None)
+    if target is None:
+        return ()
+    try:
+        hosts = option(labels, REDIRECT_FROM) or ()
+    except InvalidArgumentError:
+        return ()  # a version that did not know the label has stored it unchecked
+    return tuple(Route(host, "", target.port, redirect_to=target.host) for host in hosts)
 
 
 def preview_of(labels: Mapping[str, str]) -> str:
@@ -489,11 +505,11 @@ def preview_of(labels: Mapping[str, str]) -> str:
         return ""
 
 
-def _preview_routes(own: tuple[Route, ...], host: str) -> tuple[Route, ...]:
+def _preview_routes(declared: tuple[Route, ...], host: str) -> tuple[Route, ...]:
     """Return a route on the preview host for each path, with the port of its first route."""
     paths: dict[str, Route] = {}
     if host:
-        for route in own:
+        for route in declared:
             paths.setdefault(route.path, route._replace(host=host))
     return tuple(paths.values())
 

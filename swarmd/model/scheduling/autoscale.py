@@ -76,8 +76,9 @@ class Policy(msgspec.Struct, frozen=True, kw_only=True):
         """
         if self.unknown_zone:
             return 0
-        entries = ((schedule.last_due(now), count) for schedule, count in self.timetable)
-        return max(entries, default=(0, 0))[1]
+        entries = ((schedule.last_due(now), replicas) for schedule, replicas in self.timetable)
+        _due_at, replicas = max(entries, default=(0, 0))
+        return replicas
 
 
 def policy_of(spec: ServiceSpec) -> Policy | None:
@@ -89,7 +90,7 @@ def _valid_policy(spec: ServiceSpec) -> Policy | None:
     try:
         return read_policy(spec)
     except InvalidArgumentError:
-        return None  # the labels were written before they had a meaning
+        return None  # a version that did not know the labels has stored them unchecked
 
 
 _policies: Memo[ServiceSpec, Policy | None] = Memo(_valid_policy)
@@ -100,7 +101,7 @@ def scaled(service: Service, spec: ServiceSpec) -> ServiceSpec:
     policy = policy_of(spec)
     if policy is None:
         return spec
-    replicas = policy.limited((service.scaling or spec).replicas)
+    replicas = policy.limited(service.scaling.replicas if service.scaling else spec.replicas)
     return msgspec.structs.replace(spec, mode=ServiceMode(replicated=Replicated(replicas=replicas)))
 
 
@@ -143,12 +144,12 @@ def read_policy(spec: ServiceSpec) -> Policy | None:
 
 
 def _check_limits(policy: Policy) -> None:
-    needed = {
+    lower_bounds = {
         f"{settings.MIN}={policy.minimum}": policy.minimum,
         **{f"the timetable's {count} replicas": count for _, count in policy.timetable},
         "one replica": 1,
     }
-    for what, count in needed.items():
+    for what, count in lower_bounds.items():
         if policy.maximum < count:
             raise InvalidArgumentError(
                 f"label {settings.MAX}={policy.maximum} is less than {what}: raise --max"
@@ -300,6 +301,6 @@ def _parse_timetable(text: str, zone: str) -> tuple[tuple[Schedule, int], ...]:
                 )
             schedule = Schedule(read_schedule(expression.strip(), "").expression, zone or "UTC")
             if is_known_zone(zone):
-                check_comes_due(schedule)  # or each decision would search fifty years
+                check_comes_due(schedule)  # otherwise each decision would search 50 years
             entries.append((schedule, _parse_count(count.strip())))
     return tuple(entries)

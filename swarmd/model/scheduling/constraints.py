@@ -128,7 +128,8 @@ def _find_term_excess(expressions: tuple[str, ...], spreads: int) -> str:
     terms = [term for expression in expressions for term in expression.split("||")]
     if len(terms) + spreads > MAX_TERMS:
         return _describe_too_many_terms(len(terms) + spreads)
-    if (count := sum(bool(_HAS_TOPOLOGY.match(term)) for term in terms)) > MAX_TOPOLOGY_TERMS:
+    count = sum(1 for term in terms if _HAS_TOPOLOGY.match(term))
+    if count > MAX_TOPOLOGY_TERMS:
         return (
             f"{count} constraints, such as UNIQUE or APART, depend on other tasks; the limit is "
             f"{MAX_TOPOLOGY_TERMS}: remove some"
@@ -169,23 +170,24 @@ def topology_terms(spec: ServiceSpec) -> list[Term]:
 
 def parse_preferences(labels: Mapping[str, str]) -> list[tuple[int, str]]:
     """Return (weight, constraint) for each preference.  Raises InvalidArgumentError."""
-    found = []
+    preferences = []
     entries = list(filter(str.strip, labels.get(PREFER, "").split(";")))
     if excess := placement_excess(entries):
         raise InvalidArgumentError(f"label {PREFER}: {excess}")
     for entry in entries:
         match = _PREFERENCE.fullmatch(entry)
         assert match is not None  # it matches any text
+        weight, expression = match.groups()
         try:
-            term = parse(match[2]).terms[0]
+            term = parse(expression).terms[0]
         except InvalidArgumentError as error:
             raise InvalidArgumentError(f"label {PREFER}: {error}") from error
         if term.is_topology:
             raise InvalidArgumentError(
                 f"label {PREFER}: {term.operator} works only in --constraint"
             )
-        found.append((int(match[1] or 1), match[2]))
-    return found
+        preferences.append((int(weight or 1), expression))
+    return preferences
 
 
 def check_placement(spec: ServiceSpec) -> None:
@@ -207,8 +209,8 @@ def check_placement(spec: ServiceSpec) -> None:
 
 def _parse_swarm_term(text: str) -> Term:
     for operator in ("==", "!="):
-        key, found, value = text.partition(operator)
-        if not found:
+        key, separator, value = text.partition(operator)
+        if not separator:
             continue
         key = key.strip()
         value = value.strip()
@@ -224,13 +226,19 @@ def _parse_term(text: str) -> Term:
     if _NOT_IN.match(text):
         raise InvalidArgumentError(f"constraint '{text}': write !in, as in KEY !in (a, b)")
     match = _TERM.fullmatch(text)
-    if match is None or (operator := (match[2] or match[3]).upper()) not in _FORMS:
+    if match is None:
         return _parse_swarm_term(text)
-    value = match[4].strip()
+    key, symbol, word, value = match.groups()
+    operator = (symbol or word).upper()
+    if operator not in _FORMS:
+        return _parse_swarm_term(text)
+    value = value.strip()
     form, description = _FORMS[operator]
     if not re.fullmatch(form, value):
         raise InvalidArgumentError(f"constraint '{text}': {operator} takes {description}")
-    operator = "==" if operator == "CLUSTER" and value else _SYNONYMS.get(operator, operator)
+    if operator == "CLUSTER" and value:
+        operator = "=="  # with a value, CLUSTER is a plain comparison
+    operator = _SYNONYMS.get(operator, operator)
     if operator in ("=~", "!~"):
         parse_pattern(value)
-    return Term(match[1], operator, value)
+    return Term(key, operator, value)

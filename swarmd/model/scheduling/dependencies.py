@@ -43,7 +43,7 @@ def is_optional(spec: "ServiceSpec", name: str) -> bool:
 
 def _parse(labels: Mapping[str, str], label: str) -> dict[str, Condition]:
     text = labels.get(label, "")
-    found: dict[str, Condition] = {}
+    conditions: dict[str, Condition] = {}
     if text:
         for entry in text.split(","):
             match = _ENTRY.fullmatch(entry.strip())
@@ -52,8 +52,8 @@ def _parse(labels: Mapping[str, str], label: str) -> dict[str, Condition]:
                     f'label {label}: "{entry}" is invalid: write SERVICE, SERVICE:healthy or '
                     "SERVICE:completed"
                 )
-            found[match[1]] = Condition(match[2] or Condition.STARTED)
-    return found
+            conditions[match[1]] = Condition(match[2] or Condition.STARTED)
+    return conditions
 
 
 def dependencies(spec: "ServiceSpec") -> dict[str, Condition]:
@@ -61,7 +61,7 @@ def dependencies(spec: "ServiceSpec") -> dict[str, Condition]:
     try:
         return parse_dependencies(spec.labels)
     except InvalidArgumentError:
-        return {}  # the label was written before it had a meaning
+        return {}  # a version that did not know the label has stored it unchecked
 
 
 def awaited_names(spec: "ServiceSpec") -> list[str]:

@@ -58,14 +58,18 @@ def parse_pattern(pattern: str) -> tuple[_Step, ...]:
     except (re.error, ValueError, OverflowError, RecursionError) as error:
         raise InvalidArgumentError(f"regular expression '{pattern}' is invalid: {error}") from error
     steps = []
-    for found in _STEP.finditer(pattern):
-        if _UNSUPPORTED.match(found[0]):
+    for match in _STEP.finditer(pattern):
+        if _UNSUPPORTED.match(match[0]):
             raise InvalidArgumentError(
-                f"regular expression '{pattern}' could be too slow at '{found[0]}': use no "
+                f"regular expression '{pattern}' could be too slow at '{match[0]}': use no "
                 "repeated group, (?…), backreference or possessive repeat"
             )
-        bounds = _REPEATS.get(found["repeat"], found["repeat"])[1:-1].split(",")
-        steps.append(_Step(found["atom"], int(bounds[0] or 0), int(bounds[-1] or MAX_LENGTH)))
+        # Write each repeat as `{N}` or `{LEAST,MOST}`, where either bound may be empty.
+        braced = _REPEATS.get(match["repeat"], match["repeat"])
+        bounds = braced.strip("{}").split(",")
+        least = int(bounds[0] or 0)
+        most = int(bounds[-1] or MAX_LENGTH)
+        steps.append(_Step(match["atom"], least, most))
     return tuple(steps)
 
 
@@ -94,22 +98,25 @@ def _matches(pattern: str, text: str) -> bool:
     start = 1  # where the current group starts
     ends = 0  # where its earlier alternatives end
     reached = 1  # where the current alternative has got to
-    outer: list[tuple[int, int]] = []  # `start` and `ends` of the enclosing groups
+    enclosing_groups: list[tuple[int, int]] = []  # `start` and `ends` of the enclosing groups
     positions = _positions(text)
     for step in parse_pattern(pattern):
         if step.atom in ("(", "(?:"):
-            outer.append((start, ends))
+            enclosing_groups.append((start, ends))
             start = reached
             ends = 0
         elif step.atom == "|":
             ends = ends | reached
             reached = start
         elif step.atom == ")":
-            reached |= ends if step.least else ends | start
-            start, ends = outer.pop()
+            reached |= ends
+            if not step.least:  # the group is optional, so it may also match nothing
+                reached |= start
+            start, ends = enclosing_groups.pop()
         elif reached:
             reached = _advance(reached, step, positions.of(step.atom), len(text))
-    return bool((ends | reached) >> len(text))
+    end_of_text = 1 << len(text)
+    return bool((ends | reached) & end_of_text)
 
 
 def _advance(reached: int, step: _Step, fits: int, length: int) -> int:
@@ -120,8 +127,11 @@ def _advance(reached: int, step: _Step, fits: int, length: int) -> int:
         return 0 if step.least else reached
     reached = _advance_exactly(reached, fits, step.least)
     if step.most >= length:
-        # The repeat is unlimited.  The carry of a sum runs through each series of fitting bits.
-        return reached | (((reached & fits) + fits) ^ fits)
+        # The repeat is unlimited.  Adding a reached bit to a run of fitting bits carries through
+        # the rest of that run, and into the bit after it.  The XOR picks out the bits that this has
+        # flipped, which are the positions that further repeats reach.
+        carried = (reached & fits) + fits
+        return reached | (carried ^ fits)
     # Sums of 1, 2, 4, … and the remainder give every number of optional repeats.
     remaining = step.most - step.least
     count = 1
@@ -133,7 +143,11 @@ def _advance(reached: int, step: _Step, fits: int, length: int) -> int:
 
 
 def _advance_exactly(reached: int, fits: int, count: int) -> int:
-    """Return the positions after exactly `count` characters that fit."""
+    """Return the positions after exactly `count` characters that fit.
+
+    This advances by 1, 2, 4, … characters, according to the bits of `count`.  In each round, `fits`
+    has the positions from which `width` characters in a row fit.
+    """
     width = 1
     while count and reached:
         if count & 1:
@@ -157,23 +171,26 @@ class _CharacterClass(NamedTuple):
 def _parse_class(atom: str) -> _CharacterClass:
     """Parse a single character or a class.  Raises ValueError."""
     atom = "[^\n]" if atom == "." else atom
-    found = _CharacterClass(atom.startswith("[^"), set(), set())
-    members_start = 2 if found.is_negated else 1
+    parsed = _CharacterClass(atom.startswith("[^"), set(), set())
+    members_start = 2 if parsed.is_negated else 1
     inside = atom[members_start:-1] if atom.startswith("[") else atom
     for first, last in _MEMBER.findall(inside):
         if first in _CATEGORIES and not last:
-            found.categories.add(first)
+            parsed.categories.add(first)
         elif (low := _parse_code_point(first)) <= (high := _parse_code_point(last or first)):
-            found.ranges.add((low, high))
+            parsed.ranges.add((low, high))
         else:
             raise ValueError(f"bad character range {first}-{last}")
-    return found
+    return parsed
 
 
 def _parse_code_point(character: str) -> int:
     """Return the code point of a character that may be escaped.  Raises ValueError."""
-    if len(character) == 1 or not (character[1].isascii() and character[1].isalnum()):
-        return ord(character[-1])
+    if len(character) == 1:
+        return ord(character)
+    escaped = character[1]
+    if not (escaped.isascii() and escaped.isalnum()):
+        return ord(character[-1])  # such as `\.`, which stands for the character itself
     if _CODED_ESCAPE.fullmatch(character):
         with suppress(UnicodeError):
             return ord(character.encode().decode("unicode_escape"))
@@ -185,9 +202,10 @@ class _Positions:
 
     def __init__(self, text: str) -> None:
         self._text = text
-        self._known: dict[str, int] = {}
-        #: for the text as it is, in lower case and in upper case: its code points in sorted order,
-        #: and for each of them the positions of all that sort before it
+        self._positions_by_atom: dict[str, int] = {}
+        #: (codes, sums) for the text as it is, in lower case and in upper case.  `codes` are its
+        #: code points, sorted.  `sums[N]` is the set of the positions of the first N of them, so
+        #: the difference of two sums gives the positions of a whole range of characters
         self._cases = []
         for case in (text, _convert_case(text, str.lower), _convert_case(text, str.upper)):
             order = sorted(range(len(case)), key=case.__getitem__)
@@ -196,13 +214,15 @@ class _Positions:
 
     def of(self, atom: str) -> int:
         """Return the positions of an anchor, or of the characters that an atom matches."""
-        if atom not in self._known:
+        if atom not in self._positions_by_atom:
             is_simple = atom in _ANCHORS or atom in _CATEGORIES
-            self._known[atom] = self._search(atom) if is_simple else self._match_class(atom)
-        return self._known[atom]
+            self._positions_by_atom[atom] = (
+                self._search(atom) if is_simple else self._match_class(atom)
+            )
+        return self._positions_by_atom[atom]
 
     def _search(self, atom: str) -> int:
-        return sum(1 << found.start() for found in re.finditer(atom, self._text))
+        return sum(1 << match.start() for match in re.finditer(atom, self._text))
 
     def _match_class(self, atom: str) -> int:
         members = _parse_class(atom)
@@ -212,7 +232,10 @@ class _Positions:
         for first, last in members.ranges:
             for codes, sums in self._cases:
                 fits |= sums[bisect_right(codes, last)] - sums[bisect_left(codes, first)]
-        return fits ^ ((1 << len(self._text)) - 1) if members.is_negated else fits
+        if members.is_negated:
+            all_positions = (1 << len(self._text)) - 1
+            return fits ^ all_positions
+        return fits
 
 
 #: The cache is small, because a spec's terms ask about the same few values of a node in a row.

@@ -42,8 +42,8 @@ _FIELD_COUNT = 5
 _MAX_CHARACTERS = 1024
 #: The search ends after this many years, because daylight saving may skip every time that matches.
 _MAX_SEARCH_YEARS = 50
-#: 2026-01-01, from which a schedule must come due.  Before a zone had its present rules, a time
-#: that it now skips could still be due.
+#: 2026-01-01.  The check whether a schedule ever comes due starts here and not in 1970, because a
+#: time that a zone skips today may have existed under its earlier rules.
 _PRESENT_RULES: Timestamp = 1_767_225_600 * _SECOND
 
 
@@ -55,24 +55,24 @@ class Schedule(msgspec.Struct, frozen=True):
 
     def next_after(self, moment: Timestamp) -> Timestamp | None:
         """Return the first due time after a moment, or None if there is none."""
-        found: list[Timestamp] = []
+        candidates: list[Timestamp] = []
         for times in self._walk(moment, reverse=False):
-            found += [at for at in times if at > moment]
+            candidates += [at for at in times if at > moment]
             if times[0] > moment:
                 break
-        return min(found, default=None)
+        return min(candidates, default=None)
 
     def last_due(self, moment: Timestamp) -> Timestamp:
         """Return the latest due time at or before a moment, or 0 if there is none."""
         return _cached_last_due(self, moment)
 
     def _find_last_due(self, moment: Timestamp) -> Timestamp:
-        found: list[Timestamp] = []
+        candidates: list[Timestamp] = []
         for times in self._walk(moment + _SECOND, reverse=True):
-            found += [at for at in times if at <= moment]
+            candidates += [at for at in times if at <= moment]
             if times[-1] <= moment:
                 break
-        return max(found, default=0)
+        return max(candidates, default=0)
 
     def _walk(self, moment: Timestamp, *, reverse: bool) -> Iterator[list[Timestamp]]:
         """Yield, for each matching wall-clock time, the sorted moments at which it is due.
@@ -101,8 +101,8 @@ class Schedule(msgspec.Struct, frozen=True):
 
     def _moments(self, wall: datetime) -> list[Timestamp]:
         """Return the moments at which the wall clock shows this time: none, one or two."""
-        both = {_timestamp(wall.replace(tzinfo=self._zone, fold=fold)) for fold in (0, 1)}
-        return sorted(at for at in both if self._local(at).replace(tzinfo=None) == wall)
+        candidates = {_timestamp(wall.replace(tzinfo=self._zone, fold=fold)) for fold in (0, 1)}
+        return sorted(at for at in candidates if self._local(at).replace(tzinfo=None) == wall)
 
     def told(self, moment: Timestamp) -> str:
         """Format a time in the schedule's time zone."""
@@ -111,7 +111,8 @@ class Schedule(msgspec.Struct, frozen=True):
     @property
     def is_fixed(self) -> bool:
         """Whether the minutes and hours are named, so that daylight saving skips no run."""
-        return not any(field.startswith("*") for field in self._fields.split()[:2])
+        minute_and_hour = self._fields.split()[:2]
+        return not any(field.startswith("*") for field in minute_and_hour)
 
     @property
     def _fields(self) -> str:
@@ -212,7 +213,7 @@ def schedule_of(labels: Mapping[str, str]) -> Schedule | None:
     try:
         return read_schedule(labels[SCHEDULE], labels.get(TIME_ZONE, ""))
     except InvalidArgumentError:
-        return None  # written before the label had a meaning, or checked on another host
+        return None  # an older version has stored it, or a host that knows the zone
 
 
 def backup_schedule(labels: Mapping[str, str], label: str) -> Schedule | None:
@@ -262,10 +263,10 @@ def check_schedule(labels: Mapping[str, str], *, is_job: bool) -> None:
     _check_maintenance_schedules(labels)
     if any(map(labels.get, (SCHEDULE, TIMETABLE, BACKUP, FOLLOW_IMAGE))):
         check_zone(labels.get(TIME_ZONE, ""))
+    # These labels need a schedule.  The time zone may also serve one of three other settings.
+    zone_has_other_use = TIMETABLE in labels or BACKUP in labels or FOLLOW_IMAGE in labels
     for name in (TIME_ZONE, CONCURRENCY, CATCH_UP):
-        if name == TIME_ZONE and (
-            TIMETABLE in labels or BACKUP in labels or FOLLOW_IMAGE in labels
-        ):
+        if name == TIME_ZONE and zone_has_other_use:
             continue
         if labels.get(name) and not labels.get(SCHEDULE):
             raise InvalidArgumentError(
@@ -278,5 +279,6 @@ def _check_maintenance_schedules(labels: Mapping[str, str]) -> None:
         if labels.get(name) in ("no", "off", "false", "none"):
             advice = "write never" if name == BACKUP_TRIAL else "remove the label"
             raise InvalidArgumentError(f"label {name}: to turn it off, {advice}")
-        if labels.get(name) and (name, labels[name]) != (BACKUP_TRIAL, "never"):
+        is_turned_off = name == BACKUP_TRIAL and labels.get(name) == "never"
+        if labels.get(name) and not is_turned_off:
             check_comes_due(read_schedule(labels[name], labels.get(TIME_ZONE, "")))

@@ -36,6 +36,7 @@ def list_dumped_mounts(spec: ServiceSpec) -> list[Mount]:
 
 
 def _list_copied_targets(spec: ServiceSpec) -> set[str]:
+    """Return the targets of the named local volumes, which backups and mirrors can copy."""
     return {
         volume.target
         for volume in volumes(msgspec.to_builtins(spec))
@@ -46,8 +47,11 @@ def _list_copied_targets(spec: ServiceSpec) -> set[str]:
 def describe_unloadable_dump(spec: ServiceSpec) -> str:
     """Return why a restore could not keep what it loads from the dump, or "" if it could."""
     copied = _list_copied_targets(spec)
-    is_known = copied or spec.labels.get(DUMP_COVERS)
-    mounts = list_dumped_mounts(spec) if is_known else list_data_mounts(spec)
+    if copied or spec.labels.get(DUMP_COVERS):
+        mounts = list_dumped_mounts(spec)
+    else:
+        # There is neither a label nor a named volume, so the data may be in any of the mounts.
+        mounts = list_data_mounts(spec)
     targets = ", ".join(mount.target for mount in mounts if mount.target not in copied)
     if not targets:
         return ""
@@ -60,7 +64,8 @@ def describe_unloadable_dump(spec: ServiceSpec) -> str:
 def describe_unsaved_mounts(spec: ServiceSpec, *, is_owner: bool = True) -> Iterator[str]:
     """Yield a warning for each mount that backups leave out.
 
-    Only the owner of a home is dumped.
+    Of the services that share a home, only its owner is dumped.  `is_owner` says if this is the
+    one.
     """
     saved = _list_copied_targets(spec)
     if is_owner and spec.labels.get(BACKUP_COMMAND):
@@ -92,9 +97,13 @@ def list_uncopied_mounts(spec: ServiceSpec) -> list[Mount]:
 def check_dump_covers(spec: ServiceSpec) -> None:
     """Raise InvalidArgumentError if the label names a path that is not a writable mount."""
     for target in _parse_targets(spec):
-        known = [mount.target for mount in list_data_mounts(spec)]
-        if target not in known:
-            advice = f"choose among {', '.join(known)}" if known else "remove the label"
+        writable_targets = [mount.target for mount in list_data_mounts(spec)]
+        if target not in writable_targets:
+            advice = (
+                f"choose among {', '.join(writable_targets)}"
+                if writable_targets
+                else "remove the label"
+            )
             raise InvalidArgumentError(
                 f"label {DUMP_COVERS}: {target} is not the target of a writable mount: {advice}"
             )

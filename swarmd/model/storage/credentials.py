@@ -4,6 +4,7 @@ The credentials are a text with the repository's password and the bucket's keys.
 that text as a secret, and the user keeps it as a file for a rebuild.
 """
 
+import codecs
 import hashlib
 import re
 from collections.abc import Iterator, Mapping, Sequence
@@ -23,7 +24,7 @@ LASTING_KEYS = (KEY_ID, "AWS_SECRET_ACCESS_KEY")
 _KEYS = (*LASTING_KEYS, SESSION_TOKEN)
 #: Only these variables are allowed, because another could make restic run a program.
 _VARIABLES = (PASSWORD, *_KEYS, REGION)
-#: A worker could brute-force a short password from the derived one that it gets.
+#: A worker gets a password that is derived from this one, and could brute-force a short original.
 _MIN_PASSWORD_CHARS = 20
 _SHOWN_KEY_CHARS = 4
 _ASSIGNMENT = re.compile(r"(?:export\s+)?([A-Z][A-Z0-9]*_[A-Z0-9_]+)\s*=\s*(.*)")
@@ -76,10 +77,11 @@ def read_credentials(data: bytes, what: str) -> dict[str, str]:
     Values are literal, except that quotes around them are removed.  No error quotes the text.
     """
     try:
-        text = data.decode("utf-16" if data[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig")
+        is_utf16 = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+        text = data.decode("utf-16" if is_utf16 else "utf-8-sig")
     except UnicodeDecodeError:
-        text = "\0"
-    if "\0" in text:
+        text = None
+    if text is None or "\0" in text:
         raise InvalidArgumentError(f"{what} is not text: write {PASSWORD}=… into it")
     lines = [line.strip() for line in text.strip().split("\n")]
     is_bare = len(lines) == 1 and not _ASSIGNMENT.fullmatch(lines[0])
@@ -126,14 +128,17 @@ def replace_keys(credentials: Mapping[str, str], keys: Mapping[str, str]) -> dic
     """
     if not keys:
         return dict(credentials)
-    if keys.keys() - set(_KEYS) or not all(map(keys.get, LASTING_KEYS)):
+    unknown_names = keys.keys() - set(_KEYS)
+    has_required_keys = all(keys.get(name) for name in LASTING_KEYS)
+    if unknown_names or not has_required_keys:
         raise InvalidArgumentError(
             f"name {' and '.join(LASTING_KEYS)}, and at most {SESSION_TOKEN}"
         )
     for name, text in keys.items():
         if not text.isprintable():
             raise InvalidArgumentError(f"{name} has a line break or the like: copy it again")
-    return {**{name: text for name, text in credentials.items() if name not in _KEYS}, **keys}
+    without_keys = {name: text for name, text in credentials.items() if name not in _KEYS}
+    return {**without_keys, **keys}
 
 
 def digest_credentials(variables: Mapping[str, str]) -> str:
@@ -147,7 +152,7 @@ def abbreviate_key(credentials: Mapping[str, str]) -> str:
     The rest is hidden, because a user may have put the secret into that variable by mistake.
     """
     key_id = credentials.get(KEY_ID, "")
-    return key_id and f"…{key_id[-_SHOWN_KEY_CHARS:]}"
+    return f"…{key_id[-_SHOWN_KEY_CHARS:]}" if key_id else ""
 
 
 def is_key_refusal(location: str, problem: str) -> bool:

@@ -1,6 +1,7 @@
 """The node labels that show `Node.homes` and `Node.old_copies`, and by which a user changes them.
 
-No decision of the leader reads them.  `lint-imports` lists who may import this module, and why.
+The leader decides by those two fields, and never by the labels.  `lint-imports` lists who may
+import this module, and why.
 """
 
 from collections.abc import Mapping
@@ -13,8 +14,8 @@ OLD_COPY = "swarmd.old-copy."
 def old_copy_label(volume: str) -> str:
     """Return the label of a node on which a move or restore has left this volume behind.
 
-    A home's label is named after a service.  This one is named after the volume, because both
-    outlast the service.
+    Unlike a home's label, this label is named after the volume and not after a service, because the
+    old copy outlasts the service.
     """
     return OLD_COPY + volume
 

@@ -80,8 +80,8 @@ _UNUSUAL_SCRIPT = re.compile(
 def find_database_volumes(spec: ServiceSpec) -> tuple[str, ...]:
     """Return the sources of the mounts that hold the files of a server which the spec starts.
 
-    A path with a template is left out, since each replica may have its own.  So is every other
-    use of the image, such as a client or a dump, whose command is not the server's.
+    A path with a template is left out, since each replica may have its own.  The result is empty if
+    the spec runs another program of the image, such as a client or a dump.
     """
     return tuple(source for source, _ in locate_database_files(spec))
 
@@ -111,13 +111,16 @@ def list_database_directories(spec: ServiceSpec) -> Sequence[str]:
         is_script = image in images and _get_program(command) in _SHELLS
         words = _read_script(command) if is_script else command
         program = _get_program(words)
-        if program in programs or (not program and not is_script and image in images):
-            options = _list_option_directories(words)
-            # A relative path may be the usual directory, but in a script it may be a variable.
-            if options and (is_script or options[0].startswith("/")):
-                return options
-            named = _list_variables(container, "PGDATA")
-            return named or _list_version_directories(spec, directories) or directories
+        runs_default_command = image in images and not program and not is_script
+        if program not in programs and not runs_default_command:
+            continue
+        from_options = _list_option_directories(words)
+        # A relative path is ignored, because it may be the usual directory.  In a script it counts,
+        # because it may be a variable that names another directory.
+        if from_options and (is_script or from_options[0].startswith("/")):
+            return from_options
+        from_variable = _list_variables(container, "PGDATA")
+        return from_variable or _list_version_directories(spec, directories) or directories
     return ()
 
 
@@ -125,10 +128,10 @@ def locate_database_files(spec: ServiceSpec) -> Iterator[tuple[str, str]]:
     """Yield each data directory as (source of the innermost writable mount, path in it)."""
     mounts = {posixpath.normpath(mount.target): mount for mount in list_data_mounts(spec)}
     for directory in list_database_directories(spec):
-        holding = [target for target in mounts if is_within(directory, target)]
-        if not holding:
+        enclosing_targets = [target for target in mounts if is_within(directory, target)]
+        if not enclosing_targets:
             continue
-        target = max(holding, key=len)
+        target = max(enclosing_targets, key=len)
         source = mounts[target].source
         path = _join_subpath(mounts[target], directory.removeprefix(target))
         if source and "{{" not in source + path and "$" not in path:
@@ -164,10 +167,16 @@ def _read_script(words: Sequence[str]) -> list[str]:
     command: list[str] = []
     try:
         for word in lexer:
-            command = [] if word and not word.strip(";&|\n") else [*command, word]
+            is_separator = word and not word.strip(";&|\n")
+            if is_separator:
+                command = []
+            else:
+                command.append(word)
     except ValueError:  # an open quote
         return []
-    command = _drop_entry_point(command[1:] if command[:1] == ["exec"] else command)
+    if command and command[0] == "exec":
+        del command[0]
+    command = _drop_entry_point(command)
     # A variable that is not the value of an option may expand to any options.
     has_hidden_options = any(
         word.startswith("$") and (not before.startswith("-") or "=" in before)
@@ -179,8 +188,8 @@ def _read_script(words: Sequence[str]) -> list[str]:
 def _list_option_directories(words: Sequence[str]) -> list[str]:
     """Return the directory that the server's options name, as a list of at most one."""
     parts = [part for word in words for part in word.split("=", 1)]
-    named = [value for option, value in pairwise(parts) if option in _DIRECTORY_OPTIONS]
-    return [posixpath.normpath(path) for path in named[-1:]]
+    paths = [value for option, value in pairwise(parts) if option in _DIRECTORY_OPTIONS]
+    return [posixpath.normpath(paths[-1])] if paths else []
 
 
 def _list_variables(container: ContainerSpec, name: str) -> list[str]:

@@ -1,7 +1,8 @@
-"""What a dump stands for in a volume that is mounted by subpaths.
+"""Which files a database dump replaces in a volume that is mounted by subpaths.
 
-Such a *divided* volume may hold the files of several services, so it is saved as files.  Those of the
-database are copied while they change.  A restore therefore deletes them before it loads the dump.
+Such a *divided* volume may hold the files of several services, so a backup saves it as files.  That
+includes the database's files, which are copied while they change and so may be inconsistent.  A
+restore therefore deletes the database's files before it loads the dump.
 """
 
 from collections.abc import Iterable, Sequence
@@ -22,15 +23,15 @@ class DumpedParts(Record, frozen=True, kw_only=True):
 
     volume: str
     paths: tuple[str, ...] = ()
-    #: the paths inside those that are mounted for something else
+    #: the paths below `paths` that are mounted for something else, and so must not be deleted
     spared: tuple[str, ...] = ()
 
 
 def list_dumped_parts(spec: ServiceSpec, sharers: Iterable[ServiceSpec]) -> list[DumpedParts]:
     """Return an entry for each divided volume that the dumped service mounts, by the mount's source.
 
-    `sharers` are the services of its home.  Without the label `DUMP_COVERS`, the dump stands for the
-    directory of a known database.
+    `sharers` are the services that share its home.  Without the label `DUMP_COVERS`, the dump is
+    assumed to cover the directory of a known database.
     """
     mounts = [*spec.mounts, *(mount for other in sharers for mount in list_data_mounts(other))]
     mounts = [mount for mount in mounts if mount.type == "volume"]
@@ -40,12 +41,19 @@ def list_dumped_parts(spec: ServiceSpec, sharers: Iterable[ServiceSpec]) -> list
     else:
         covered = [(name, path.strip("/") or ROOT) for name, path in locate_database_files(spec)]
     parts = []
-    for volume in sorted(divided & {mount.source for mount in spec.mounts}):
-        paths = {path for source, path in covered if source == volume}
-        others = {_get_path(mount) for mount in mounts if mount.source == volume} - paths
-        spared = (other for other in others if any(is_below(other, path) for path in paths))
+    own_sources = {mount.source for mount in spec.mounts}
+    for volume in sorted(divided & own_sources):
+        dumped_paths = {path for source, path in covered if source == volume}
+        other_paths = {
+            _get_path(mount) for mount in mounts if mount.source == volume
+        } - dumped_paths
+        spared = (
+            other for other in other_paths if any(is_below(other, path) for path in dumped_paths)
+        )
         parts.append(
-            DumpedParts(volume=volume, paths=tuple(sorted(paths)), spared=tuple(sorted(spared)))
+            DumpedParts(
+                volume=volume, paths=tuple(sorted(dumped_paths)), spared=tuple(sorted(spared))
+            )
         )
     return parts
 
@@ -55,9 +63,9 @@ def advise_on_unknown_parts(spec: ServiceSpec, sharers: Iterable[ServiceSpec]) -
     if spec.labels.get(DUMP_COVERS) or any(locate_database_files(spec)):
         return None
     divided = {parts.volume for parts in list_dumped_parts(spec, sharers)}
-    written = list_data_mounts(spec)
+    writable = list_data_mounts(spec)
     # A single file beside a directory is the server's configuration.
-    candidates = [mount for mount in written if not mount.source.endswith(FILE_SUFFIX)] or written
+    candidates = [mount for mount in writable if not mount.source.endswith(FILE_SUFFIX)] or writable
     if divided.isdisjoint(mount.source for mount in candidates):
         return None
     cause = (

@@ -1,4 +1,9 @@
-"""The record of a sticky slot that fails over to a copy when its host dies."""
+"""The record of a sticky slot that fails over to a copy when its host dies.
+
+The slot must never run on two nodes at once.  So its home holds a *lease*: the time for which the
+slot may keep running there without contact to the leader.  When the lease ends, a *fence* in the
+home's kernel cuts the tasks off, even if swarmd itself has stopped.
+"""
 
 from msgspec.structs import replace
 
@@ -39,8 +44,9 @@ class Failover(SlotRecord, frozen=True, kw_only=True):
     is_for_mirror: bool = False
     #: oldest first; they stay until a user accepts their loss, or removes their node
     lost_writes: tuple[LostWrites, ...] = ()
-    #: for a home that the leader has not heard from, the time after which its session has allowed
-    #: no write.  This field and the following ones are from `RENEWALS_LEVEL` on
+    #: for a home that the leader has not heard from, the time by which it was certainly fenced
+    #: or off, so that it accepted no later write.  This field and the following ones are from
+    #: `RENEWALS_LEVEL` on
     served_until: Timestamp = 0
     #: when the managers came back from a full stop, if the home has not been heard from since
     cold_start_at: Timestamp = 0
@@ -54,8 +60,9 @@ class Failover(SlotRecord, frozen=True, kw_only=True):
 
     def without_home(self) -> "Failover":
         """Return the record for a slot that has left its home, or no longer fails over."""
-        cleared = replace(self, served_until=0, cold_start_at=0)
-        return replace(cleared, node_id=NO_NODE, lease=None, pool_failed_at=0)
+        return replace(
+            self, node_id=NO_NODE, lease=None, served_until=0, cold_start_at=0, pool_failed_at=0
+        )
 
     def find_enforced_lease(self, node: Node) -> Lease | None:
         """Return the longest lease that the node may enforce.
@@ -64,7 +71,7 @@ class Failover(SlotRecord, frozen=True, kw_only=True):
         """
         if node.id != self.node_id or self.lease is None or node.description is None:
             return None
-        leases = filter(None, (self.lease, self.former_lease))
-        return next(
-            (lease for lease in leases if lease.fence_id in node.description.fence_ids), None
-        )
+        for lease in (self.lease, self.former_lease):
+            if lease is not None and lease.fence_id in node.description.fence_ids:
+                return lease
+        return None

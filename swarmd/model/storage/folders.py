@@ -95,14 +95,19 @@ def make_store_target(volume: str, version: str) -> str:
 def list_hidden_stores(mounts: Collection["Mount"]) -> list[str]:
     """Return the stores whose files a task must not see, since it mounts only parts of their folders."""
     volumes = [mount for mount in mounts if mount.type == "volume"]
-    whole = {mount.source for mount in volumes if not get_subpath(mount)}
-    divided = {mount.source for mount in volumes if not mount.source.endswith(FILE_SUFFIX)} - whole
+    mounted_whole = {mount.source for mount in volumes if not get_subpath(mount)}
+    directories = {mount.source for mount in volumes if not mount.source.endswith(FILE_SUFFIX)}
+    mounted_in_parts = directories - mounted_whole
     stores = (mount.source for mount in volumes if is_store(mount.source))
-    return [name for name in stores if name in whole and name.removesuffix(STORE_SUFFIX) in divided]
+    return [
+        store
+        for store in stores
+        if store in mounted_whole and store.removesuffix(STORE_SUFFIX) in mounted_in_parts
+    ]
 
 
 def get_subpath(mount: "Mount") -> str:
-    """The normal path in its volume that is mounted; empty for the whole volume."""
+    """Return the mount's normalised subpath, or "" if it mounts the whole volume."""
     subpath = posixpath.normpath(mount.volume_options.subpath if mount.volume_options else "")
     return "" if subpath == "." else subpath
 
@@ -119,7 +124,7 @@ def find_versions(mounts: Collection[tuple[str, str]]) -> dict[str, str]:
 
 def is_database_directory(names: Collection[str]) -> bool:
     """Whether a directory with these entries belongs to a database as a whole."""
-    return any(map(set(names).issuperset, _DIRECTORY_MARKERS))
+    return any(markers.issubset(names) for markers in _DIRECTORY_MARKERS)
 
 
 def is_database_file(name: str, head: bytes, siblings: Collection[str] = ()) -> bool:

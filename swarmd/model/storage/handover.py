@@ -65,6 +65,7 @@ class Handover(Record, frozen=True, kw_only=True):
 
     #: the stack's name
     id: str
+    #: distinguishes this handover from the stack's earlier ones
     run: str
     #: Compose's host
     node_id: NodeID
@@ -102,7 +103,10 @@ class Handover(Record, frozen=True, kw_only=True):
 
         A take-over that is switching may not, because it may deploy at any moment.
         """
-        return self.stage.is_before_commit and not (self.order and self.stage is Stage.SWITCHING)
+        is_take_over = self.order is not None
+        if is_take_over and self.stage is Stage.SWITCHING:
+            return False
+        return self.stage.is_before_commit
 
     @property
     def lacks_start(self) -> bool:
@@ -141,6 +145,7 @@ class Site(Record, frozen=True, kw_only=True):
     variables: Mapping[str, frozenset[bytes]] = {}
     #: the networks that the node has to create again
     networks: tuple[str, ...] = ()
+    #: whether this node has the record of the project's take-over
     is_origin: bool = False
     #: why the containers could not start
     problem: str = ""
@@ -153,8 +158,8 @@ def hash_variable(assignment: str) -> bytes:
 
 def needs_replacement(container: ComposeContainer, hostnames: Mapping[str, str]) -> bool:
     """Whether a hand-back creates the container anew, for its host name or for a store's volume."""
-    has_hostname = hostnames.get(container.name, container.hostname) == container.hostname
-    return not has_hostname or any(mount.is_in_container for mount in container.mounts)
+    needs_new_hostname = hostnames.get(container.name, container.hostname) != container.hostname
+    return needs_new_hostname or any(mount.is_in_container for mount in container.mounts)
 
 
 class Step(Record, frozen=True, kw_only=True):

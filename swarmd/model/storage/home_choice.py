@@ -143,15 +143,20 @@ class _Deployed:
                     self._specs_by_volume[volume.name.removesuffix(REPLICA_SUFFIX)].append(spec)
 
     def find_homes(self, volume: str) -> set[str]:
+        """Return the homes of the sticky services that mount the volume."""
         sticky = (spec for spec in self._specs_by_volume[volume] if is_sticky(spec["Labels"]))
-        owners = (home_slot(spec["Labels"], spec["Name"], 1)[0] for spec in sticky)
-        return set[str]().union(*map(self.places.find_homes, owners))
+        homes = set[str]()
+        for spec in sticky:
+            owner, slot = home_slot(spec["Labels"], spec["Name"], 1)
+            homes |= self.places.find_homes(owner, slot)
+        return homes
 
     def is_grouped(self, volume: str) -> bool:
         """Whether only members of groups mount the volume.  Their tasks run only at home."""
         return all(spec["Labels"].get(SHARED_HOME) for spec in self._specs_by_volume[volume])
 
     def is_at_home(self, group: DataGroup) -> bool:
+        """Whether the group has one home, and all its volumes are used only there."""
         homes = self.places.find_homes(group.owner)
         return len(homes) == 1 and all(
             self.is_grouped(volume.name) and self.find_homes(volume.name) == homes
@@ -176,43 +181,46 @@ class _Chooser:
         for copy in listed["Volumes"]:
             self._copies[copy["Name"]][copy["NodeID"]] = copy["State"]
         #: volume → the nodes that have its current copy, according to the records
-        self._recorded: dict[str, set[str]] = defaultdict(set)
+        self._recorded_nodes: dict[str, set[str]] = defaultdict(set)
         for record in listed["Kept"]:
             if record["Condition"] != Condition.UNCHECKED:
-                self._recorded[record["Name"]].add(record["NodeID"])
+                self._recorded_nodes[record["Name"]].add(record["NodeID"])
         #: service → the homes of all its slots
         self._homes: dict[str, set[str]] = defaultdict(set)
         for label, node_ids in self._places.homes.items():
             self._homes[home_service(label)].update(node_ids)
-        dropped = self._homes.keys() - set(query.services)
+        removed_services = self._homes.keys() - set(query.services)
+        #: the homes of the stack's services that its files no longer have
         self._former_homes = self._list_homes(
-            name for name in dropped if name.startswith(f"{state.stack}_")
+            name for name in removed_services if name.startswith(f"{state.stack}_")
         )
 
     def choose(self, group: DataGroup) -> HomeChoice:
+        """Return the node that has all of the group's data, or the first reason to refuse."""
         homes = self._places.find_homes(group.owner)
         if not homes and f"{group.owner}.1" in self._lost_slots:
             # Any remaining copy is an old one.  The leader avoids such copies, or waits for the
             # restore.
-            found = {}
+            nodes_by_volume = {}
             refusals = list(self._check_loss(group))
         else:
-            found = self._locate_volumes(group)
-            refusals = list(self._check_volumes(group, found))
-        nodes = set[str]().union(*found.values())
+            nodes_by_volume = self._locate_volumes(group)
+            refusals = list(self._check_volumes(group, nodes_by_volume))
+        nodes = set[str]().union(*nodes_by_volume.values())
         if group.has_directory or not nodes:
             nodes |= homes
         refusals += self._check_nodes(group, nodes, homes)
-        shown = {name: sorted(node_ids) for name, node_ids in found.items()}
+        sorted_nodes = {name: sorted(node_ids) for name, node_ids in nodes_by_volume.items()}
         if refusals:
-            return HomeChoice(refusal=refusals[0], volumes=shown)
-        return HomeChoice(node_id=next(iter(nodes), ""), volumes=shown)
+            return HomeChoice(refusal=refusals[0], volumes=sorted_nodes)
+        return HomeChoice(node_id=next(iter(nodes), ""), volumes=sorted_nodes)
 
     # ---- where a volume is
 
     def _locate_volumes(self, group: DataGroup) -> dict[str, set[str]]:
-        # A service that the files no longer have may have been a member.
-        silent_homes = (self._list_homes(group.services) or self._former_homes) & self._silent_nodes
+        # If no member has a home, a service that the files no longer have may have been a member.
+        possible_homes = self._list_homes(group.services) or self._former_homes
+        silent_homes = possible_homes & self._silent_nodes
         return {
             volume.name: self._locate(volume, silent_homes)
             for volume in group.volumes
@@ -220,24 +228,35 @@ class _Chooser:
         }
 
     def _locate(self, volume: GroupVolume, silent_homes: set[str]) -> set[str]:
-        """Return the nodes that may have the current data, by the best evidence that names any."""
+        """Return the nodes that may have the current data of a volume.
+
+        The first kind of evidence that names any node decides:
+
+        1. the homes of the deployed services, if only members of groups mount the volume;
+        2. those homes, together with the nodes on which a container uses the volume;
+        3. the volume's record;
+        4. each node that lists the volume, and each home that did not answer.
+        """
         copies = self._copies[volume.name]
-        old = self._places.find_old_copies(volume.name)
-        live = {node_id for node_id, state in copies.items() if state != "old copy"}
+        marked_old = self._places.find_old_copies(volume.name)
+        existing = {node_id for node_id, state in copies.items() if state != "old copy"}
         in_use = {node_id for node_id, state in copies.items() if state == "in use"}
         # If the volume is gone from its record's node, the slot waits there for a restore.
-        recorded = self._recorded[volume.name]
+        recorded = self._recorded_nodes[volume.name]
         if recorded and volume.is_external:  # the file may mean another node's volume of that name
-            recorded = recorded | live
+            recorded = recorded | existing
         homes = self._deployed.find_homes(volume.name)
         if len(homes) > 1 and recorded & homes:
-            homes -= old  # the home of a service without tasks may lag behind its data
+            homes -= marked_old  # the home of a service without tasks may lag behind its data
         if homes and self._deployed.is_grouped(volume.name):
             return homes
-        if used := homes | (in_use - old):
-            return used
+        using_nodes = homes | (in_use - marked_old)
+        if using_nodes:
+            return using_nodes
+        if recorded:
+            return recorded
         # Without a record, swarmd has never kept the volume, or its node is older than 0.5.
-        return recorded or (live | silent_homes) - old
+        return (existing | silent_homes) - marked_old
 
     def _list_homes(self, services: Iterable[str]) -> set[str]:
         return set[str]().union(*(self._homes[name] for name in services))
@@ -253,16 +272,19 @@ class _Chooser:
         if nodes and f"{group.owner}.1" in self._undecided_slots:
             yield Refusal(Obstacle.UNDECIDED_LOSS, sorted(nodes))
 
-    def _check_volumes(self, group: DataGroup, found: Mapping[str, set[str]]) -> Iterator[Refusal]:
+    def _check_volumes(
+        self, group: DataGroup, nodes_by_volume: Mapping[str, set[str]]
+    ) -> Iterator[Refusal]:
         external = {volume.name for volume in group.volumes if volume.is_external}
-        for name, nodes in found.items():
+        for name, nodes in nodes_by_volume.items():
             if len(nodes) > 1:
                 yield from self._check_silent_nodes(nodes)
                 yield Refusal(Obstacle.SEVERAL_COPIES, sorted(nodes), name)
             if nodes:
                 continue
-            if old := self._places.find_old_copies(name) & self._copies[name].keys():
-                yield Refusal(Obstacle.ONLY_OLD_COPIES, sorted(old), name)
+            old_nodes = self._places.find_old_copies(name).intersection(self._copies[name])
+            if old_nodes:
+                yield Refusal(Obstacle.ONLY_OLD_COPIES, sorted(old_nodes), name)
             elif self._unsearched_nodes:
                 yield Refusal(Obstacle.UNSEARCHED, sorted(self._unsearched_nodes), name)
             elif name in external:

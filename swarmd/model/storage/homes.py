@@ -46,10 +46,11 @@ from swarmd.ports import Timestamp
 MOST_CHANGES = 1000
 #: The longest label of a change.  With both limits, the changes fit into the node's description.
 MOST_LABEL_CHARS = 100
-#: The interval has a minimum, because each round commits to two nodes' disks and the managers' log.
+#: The shortest interval of a mirror.  There is a minimum because each round writes to the disks of
+#: two nodes, and to the managers' log.
 _MIN_MIRROR_INTERVAL = 2 * SECOND
-#: A copy goes on ageing until the leader has marked its home down, which may take an election
-#: first.
+#: How long the leader may need to mark a dead home as down, which may include an election.  The
+#: mirror's copy gets older during this time.
 _DETECTION_TIME = 45 * SECOND
 #: The usual lease of a mirrored slot is shorter than this, and that of a slot with only a backup is
 #: longer.
@@ -134,10 +135,10 @@ def merged(known: HomeChanges, more: HomeChanges) -> HomeChanges:
 
     If there are too many, former homes are forgotten first.
     """
-    both = {**known, **newer(more, known)}
-    labels = (label for label in both if len(label) <= MOST_LABEL_CHARS)
-    ranked = sorted(labels, key=lambda label: (both[label].is_home, both[label].at, label))
-    return {label: both[label] for label in ranked[-MOST_CHANGES:]}
+    latest = {**known, **newer(more, known)}
+    labels = (label for label in latest if len(label) <= MOST_LABEL_CHARS)
+    ranked = sorted(labels, key=lambda label: (latest[label].is_home, latest[label].at, label))
+    return {label: latest[label] for label in ranked[-MOST_CHANGES:]}
 
 
 def check_shared_home(spec: ServiceSpec) -> None:
@@ -206,10 +207,11 @@ def check_copies(labels: Mapping[str, str]) -> None:
         raise InvalidArgumentError(
             f"label {MIRROR}: give at least {duration_text(_MIN_MIRROR_INTERVAL)}"
         )
-    if limit and limit < (least := interval + _DETECTION_TIME):
+    min_limit = interval + _DETECTION_TIME
+    if limit and limit < min_limit:
         raise InvalidArgumentError(
-            f"label {FAILOVER_MAX_LOSS}: a mirror may be {duration_text(least)} old when its host "
-            "is known to be dead: give at least that"
+            f"label {FAILOVER_MAX_LOSS}: a mirror may be {duration_text(min_limit)} old when its "
+            "host is known to be dead: give at least that"
         )
     if move_after(labels):
         raise InvalidArgumentError(

@@ -13,7 +13,7 @@ class Loss(SlotRecord, frozen=True, kw_only=True):
 
     #: the hostname of the node that had the data
     hostname: str
-    #: a logical time (`time_reset`), like `bound_at`
+    #: when the data was lost; this and `bound_at` are logical times (`time_reset`)
     lost_at: Timestamp
     #: the slot's last home; all earlier homes have old copies
     node_id: NodeID

@@ -91,7 +91,9 @@ def has_same_content(first: Entry | None, second: Entry | None) -> bool:
 
     Owners, modes and times do not count, because an entry point may change them.
     """
-    return (first and (first.kind, first.content)) == (second and (second.kind, second.content))
+    if first is None or second is None:
+        return first is None and second is None
+    return first.kind == second.kind and first.content == second.content
 
 
 def is_directory(entry: Entry | None) -> bool:
@@ -112,8 +114,10 @@ def sort_paths(paths: Iterable[str]) -> list[str]:
 
 def list_affected(base: Entries, wanted: Changes, forced: Iterable[str] = ()) -> set[str]:
     """Return the paths of the volume that `merge` has to know about."""
-    paths = {path for path in {*base, *wanted} if base.get(path) != wanted.get(path)}.union(forced)
-    return paths.union(*map(list_parents, paths))
+    changed = {path for path in {*base, *wanted} if base.get(path) != wanted.get(path)}
+    paths = changed.union(forced)
+    parents = {parent for path in paths for parent in list_parents(path)}
+    return paths | parents
 
 
 def merge(base: Entries, wanted: Changes, found: Entries, forced: Collection[str] = ()) -> Merge:
@@ -132,9 +136,10 @@ def merge(base: Entries, wanted: Changes, found: Entries, forced: Collection[str
         current = found.get(path)
         is_forced = path in forced
         if has_same_content(current, new):
+            # The volume has the wanted content already, so at most its owner or mode changes.
             if old and new and current and _get_access(old) != _get_access(new):
                 changes[path] = _inherit_access(old, new, current)
-        elif not is_forced and (has_same_content(old, new) or not (new or (old and old.origin))):
+        elif not is_forced and not _is_changed_by_project(old, new):
             continue
         elif current and is_directory(current) and current.size > removed[path]:
             # The directory keeps some entries, so it can be neither removed nor replaced.
@@ -143,6 +148,7 @@ def merge(base: Entries, wanted: Changes, found: Entries, forced: Collection[str
         elif current and current.kind is EntryKind.UNTOUCHABLE:
             conflicts.add(path)
         elif is_forced or has_same_content(current, old):
+            # The application has not touched this path, or the user wants it overwritten.
             if new is None:
                 changes[path] = None
                 removed[posixpath.dirname(path) or ROOT] += 1
@@ -153,16 +159,30 @@ def merge(base: Entries, wanted: Changes, found: Entries, forced: Collection[str
     return _add_parents(Merge(changes, conflicts), wanted, found)
 
 
-def _add_parents(merged: Merge, wanted: Changes, found: Entries) -> Merge:
+def _is_changed_by_project(old: Entry | None, new: Entry | None) -> bool:
+    """Whether the project asks for other content at a path, or for its removal.
+
+    The project removes only what it has sent itself.  An entry without an `origin` was in the
+    volume before, and stays.
+    """
+    if new is None:
+        return old is not None and bool(old.origin)
+    return not has_same_content(old, new)
+
+
+def _add_parents(merged: Merge, wanted: Changes, in_volume: Entries) -> Merge:
     """Create missing parent directories again.  Nothing is written below a link or a file."""
     changes = dict(merged.changes)
     conflicts = set(merged.conflicts)
-    for path in filter(wanted.get, (*merged.changes, *merged.conflicts)):
-        parents = {name: changes.get(name, found.get(name)) for name in list_parents(path)}
+    for path in (*merged.changes, *merged.conflicts):
+        if wanted.get(path) is None:
+            continue
+        # These are the path's parents as the merge leaves them, with None for a missing one.
+        parents = {name: changes.get(name, in_volume.get(name)) for name in list_parents(path)}
         blocked = [name for name in parents if not is_directory(parents[name] or wanted.get(name))]
         if blocked:
             changes.pop(path, None)
-            conflicts.update([path], blocked)
+            conflicts.update((path, *blocked))
         elif path in changes:
             changes |= {name: wanted[name] for name, entry in parents.items() if entry is None}
     return Merge(changes, sorted(conflicts))

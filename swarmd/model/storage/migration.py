@@ -22,7 +22,8 @@ def find_adopted_path(new: StoredSpec, old: StoredSpec) -> str:
     mounted = {mount.target for mount in list_data_mounts(old.spec) if mount.source}
     named = {mount.target for mount in list_data_mounts(new.spec) if f"_{UNNAMED}" in mount.source}
     if is_compose(old.spec) and not is_same_image(new, old):
-        named &= read_adopted_paths(new.spec.labels)  # the new image has brought the others
+        # Any other path is a `VOLUME` that only the new image declares, so `old` had no data there.
+        named &= read_adopted_paths(new.spec.labels)
     return min(named - mounted, default="")
 
 
@@ -31,7 +32,9 @@ def explain_empty_start(current: StoredSpec, former: StoredSpec) -> str:
 
     The result is empty if it may.
     """
-    path = is_compose(current.spec) and find_adopted_path(current, former)
+    if not is_compose(current.spec):
+        return ""
+    path = find_adopted_path(current, former)
     if not path:
         return ""
     return (
@@ -47,6 +50,7 @@ def find_written_data(writer: ServiceSpec, reader: ServiceSpec) -> str:
 
 
 def _list_sources(spec: ServiceSpec) -> list[tuple[str, bool]]:
+    """Return the source of each mount, and whether the mount is writable."""
     return [
         (mount.source.replace("{{.Service.Name}}", spec.name), not mount.read_only)
         for mount in spec.mounts

@@ -1,4 +1,8 @@
-"""The record of a sticky slot whose volumes a second node copies at an interval."""
+"""The record of a sticky slot whose volumes a second node copies at an interval.
+
+In each *round*, the slot's home takes a snapshot of the volumes, and the second node, the *target*,
+receives it.
+"""
 
 from msgspec.structs import replace
 
@@ -49,7 +53,7 @@ class Mirror(SlotRecord, frozen=True, kw_only=True):
     sharers: tuple[str, ...] = ()
     #: the latest copy, which is on the previous target until the current one has a copy
     copy: MirrorCopy | None = None
-    #: the last few nodes whose copies were followed by one on another node
+    #: the last few nodes that had the latest copy before another node got a newer one
     former_targets: tuple[NodeID, ...] = ()
     #: why the last round failed
     problem: str = ""
@@ -68,7 +72,8 @@ class Mirror(SlotRecord, frozen=True, kw_only=True):
     @property
     def node_ids(self) -> tuple[NodeID, ...]:
         """The nodes that keep snapshots of the slot."""
-        return self.source, self.target, self.copy.node_id if self.copy else NO_NODE
+        copy_node_id = self.copy.node_id if self.copy else NO_NODE
+        return self.source, self.target, copy_node_id
 
     @property
     def awaits_images(self) -> bool:

@@ -112,8 +112,8 @@ class Backup(Record, frozen=True, kw_only=True):
     #: the swarm and epoch that wrote the backup (`volumes.ancestry`); set only in a repository's
     #: listing
     mark: str = ""
-    #: in the state's last backup, when another swarm had last saved its state beside it, if that
-    #: was in this epoch; from `features.ANCESTRY_LEVEL` on
+    #: set only in the last backup of the swarm's state: when another swarm last saved its state to
+    #: the same repository, if that was in this epoch; from `features.ANCESTRY_LEVEL` on
     twin_at: Timestamp = 0
 
     @property
@@ -316,12 +316,13 @@ class Operation(Record, frozen=True, kw_only=True):
     @property
     def awaits_node(self) -> bool:
         """Whether its node has work to do now."""
-        has_task = self.phase is not Phase.LOADING or bool(self.container_id)
-        return self.phase in _NODE_PHASES and has_task and not self.is_reported
+        if self.phase is Phase.LOADING and not self.container_id:
+            return False  # the scratch service has no container yet that could load the dump
+        return self.phase in _NODE_PHASES and not self.is_reported
 
     @property
     def must_finish(self) -> bool:
-        """Whether some of the home's volumes may be switched already, so that there is no way back."""
+        """Whether it cannot be given up, because it may have switched some volumes of the home."""
         return self.holds_slot and self.phase is Phase.SWITCHING and self.source == self.node_id
 
     @property

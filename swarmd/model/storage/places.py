@@ -84,8 +84,8 @@ def assume_volumes(listed: VolumeList, assumptions: Sequence[Assumption]) -> Vol
     copies += [_make_copy(name, node_id, "idle") for name, node_id in created.items()]
     for assumption in assumptions:
         copies += [_make_copy(name, assumption.node_id, "in use") for name in assumption.adopted]
-    kept = [record for record in listed.get("Kept", ()) if record["Name"] not in claimed]
-    return {**listed, "Volumes": copies, "Kept": kept}
+    records = [record for record in listed.get("Kept", ()) if record["Name"] not in claimed]
+    return {**listed, "Volumes": copies, "Kept": records}
 
 
 def _make_copy(name: str, node_id: str, state: str) -> Volume:

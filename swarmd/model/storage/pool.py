@@ -47,7 +47,7 @@ class Tree(NamedTuple):
 
     #: the slot's name, such as `db.1`
     subject: str
-    #: an id that all trees and snapshots share which descend from one empty tree
+    #: an id that a new, empty tree gets; all snapshots and trees that descend from it keep the id
     lineage: str
     #: the end of the `run` of the operation that made the tree, or a random id
     id: str
@@ -71,14 +71,14 @@ class Snapshot(NamedTuple):
 
 def parse_tree(name: str) -> Tree | None:
     """Parse the name of a tree.  Return None for any other name."""
-    found = _TREE.fullmatch(name)
-    return Tree(*found.groups()) if found else None
+    match = _TREE.fullmatch(name)
+    return Tree(*match.groups()) if match else None
 
 
 def parse_snapshot(name: str) -> Snapshot | None:
     """Parse the name of a snapshot.  Return None for any other name."""
-    found = _SNAPSHOT.fullmatch(name)
-    return Snapshot(int(found[1]), found[2], found[3]) if found else None
+    match = _SNAPSHOT.fullmatch(name)
+    return Snapshot(int(match[1]), match[2], match[3]) if match else None
 
 
 def make_volume_path(tree_path: str, volume: str) -> str:
@@ -93,5 +93,5 @@ def split_volume_path(path: str) -> tuple[str, str]:
 
 def resolve_link(mountpoint: str, text: str) -> str:
     """Return the target of a link with this text, or "" unless it is a volume in the pool."""
-    is_own = _LINK.fullmatch(text)
-    return posixpath.normpath(f"{posixpath.dirname(mountpoint)}/{text}") if is_own else ""
+    leads_into_pool = _LINK.fullmatch(text)
+    return posixpath.normpath(f"{posixpath.dirname(mountpoint)}/{text}") if leads_into_pool else ""

@@ -36,7 +36,7 @@ def count_reserve(disk: DiskSpace) -> int:
 
 
 def count_available(disk: DiskSpace) -> int:
-    """Return the bytes of this disk that a pool's file may still take."""
+    """Return the bytes of this disk that a pool's file may still take, in whole growth steps."""
     beyond_reserve = max(disk.free_bytes - count_reserve(disk), 0)
     return beyond_reserve // _MIN_STEP_BYTES * _MIN_STEP_BYTES
 
@@ -49,18 +49,18 @@ def choose_size(
     A pool has enough room if it could hold its data twice, as a restore needs, plus some headroom.
     A pool that lacks room grows beyond that by half of its data, so that it rarely has to grow.
     """
-    available = count_available(file.disk)
+    available_bytes = count_available(file.disk)
     if file.unfinished_bytes:  # `space` does not show yet what the file has gained
-        return min(file.unfinished_bytes, file.size_bytes + available)
-    data = space.used_bytes
+        return min(file.unfinished_bytes, file.size_bytes + available_bytes)
+    data_bytes = space.used_bytes
     # Do not grow for data that could never fit, because a file never shrinks again.
-    if incoming_bytes <= space.free_bytes + available:
-        data += incoming_bytes
-    lacking = 2 * data + _HEADROOM_BYTES - space.total_bytes
-    if lacking <= 0 or not (file.grows or is_requested):
+    if incoming_bytes <= space.free_bytes + available_bytes:
+        data_bytes += incoming_bytes
+    missing_bytes = 2 * data_bytes + _HEADROOM_BYTES - space.total_bytes
+    if missing_bytes <= 0 or not (file.grows or is_requested):
         return file.size_bytes
-    wanted = file.size_bytes + lacking + max(data // 2, _GIB)
-    return min(_round_up(wanted), file.size_bytes + available)
+    target_bytes = file.size_bytes + missing_bytes + max(data_bytes // 2, _GIB)
+    return min(_round_up(target_bytes), file.size_bytes + available_bytes)
 
 
 def choose_first_size(disk: DiskSpace) -> int:
@@ -138,4 +138,5 @@ def advise_on_room(info: PoolInfo, node: str, incoming_bytes: int) -> str:
 
 def _round_up(size_bytes: int) -> int:
     """Round up to whole GiB."""
-    return -(-size_bytes // _GIB) * _GIB
+    whole_gib = (size_bytes + _GIB - 1) // _GIB
+    return whole_gib * _GIB

@@ -68,28 +68,33 @@ def has_own_settings(labels: _Labels) -> bool:
 
 def add_protection(specs: Mapping[str, Spec], protection: Protection) -> dict[str, dict[str, str]]:
     """Return the labels of these specs with the protection.  Their own settings win."""
-    result = {name: strip_protection(spec.get("Labels", {})) for name, spec in specs.items()}
+    new_labels = {name: strip_protection(spec.get("Labels", {})) for name, spec in specs.items()}
     if not protection:
-        return result
-    stack_policy = set[str]().union(
-        *(_read_settings(old, PROTECTED) for old in protection.values())
-    )
+        return new_labels
+    # A new home gets every setting that any service of the stack has in its policy.
+    stack_policy = set[str]()
+    for labels in protection.values():
+        stack_policy |= _read_settings(labels, PROTECTED)
     homes: dict[str, list[str]] = {}
     for name, spec in specs.items():
         if "Replicated" in spec["Mode"]:
-            homes.setdefault(result[name].get(SHARED_HOME) or name, []).append(name)
+            owner = new_labels[name].get(SHARED_HOME) or name
+            homes.setdefault(owner, []).append(name)
     for owner, members in homes.items():
-        before = [protection[name] for name in (owner, *members) if name in protection]
-        policy = _read_settings(before[0], PROTECTED) if before else stack_policy
+        # A home keeps the policy of its owner, or else that of its first member that had one.
+        former_labels = [protection[name] for name in (owner, *members) if name in protection]
+        policy = _read_settings(former_labels[0], PROTECTED) if former_labels else stack_policy
         for name in members:
-            result[name][PROTECTED] = format_policy(policy)
+            new_labels[name][PROTECTED] = format_policy(policy)
         # A partial deployment may lack the members that have the volumes.
         was_owner = _ADDED_LABEL in protection.get(owner, {})
         has_data = was_owner or any(_has_data(specs[name]) for name in members)
-        if owner in members and has_data and is_sticky(result[owner]):
-            owners = [protection.get(old.get(SHARED_HOME, ""), old) for old in before]
-            result[owner] |= _choose_settings(result[owner], policy, owners[0] if owners else {})
-    return result
+        if owner in members and has_data and is_sticky(new_labels[owner]):
+            former_settings = (
+                _find_owner_labels(former_labels[0], protection) if former_labels else {}
+            )
+            new_labels[owner] |= _choose_settings(new_labels[owner], policy, former_settings)
+    return new_labels
 
 
 def protect_specs(
@@ -100,33 +105,47 @@ def protect_specs(
     for name, spec in specs.items():
         if owner := spec.labels.get(SHARED_HOME):
             homes.setdefault(owner, []).append(name)
-    plain = {name: msgspec.to_builtins(spec) for name, spec in specs.items()}
+    json_specs = {name: msgspec.to_builtins(spec) for name, spec in specs.items()}
     for owner, members in homes.items():
-        joined = protection.get(owner, {}).get(SHARED_HOME)
-        if joined in homes and not has_own_settings(specs[owner].labels if owner in specs else {}):
+        former_owner = protection.get(owner, {}).get(SHARED_HOME)
+        owner_labels = specs[owner].labels if owner in specs else {}
+        if former_owner in homes and not has_own_settings(owner_labels):
             for name in members:
-                plain[name]["Labels"][SHARED_HOME] = joined
-    labels = add_protection(plain, protection)
+                json_specs[name]["Labels"][SHARED_HOME] = former_owner
+    labels = add_protection(json_specs, protection)
     return {name: replace(spec, labels=labels[name]) for name, spec in specs.items()}
+
+
+def _find_owner_labels(member: _Labels, protection: Protection) -> _Labels:
+    """Return the labels of the owner of a member's home, or the member's own if there is none."""
+    return protection.get(member.get(SHARED_HOME, ""), member)
 
 
 def _has_data(spec: Spec) -> bool:
     return any(item.keeps_data and item.is_local and not item.device for item in volumes(spec))
 
 
-def _choose_settings(own: _Labels, policy: set[str], before: _Labels) -> dict[str, str]:
+def _choose_settings(
+    own_labels: _Labels, policy: set[str], former_labels: _Labels
+) -> dict[str, str]:
     """Return the settings to add to the owner of a home.
 
-    Those that the home had before keep their values.
+    A setting that the home had before keeps its value from `former_labels`.
     """
-    if SHARED_HOME not in own:
-        # Only back up such replicas: one that fails over to an earlier state would upset the others.
+    if SHARED_HOME not in own_labels:
+        # Each replica has a home of its own.  Such replicas are only backed up, because one that
+        # fails over to an earlier state would be inconsistent with the others.
         policy = policy & {BACKUP}
     defaults = dict(_DEFAULTS)
-    if (interval := mirror_interval({**before, **own}) or 0) > _SLOW_INTERVAL_NS:
+    interval = mirror_interval({**former_labels, **own_labels}) or 0
+    if interval > _SLOW_INTERVAL_NS:
         defaults[FAILOVER_MAX_LOSS] = duration_text(_LOST_INTERVALS * interval)
-    added = {key: before.get(key) or defaults[key] for key in sorted(policy) if key not in own}
-    if MIRROR in own and not own[MIRROR]:
+    added = {
+        key: former_labels.get(key) or defaults[key]
+        for key in sorted(policy)
+        if key not in own_labels
+    }
+    if own_labels.get(MIRROR) == "":  # the service has turned its mirror off
         added.pop(FAILOVER_MAX_LOSS, None)
     return {**added, _ADDED_LABEL: ",".join(added)} if added else {}
 
@@ -148,8 +167,8 @@ class Options(_Message, frozen=True, kw_only=True):
     devices: Mapping[str, str] = {}
     #: whether the client carries out `Plan.new_homes`, which a client of 0.5 does not know
     makes_homes: bool = False
-    #: whether the plan is only shown; it then comes at once or not at all, and nobody asks the
-    #: repository
+    #: whether the plan is only shown.  The request then fails if the hosts do not answer within
+    #: seconds, and the repository is not contacted
     is_dry_run: bool = False
 
 

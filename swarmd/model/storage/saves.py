@@ -1,4 +1,8 @@
-"""A stack's data as it was before its releases.  From `features.SAVES_LEVEL` on."""
+"""A stack's data as it was before its releases.  From `features.SAVES_LEVEL` on.
+
+A *release* is a deployment that changes an image, and so may migrate the data.  A *save* keeps the
+data from just before it.  An *undo* is a rollback that also restores that data.
+"""
 
 from collections.abc import Callable, Mapping
 from enum import StrEnum
@@ -98,8 +102,9 @@ class StackData(Record, frozen=True, kw_only=True):
     saves: tuple[Save, ...] = ()
     pending: Save | None = None
     undo: Undo | None = None
-    #: the saves that undos have gone back behind, and the data that they have set aside, oldest
-    #: first.  A rollback uses these only if it names their revision.  From `features.REDO_LEVEL` on
+    #: the saves of the revisions that were undone, and the data that the undos have set aside,
+    #: oldest first.  A rollback uses these only if it names their revision.  From
+    #: `features.REDO_LEVEL` on
     undone: tuple[Save, ...] = ()
 
     @property

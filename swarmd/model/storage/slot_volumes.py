@@ -71,12 +71,16 @@ class SlotVolumes(SlotRecord, frozen=True, kw_only=True):
             return replace(
                 self, hostname=node.hostname, names=names, left=tuple(left), is_remote=is_remote
             )
-        if missed := tuple(name for name in with_data if name not in (remote or ())):
+        # The slot has moved, so its data stays on the former node, unless a driver keeps it.
+        left_behind = tuple(name for name in with_data if name not in (remote or ()))
+        if left_behind:
             left.append(
-                LeftCopy(node_id=self.node_id, hostname=self.hostname, names=missed, left_at=now)
+                LeftCopy(
+                    node_id=self.node_id, hostname=self.hostname, names=left_behind, left_at=now
+                )
             )
         while len(left) > MAX_LEFT_COPIES:
-            del left[1]
+            del left[1]  # the first copy always stays
         return replace(
             self,
             node_id=node.id,

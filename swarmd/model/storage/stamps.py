@@ -58,8 +58,8 @@ class Condition(StrEnum):
     NEW = "new"
     #: the copy is not stamped yet, and a person has chosen whatever is there
     CHOSEN = "chosen"
-    #: the copy is not stamped anew yet; it was chosen for the stamp that it had shown, so it must
-    #: have one
+    #: the copy awaits the stamp of a new generation.  It was chosen because of the stamp that it
+    #: had, so the node must still find a stamp there
     CLAIMED = "claimed"
     STAMPED = "stamped"
     #: a driver keeps the files, so there is no place for a stamp
@@ -151,14 +151,14 @@ def parse_stamp(name: str, data: bytes | None) -> Sighting:
 
 def admits(expected: ExpectedCopy, sighting: Sighting) -> bool:
     """Whether a task may write to the volume."""
-    found = sighting.stamp
+    stamp = sighting.stamp
     if sighting.is_unchecked or expected.condition is Condition.CHOSEN:
         return True
     if expected.condition in (Condition.NEW, Condition.UNCHECKED):
-        return not sighting.is_damaged and (found is None or found.role is CopyRole.CURRENT)
-    if found is None or found.role is CopyRole.OLD:
+        return not sighting.is_damaged and (stamp is None or stamp.role is CopyRole.CURRENT)
+    if stamp is None or stamp.role is CopyRole.OLD:
         return False
-    return expected.condition is Condition.CLAIMED or found.is_of(expected.stamp)
+    return expected.condition is Condition.CLAIMED or stamp.is_of(expected.stamp)
 
 
 def needs_stamp(expected: ExpectedCopy, sighting: Sighting) -> bool:
@@ -166,9 +166,9 @@ def needs_stamp(expected: ExpectedCopy, sighting: Sighting) -> bool:
 
     A copy of a later generation is never stamped as old: the leader's records may be outdated.
     """
-    found = sighting.stamp
-    if sighting.is_unchecked or found == expected.stamp:
+    stamp = sighting.stamp
+    if sighting.is_unchecked or stamp == expected.stamp:
         return False
     if expected.stamp.role is CopyRole.OLD:
-        return found is None or found.generation <= expected.stamp.generation
+        return stamp is None or stamp.generation <= expected.stamp.generation
     return admits(expected, sighting)

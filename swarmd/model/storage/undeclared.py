@@ -15,7 +15,9 @@ def has_undeclared_data(image: str, entrypoint: Sequence[str], command: Sequence
     name = image_basename(image)
     if name not in _UNDECLARED_STORES or "bitnami" in image:  # Bitnami uses another directory
         return False
-    if ("--save", "") in pairwise(command) and ("--appendonly", "yes") not in pairwise(command):
+    disables_snapshots = ("--save", "") in pairwise(command)
+    enables_log = ("--appendonly", "yes") in pairwise(command)
+    if disables_snapshots and not enables_log:
         return False
     if any(f"{name}-server" in word or "redis-server" in word for word in (*entrypoint, *command)):
         return "--sentinel" not in command

@@ -7,7 +7,8 @@ current one**, by a command or by a setting that allows it in advance.  Three th
    former copy stays in the record, as an *old* one.  `_switch` alone does this.
 2. A node's report is not a choice.  It can block starts, or add a *rival*: a copy that may have
    writes which the current one lacks.  The next choice makes each rival old, and notes those writes.
-   Only where the hosts agree on a choice that the record has missed does it follow them.
+   The one exception is a choice that the record has missed, as after a restore of the swarm.  If
+   the hosts agree on such a choice, the record follows them.
 3. Each change raises the `revision`, so a report that a node has made before it is ignored.
 
 The *condition* says what the current copy's node has to find before a task starts (`stamps.admits`):
@@ -280,27 +281,25 @@ def observe_current(
     `sighting` is None if the node has no such volume.  `generation` is used if a new generation
     begins.
     """
-    found = sighting.stamp if sighting else None
-    expected = record.expect(record.node_id).stamp
+    stamp = sighting.stamp if sighting else None
+    expected = record.expect(record.node_id)
     if sighting and sighting.is_unchecked:
         condition = Condition.UNCHECKED
-    elif found and found.is_of(expected) and found.role is not CopyRole.OLD:
+    elif stamp and stamp.is_of(expected.stamp) and stamp.role is not CopyRole.OLD:
         condition = Condition.STAMPED
-    elif record.condition.awaits_stamp and admits(
-        record.expect(record.node_id), sighting or Sighting()
-    ):
-        return record
+    elif record.condition.awaits_stamp and admits(expected, sighting or Sighting()):
+        return record  # the node may use this copy, and has just not stamped it yet
     elif sighting and sighting.is_damaged:
         condition = Condition.DAMAGED
     elif record.condition in (Condition.NEW, Condition.UNCHECKED):
-        is_old = found is not None and found.role is not CopyRole.CURRENT
+        is_old = stamp is not None and stamp.role is not CopyRole.CURRENT
         condition = Condition.REPLACED if is_old else Condition.NEW
-    elif found and found.role is CopyRole.OLD:
+    elif stamp and stamp.role is CopyRole.OLD:
         condition = Condition.REPLACED
-    elif found and found.generation > record.generation:
+    elif stamp and stamp.generation > record.generation:
         # The data has come back, or was restored there, and the records have lost that.
         return _change(record, generation=generation, condition=Condition.CHOSEN)
-    elif found and record.condition is Condition.REPLACED:
+    elif stamp and record.condition is Condition.REPLACED:
         return record
     else:
         condition = Condition.MISSING
@@ -309,21 +308,34 @@ def observe_current(
 
 def observe_other(record: VolumeRecord, node_id: NodeID, stamp: Stamp) -> VolumeRecord:
     """Apply a stamp that was found on a node which the record does not name as current."""
-    old = [copy for copy in record.copies if not copy.is_rival]
-    is_given_up = stamp.role is not CopyRole.CURRENT or stamp.generation < record.chosen_at
-    is_old = is_given_up or any(
-        stamp.generation == copy.generation
-        or (copy.node_id == node_id and stamp.generation < copy.generation)
-        for copy in old
-    )
-    is_latest = all(stamp.generation > copy.generation for copy in old)
-    if not (is_old or record.node_id) and record.condition is Condition.REPLACED and is_latest:
+    is_old = _is_old_stamp(record, node_id, stamp)
+    lacks_current_copy = not record.node_id and record.condition is Condition.REPLACED
+    is_latest = all(stamp.generation > copy.generation for copy in _list_old_copies(record))
+    if lacks_current_copy and is_latest and not is_old:
+        # So far only old copies were known.  This is the copy that has replaced them.
         return _switch(record, node_id, stamp.generation, Condition.STAMPED)
-    known = record.find_copy(node_id)
-    if known and known.is_rival != is_old and known.generation >= stamp.generation:
+    is_rival = not is_old
+    recorded = record.find_copy(node_id)
+    if recorded and recorded.is_rival == is_rival and recorded.generation >= stamp.generation:
         return record
-    copy = Copy(node_id=node_id, generation=stamp.generation, is_rival=not is_old)
+    copy = Copy(node_id=node_id, generation=stamp.generation, is_rival=is_rival)
     return _change(record, copies=(*_without_copy(record, node_id), copy))
+
+
+def _is_old_stamp(record: VolumeRecord, node_id: NodeID, stamp: Stamp) -> bool:
+    """Whether the node's copy is known to be old, so that it is no rival of the current one."""
+    if stamp.role is not CopyRole.CURRENT or stamp.generation < record.chosen_at:
+        return True
+    for copy in _list_old_copies(record):
+        if stamp.generation == copy.generation:
+            return True
+        if copy.node_id == node_id and stamp.generation < copy.generation:
+            return True
+    return False
+
+
+def _list_old_copies(record: VolumeRecord) -> list[Copy]:
+    return [copy for copy in record.copies if not copy.is_rival]
 
 
 # ---- a host joins again, or the records were restored
@@ -341,11 +353,12 @@ def follow_claim(record: VolumeRecord, node_id: NodeID, *, can_stamp: bool) -> V
 
 
 def lose_node(record: VolumeRecord, heir: NodeID, rivals: Sequence[NodeID]) -> VolumeRecord:
-    """Follow a removed node's host, which has the current copy and may have joined again.
+    """Record that the node with the current copy was removed from the swarm.
 
-    The host's new node is the `heir`, which remembers being the home and can stamp.  Otherwise it
-    is the only one of the `rivals`, if that has shown the very same stamp.  Without either, the
-    record continues to name the removed node.
+    Its host may have joined again under a new node id, and the record then follows it there.  The
+    first candidate is the `heir`, a node that remembers being the home and can stamp.  The second
+    is a single node in `rivals`, if it has shown a stamp of the current generation.  Without
+    either, the record continues to name the removed node.
     """
     if heir and _needs_proof(record, heir):
         return _relocate(record, heir)
@@ -382,6 +395,7 @@ def _switch(
     ]
     if record.node_id not in (NO_NODE, node_id):
         copies.append(Copy(node_id=record.node_id, generation=record.generation))
+    # A person who keeps a copy that was known to be replaced gives up the newer one (`chosen_at`).
     is_outdated = record.condition is Condition.REPLACED
     gives_up_newer = is_outdated and node_id == record.node_id and condition.awaits_stamp
     return _change(
@@ -406,6 +420,7 @@ def _relocate(record: VolumeRecord, node_id: NodeID) -> VolumeRecord:
 
 
 def _change(record: VolumeRecord, **fields: object) -> VolumeRecord:
+    """Set these fields and raise the revision.  Return the same record if nothing changes."""
     changed = replace(record, **fields)
     return record if changed == record else replace(changed, revision=record.revision + 1)
 

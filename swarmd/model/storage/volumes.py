@@ -61,7 +61,9 @@ def clean_paths(declared: Iterable[str]) -> tuple[str, ...]:
     Relative paths are left out, because no mount can replace them.
     """
     usable = (path for path in declared if path.startswith("/") and "{{" not in path)
-    return tuple(sorted({posixpath.normpath("/" + path.lstrip("/")) for path in usable} - {"/"}))
+    targets = {posixpath.normpath("/" + path.lstrip("/")) for path in usable}
+    targets.discard("/")
+    return tuple(sorted(targets))
 
 
 class Volume(NamedTuple):
@@ -89,7 +91,8 @@ def volumes(spec: Spec) -> Iterator[Volume]:
         if mount.get("Type", "volume") == "volume":
             driver = mount.get("VolumeOptions", {}).get("DriverConfig", {})
             options = driver.get("Options") or {}
-            is_bound = not {"bind", "rbind"}.isdisjoint(options.get("o", "").split(","))
+            mount_options = options.get("o", "").split(",")
+            is_bound = "bind" in mount_options or "rbind" in mount_options
             yield Volume(
                 name=mount.get("Source", ""),
                 target=mount.get("Target", ""),
@@ -109,8 +112,9 @@ def two_writers(spec: Spec) -> Iterator[str]:
     orders = [spec.get(key, {}).get("Order") for key in ("UpdateConfig", "RollbackConfig")]
     replicas = spec.get("Mode", {}).get("Replicated", {}).get("Replicas") or 0
     is_shared = replicas_share_data(spec.get("Labels") or {}, replicas)
+    overlaps_only_in_updates = "start-first" in orders and not is_shared
     for volume in volumes(spec):
-        if volume.keeps_data and volume.is_local and "start-first" in orders and not is_shared:
+        if volume.keeps_data and volume.is_local and overlaps_only_in_updates:
             yield (
                 f"with start-first, the old and the new task can write to volume {volume.name} at "
                 "once, which damages a database: use the order stop-first, or mount it read-only"

@@ -6,6 +6,6 @@ options it can honour.  Any other option is a problem of its router, and closes 
 rules        the hosts and paths that a router's rule names
 routers      a service's routers, with their ports
 middlewares  what a router's middlewares ask for
-guards       the guards of routers that `swarmd.route` leaves unread
+guards       the access restrictions that a service loses if `swarmd.route` replaces its routers
 redirects    where a `redirectregex` leads
 """

@@ -1,7 +1,11 @@
-"""Finds the access restrictions in Traefik's labels that `swarmd.route` leaves unread.
+"""Finds the access restrictions in Traefik's labels that a service with `swarmd.route` would lose.
 
-A *guard* is a middleware, which checks the requests of its router.  A *limit*, such as `ClientIP`,
-keeps requests away from a router, and so protects nothing that another router serves to everybody.
+If a service has `swarmd.route`, its labels for Traefik are ignored.  This module reads them anyway,
+so that the user can be warned of a page that Traefik protected and the route does not.
+
+There are two kinds of restriction.  A *guard* is a middleware, which checks the requests of its
+router.  A *limit*, such as `ClientIP` or a private entry point, only keeps requests away from its
+router.  So a limit protects a page only if no other router serves that page to everybody.
 """
 
 import re
@@ -83,7 +87,13 @@ class _Branch(NamedTuple):
     limits: Sequence[RouterGuard]
 
     @property
+    def address(self) -> tuple[str, str]:
+        """The host and the path of its target."""
+        return self.target.host, self.target.path
+
+    @property
     def is_limited(self) -> bool:
+        """Whether it has a limit that certainly restricts the access."""
         return not all(limit.is_doubtful for limit in self.limits)
 
     @property
@@ -95,21 +105,21 @@ class _Branch(NamedTuple):
 def find_router_guards(spec: ServiceSpec) -> Iterator[tuple[routes.Route, RouterGuard]]:
     """Yield each route with each guard or limit that Traefik puts before any of its pages."""
     container = spec.task_template.container_spec
-    written = {**(container.labels if container else {}), **spec.labels}
-    labels = {label.lower(): value.strip() for label, value in written.items()}
+    all_labels = {**(container.labels if container else {}), **spec.labels}
+    labels = {label.lower(): value.strip() for label, value in all_labels.items()}
     if is_disabled(labels.get("traefik.enable", "")):
         return
-    branches = [*_read_routers(replace(spec, labels=written), labels), *_read_frontends(labels)]
+    branches = [*_read_routers(replace(spec, labels=all_labels), labels), *_read_frontends(labels)]
     if not branches:
         return
     for route in routes.routes_of(spec):
         if not route.redirect_to:
             selected = _select_branches(branches, route)
-            found = [
+            restrictions = [
                 *(guard for branch in selected for guard in branch.guards),
                 *_find_limits(selected),
             ]
-            yield from ((route, guard) for guard in dict.fromkeys(found))
+            yield from ((route, guard) for guard in dict.fromkeys(restrictions))
 
 
 def _read_routers(spec: ServiceSpec, labels: Mapping[str, str]) -> Iterator[_Branch]:
@@ -125,11 +135,12 @@ def _read_routers(spec: ServiceSpec, labels: Mapping[str, str]) -> Iterator[_Bra
 def _read_frontends(labels: Mapping[str, str]) -> Iterator[_Branch]:
     """Read the labels of Traefik 1.  A segment inherits the labels that name no segment."""
     sections = _group_options(labels, _FRONTEND_LABEL)
-    for prefix, own in sections.items():
-        options = {**sections.get("traefik.", {}), **own}
+    for prefix, own_options in sections.items():
+        options = {**sections.get("traefik.", {}), **own_options}
         guards = []
         for key in filter(options.get, _FRONTEND_REPLACEMENTS):
-            label = f"{prefix if key in own else 'traefik.':.80}frontend.{key}"
+            label_prefix = prefix if key in own_options else "traefik."
+            label = f"{label_prefix:.80}frontend.{key}"
             guards.append(RouterGuard(f"label {label}", _FRONTEND_REPLACEMENTS[key], "remove it"))
         text = labels.get(f"{prefix}port") or labels.get("traefik.port", "")
         port = int(text) if re.fullmatch("[0-9]{1,5}", text) else 0
@@ -167,6 +178,8 @@ def _make_branches(
 
 
 def _find_middlewares(router: Router, middlewares: Section, prefix: str) -> Iterator[RouterGuard]:
+    """Yield a guard for each of the router's middlewares that restricts access, even in a chain."""
+    # Each entry has a middleware, and the router's own middleware whose chain has led to it.
     pending = [(name, name) for name in router.middlewares]
     seen = set[str]()
     while pending:
@@ -213,29 +226,30 @@ def _select_branches(branches: Sequence[_Branch], route: routes.Route) -> list[_
     The pages under another host name count as the same.
     """
     branches = [branch for branch in branches if branch.port in (0, route.port)]
-    of_host = [branch for branch in branches if _has_host(branch.target, route.host)]
-    if any(covers(branch.target.path, route.path) and not branch.is_partial for branch in of_host):
-        branches = of_host
+    host_branches = [branch for branch in branches if _has_host(branch.target, route.host)]
+    if any(
+        covers(branch.target.path, route.path) and not branch.is_partial for branch in host_branches
+    ):
+        branches = host_branches
     branches = list(_drop_redirects(branches))
-    above = [
+    enclosing = [
         branch
         for branch in branches
         if covers(branch.target.path, route.path) and not branch.is_partial
     ]
     # The longest path gets the requests, but those that a limit turns away go to the next one.
-    longest = max(map(_path_length, above), default=0)
+    longest = max(map(_path_length, enclosing), default=0)
     longest_general = max(
-        (_path_length(branch) for branch in above if branch.is_general), default=0
+        (_path_length(branch) for branch in enclosing if branch.is_general), default=0
     )
-    return [
-        branch
-        for branch in branches
-        if covers(route.path, branch.target.path)
-        or (
-            covers(branch.target.path, route.path)
-            and _path_length(branch) >= (longest if branch.is_limited else longest_general)
-        )
-    ]
+    selected = []
+    for branch in branches:
+        is_inside_route = covers(route.path, branch.target.path)
+        encloses_route = covers(branch.target.path, route.path)
+        min_length = longest if branch.is_limited else longest_general
+        if is_inside_route or (encloses_route and _path_length(branch) >= min_length):
+            selected.append(branch)
+    return selected
 
 
 def _path_length(branch: _Branch) -> int:
@@ -244,16 +258,16 @@ def _path_length(branch: _Branch) -> int:
 
 def _drop_redirects(branches: Sequence[_Branch]) -> Iterator[_Branch]:
     """Leave out the branches for plain HTTP that only redirect to a router for HTTPS."""
-    secure = {branch.target[:2] for branch in branches if branch.is_https and branch.is_general}
-    perhaps_secure = {branch.target[:2] for branch in branches if branch.is_https or branch.limits}
+    secure = {branch.address for branch in branches if branch.is_https and branch.is_general}
+    perhaps_secure = {branch.address for branch in branches if branch.is_https or branch.limits}
     for branch in branches:
-        if branch.is_https or branch.target[:2] not in perhaps_secure:
+        if branch.is_https or branch.address not in perhaps_secure:
             yield branch
-        elif branch.target[:2] not in secure:
+        elif branch.address not in secure:
             # A middleware that is defined elsewhere may be the redirect.
-            is_plain = not branch.limits
+            has_no_limits = not branch.limits
             guards = [
-                guard._replace(is_doubtful=is_plain and not guard.replacement)
+                guard._replace(is_doubtful=has_no_limits and not guard.replacement)
                 for guard in branch.guards
             ]
             yield branch._replace(guards=guards)
@@ -268,11 +282,13 @@ def _find_limits(branches: Sequence[_Branch]) -> Iterator[RouterGuard]:
     }
     for branch in branches:
         # For each unlimited router that serves these pages too: whether it does so over HTTPS.
-        others = {is_https for path, is_https in unlimited if covers(path, branch.target.path)}
-        if any(others):
+        unlimited_schemes = {
+            is_https for path, is_https in unlimited if covers(path, branch.target.path)
+        }
+        if any(unlimited_schemes):
             continue
         # A router for plain HTTP may only redirect to this one.
-        is_doubtful = bool(others) and not branch.is_https
+        is_doubtful = bool(unlimited_schemes) and not branch.is_https
         for limit in branch.limits:
             yield limit._replace(is_doubtful=limit.is_doubtful or is_doubtful)
 

@@ -74,7 +74,10 @@ class Rules(NamedTuple):
     def find_redirect(self, scheme: str, host: str) -> Redirect | None:
         """Return the first redirect that leads elsewhere, or None.  Raises InvalidArgumentError."""
         origin = scheme, host
-        return next((rule for rule in self.regex_redirects if rule.follow(*origin) != origin), None)
+        for redirect in self.regex_redirects:
+            if redirect.follow(scheme, host) != origin:
+                return redirect
+        return None
 
     def strips(self, path: str) -> bool:
         """Whether a route's path is stripped from its requests.  Raises InvalidArgumentError."""
@@ -90,12 +93,12 @@ class Rules(NamedTuple):
 
 def merged(sections: Iterable[Section]) -> Defined:
     """Merge the middlewares that several services define."""
-    found: dict[str, Mapping[str, str] | None] = {}
+    middlewares: dict[str, Mapping[str, str] | None] = {}
     for section in sections:
         for name, options in section.items():
-            if found.setdefault(name, options) != options:
-                found[name] = None
-    return found
+            if middlewares.setdefault(name, options) != options:
+                middlewares[name] = None
+    return middlewares
 
 
 def rules_of(names: Sequence[str], defined: Defined) -> Rules:
@@ -131,7 +134,7 @@ def rules_of(names: Sequence[str], defined: Defined) -> Rules:
             rules = _add_redirect(rules, options)
         rules = _add_request_headers(rules, options)
         # An answer passes the middlewares from the last to the first, as this loop does.
-        headers = dict((*rules.response_headers, *_read_headers(options)))
+        headers = dict((*rules.response_headers, *_read_response_headers(options)))
         rules = rules._replace(
             response_headers=route_options.check_headers("headers", headers.items()),
             compressed_types=rules.compressed_types or _read_compressed_types(options),
@@ -150,7 +153,8 @@ def _add_redirect(rules: Rules, options: Mapping[str, str]) -> Rules:
 def _add_request_headers(rules: Rules, options: Mapping[str, str]) -> Rules:
     """Add a middleware's request headers to `rules`.
 
-    These are the rules of the later middlewares, whose headers win.
+    The middlewares are read from last to first.  So `rules` has the headers of the later ones,
+    which win.  If it has a forward auth already, this middleware runs before that.
     """
     later = rules.auth_request_headers if rules.forward_auth else rules.request_headers
     pairs = _read_custom_headers(options, "request") | dict(later)
@@ -160,12 +164,12 @@ def _add_request_headers(rules: Rules, options: Mapping[str, str]) -> Rules:
     return rules._replace(request_headers=headers)
 
 
-def _read_custom_headers(options: Mapping[str, str], message: str) -> dict[str, str]:
-    prefix = f"headers.custom{message}headers."
+def _read_custom_headers(options: Mapping[str, str], direction: str) -> dict[str, str]:
+    prefix = f"headers.custom{direction}headers."
     return {key.removeprefix(prefix): options[key] for key in options if key.startswith(prefix)}
 
 
-def _read_headers(options: Mapping[str, str]) -> Iterator[tuple[str, str]]:
+def _read_response_headers(options: Mapping[str, str]) -> Iterator[tuple[str, str]]:
     yield from _read_custom_headers(options, "response").items()
     for key, (name, fixed_value) in _HEADER_OPTIONS.items():
         value = options.get(f"headers.{key}", "")
@@ -213,6 +217,7 @@ def _read_rate(options: Mapping[str, str]) -> tuple[int, int]:
 
 
 def _require_single(earlier: _T | None, value: _T, kind: str) -> _T:
+    """Return `value`.  Raises InvalidArgumentError if another middleware has set one already."""
     if earlier is not None:
         raise InvalidArgumentError(f"it has two middlewares of the kind {kind}: join them")
     return value
@@ -220,11 +225,11 @@ def _require_single(earlier: _T | None, value: _T, kind: str) -> _T:
 
 def _walk_middlewares(names: Sequence[str], defined: Defined) -> Iterator[Mapping[str, str]]:
     """Yield the options of each middleware, including those in chains, from last to first."""
-    waiting = list(names)
+    pending = list(names)
     for _ in range(MAX_STEPS):
-        if not waiting:
+        if not pending:
             return
-        name = local_name(waiting.pop())
+        name = local_name(pending.pop())
         if name not in defined:
             raise InvalidArgumentError(
                 f"no service of its stack has the middleware {name:.80}: define it in their labels"
@@ -235,6 +240,6 @@ def _walk_middlewares(names: Sequence[str], defined: Defined) -> Iterator[Mappin
             )
         if problem := unknown_label(f"http.middlewares.{name}.", options, _KNOWN_OPTIONS):
             raise InvalidArgumentError(problem)
-        waiting += listed(options.get("chain.middlewares", ""))
+        pending += listed(options.get("chain.middlewares", ""))
         yield options
     raise InvalidArgumentError("its chain of middlewares is too long, or a circle: shorten it")

@@ -40,6 +40,7 @@ class Redirect(NamedTuple):
 
         Raises InvalidArgumentError.
         """
+        # Apply the expression to sample URLs.  It is accepted only if it leaves their paths alone.
         origin = f"{scheme}://{host}"
         urls = [re.sub(self.regex, self._expand, origin + path) for path in _SAMPLE_PATHS]
         target = urls[0].removesuffix("/")
@@ -51,15 +52,21 @@ class Redirect(NamedTuple):
         return new_scheme, new_host
 
     def _expand(self, match: re.Match[str]) -> str:
-        groups = dict(enumerate((match[0], *match.groups(""))))
-        return _GROUP.sub(lambda name: groups.get(int(name[1] or name[2]), ""), self.replacement)
+        """Return the replacement, with Go's `$1` and `${1}` filled in from the match."""
+        groups = (match[0], *match.groups(""))
+
+        def look_up(reference: re.Match[str]) -> str:
+            number = int(reference[1] or reference[2])
+            return groups[number] if number < len(groups) else ""
+
+        return _GROUP.sub(look_up, self.replacement)
 
 
 def read_redirect(options: Mapping[str, str]) -> Redirect:
     """Read a `redirectregex` middleware.  Raises InvalidArgumentError for an unusual one."""
-    regex, replacement, permanent = (
-        options.get(f"redirectregex.{key}", "") for key in ("regex", "replacement", "permanent")
-    )
+    regex = options.get("redirectregex.regex", "")
+    replacement = options.get("redirectregex.replacement", "")
+    permanent = options.get("redirectregex.permanent", "")
     is_short = len(replacement) <= _MAX_REPLACEMENT_CHARS and replacement.count("$") <= _MAX_GROUPS
     if not (is_short and _USUAL_REGEX.fullmatch(regex)):
         raise InvalidArgumentError(_UNUSUAL_ERROR)

@@ -97,7 +97,8 @@ def is_disabled(enable: str) -> bool:
 
 def has_tls(options: Mapping[str, str]) -> bool:
     """Whether a router's own options turn TLS on."""
-    return options.get("tls", "").lower() not in _NO and any(key[:3] == "tls" for key in options)
+    is_turned_off = options.get("tls", "").lower() in _NO
+    return not is_turned_off and any(key.startswith("tls") for key in options)
 
 
 def local_name(reference: str) -> str:
@@ -120,29 +121,31 @@ def unknown_label(prefix: str, options: Mapping[str, str], known: re.Pattern[str
 @Memo
 def traefik_labels(spec: "ServiceSpec") -> TraefikLabels:
     """Return what a service's labels define, whether or not the swarm reads them."""
-    own: dict[str, str] = {}
+    labels: dict[str, str] = {}
     contradiction = ""
     for label, value in sorted(spec.labels.items()):
-        first, _, key = label.lower().partition(".")
-        if first == "traefik" and own.setdefault(key, value.strip()) != value.strip():
+        prefix, _, key = label.lower().partition(".")
+        if prefix == "traefik" and labels.setdefault(key, value.strip()) != value.strip():
             contradiction = f"the label {label:.200} has two values: remove one"
-    if not own or is_disabled(own.get("enable", "")):
+    if not labels or is_disabled(labels.get("enable", "")):
         return TraefikLabels()
     sections: dict[str, dict[str, dict[str, str]]] = {"routers": {}, "services": {}}
-    others = {}
-    for key, value in own.items():
-        if named := _SECTION_KEY.fullmatch(key):
-            sections.setdefault(named[1], {}).setdefault(named[2], {})[named[3]] = value
+    general_options = {}
+    for key, value in labels.items():
+        if match := _SECTION_KEY.fullmatch(key):
+            kind, name, option = match.groups()
+            section = sections.setdefault(kind, {})
+            section.setdefault(name, {})[option] = value
         elif not key.startswith(("tcp.", "udp.")):
-            others[key] = value
-    problem = contradiction or unknown_label("", others, _KNOWN_GENERAL_OPTIONS)
-    if not is_true(own.get("enable", "")):
+            general_options[key] = value
+    problem = contradiction or unknown_label("", general_options, _KNOWN_GENERAL_OPTIONS)
+    if not is_true(labels.get("enable", "")):
         problem = problem or "its service lacks the label traefik.enable=true: add it"
     routers = [
         _read_router(name, options, sections["services"], problem)
         for name, options in sections["routers"].items()
     ]
-    routers += _read_unsupported_routers(own)
+    routers += _read_unsupported_routers(labels)
     if len({target for router in routers for target in router.targets}) > MOST_TARGETS:
         too_many = f"its service has over {MOST_TARGETS} routes: split it"
         routers = [Router(routers[0].name, (Target(problem=too_many),))]
@@ -152,10 +155,9 @@ def traefik_labels(spec: "ServiceSpec") -> TraefikLabels:
 
 def _read_unsupported_routers(labels: Mapping[str, str]) -> Iterator[Router]:
     for key, rule in labels.items():
-        if found := re.fullmatch(r"(tcp|udp)\.routers\.([^.]+)\.entrypoints", key):
-            yield Router(
-                found[2], problem=f"routes do not carry {found[1].upper()}: publish a port"
-            )
+        if match := re.fullmatch(r"(tcp|udp)\.routers\.([^.]+)\.entrypoints", key):
+            protocol, name = match.groups()
+            yield Router(name, problem=f"routes do not carry {protocol.upper()}: publish a port")
         elif key.endswith("frontend.rule"):
             problem = "its labels are those of Traefik 1: use --route instead"
             targets = tuple(target._replace(problem=problem) for target in targets_of(rule))
@@ -166,15 +168,19 @@ def _read_router(name: str, options: Mapping[str, str], services: Section, probl
     entry_points = set(listed(options.get("entrypoints", "").lower()))
     rule = options.get("rule", "")
     problem = problem or unknown_label(f"http.routers.{name}.", options, _KNOWN_ROUTER_OPTIONS)
-    if other := sorted(entry_points - _PLAIN_ENTRY_POINTS - _SECURE_ENTRY_POINTS):
-        problem = problem or f"the entry point {other[0]:.60} may be private: name web or websecure"
+    non_plain_entry_points = entry_points - _PLAIN_ENTRY_POINTS
+    unknown_entry_points = non_plain_entry_points - _SECURE_ENTRY_POINTS
+    if unknown_entry_points and not problem:
+        entry_point = min(unknown_entry_points)
+        problem = f"the entry point {entry_point:.60} may be private: name web or websecure"
+    # A router that names no entry point listens on all of them.
+    has_plain_entry_point = not entry_points or bool(entry_points & _PLAIN_ENTRY_POINTS)
     priority = 0 if problem else int(options.get("priority", 0))
     router = Router(
         name,
         targets_of(rule) if rule else (),
-        is_secure=has_tls(options) or bool(entry_points - _PLAIN_ENTRY_POINTS),
-        is_plain=not has_tls(options)
-        and (not entry_points or bool(entry_points & _PLAIN_ENTRY_POINTS)),
+        is_secure=has_tls(options) or bool(non_plain_entry_points),
+        is_plain=has_plain_entry_point and not has_tls(options),
         middlewares=listed(options.get("middlewares", "")),
         priority=priority or len(rule),
         problem=problem if rule else "it has no rule: add one",
@@ -183,7 +189,9 @@ def _read_router(name: str, options: Mapping[str, str], services: Section, probl
 
 
 def _with_service(router: Router, name: str, services: Section) -> Router:
-    name = name or (next(iter(services)) if len(services) == 1 else "")
+    """Add the options of the router's Traefik service.  The default is the only one there is."""
+    if not name and len(services) == 1:
+        (name,) = services
     options = services.get(name, {})
     text = options.get("loadbalancer.server.port", "")
     port = int(text) if re.fullmatch("[0-9]{1,5}", text) and int(text) <= _LAST_PORT else 0
@@ -214,11 +222,10 @@ def leading_routers(spec: "ServiceSpec") -> dict[tuple[str, str], list[Router]]:
 
     A router for HTTPS leads, and otherwise the one with the highest priority.
     """
-    found: dict[tuple[str, str], list[Router]] = {}
+    routers_by_address: dict[tuple[str, str], list[Router]] = {}
     routers = traefik_labels(spec).routers
     for router in sorted(routers, key=lambda router: (not router.is_secure, -router.priority)):
-        for address in dict.fromkeys(
-            (target.host, target.path) for target in router.targets if target.host
-        ):
-            found.setdefault(address, []).append(router)
-    return found
+        addresses = ((target.host, target.path) for target in router.targets if target.host)
+        for address in dict.fromkeys(addresses):
+            routers_by_address.setdefault(address, []).append(router)
+    return routers_by_address

@@ -31,60 +31,66 @@ def targets_of(rule: str) -> tuple[Target, ...]:
     """Return targets that together cover all that the rule matches, even if it is unreadable."""
     is_cut = len(rule) > _MAX_RULE_CHARS
     rule = rule[:_MAX_RULE_CHARS]
-    tokens = deque([*_TOKEN.findall(rule), ""])
+    tokens = deque([*_TOKEN.findall(rule), ""])  # the empty token marks the end
     try:
-        found = _parse_or(tokens, 0)
+        targets = _parse_or(tokens, 0)
         _expect(tokens, "")
     except (ValueError, IndexError):
-        found = []
-    if not found or is_cut:
-        named = re.findall(r"[\w.-]+", " ".join(map("".join, _HOSTS.findall(rule))).lower())
-        hosts = [*filter(is_host, named)][:MOST_TARGETS] or [""]
-        found = [Target(host, "", f"its rule cannot be read: {_REMEDY}") for host in hosts]
+        targets = []
+    if not targets or is_cut:
+        hosts = _guess_hosts(rule) or [""]
+        targets = [Target(host, "", f"its rule cannot be read: {_REMEDY}") for host in hosts]
     hostless = "its rule names no host: add Host(`NAME`)"
     return tuple(
         dict.fromkeys(
             target if target.host or target.problem else target._replace(problem=hostless)
-            for target in found
+            for target in targets
         )
     )
 
 
-def _expect(tokens: deque[str], wanted: str) -> None:
-    """Consume the next token, and raise ValueError unless it is the wanted one."""
-    if tokens.popleft() != wanted:
+def _guess_hosts(rule: str) -> list[str]:
+    """Return the host names in the `Host` matchers of a rule that cannot be parsed."""
+    arguments = " ".join(match[1] or match[2] or "" for match in _HOSTS.finditer(rule))
+    words = re.findall(r"[\w.-]+", arguments.lower())
+    return [word for word in words if is_host(word)][:MOST_TARGETS]
+
+
+def _expect(tokens: deque[str], expected: str) -> None:
+    """Consume the next token, and raise ValueError unless it is the expected one."""
+    if tokens.popleft() != expected:
         raise ValueError
 
 
-def _accept(tokens: deque[str], wanted: str) -> bool:
-    """Consume the next token if it is the wanted one, and return whether it was."""
-    if tokens[0] != wanted:
+def _accept(tokens: deque[str], expected: str) -> bool:
+    """Consume the next token if it is the expected one, and return whether it was."""
+    if tokens[0] != expected:
         return False
     tokens.popleft()
     return True
 
 
 def _parse_or(tokens: deque[str], depth: int) -> list[Target]:
-    found = _parse_and(tokens, depth)
+    targets = _parse_and(tokens, depth)
     while _accept(tokens, "||"):
-        found = _check_count(found + _parse_and(tokens, depth))
-    return found
+        targets = _check_count(targets + _parse_and(tokens, depth))
+    return targets
 
 
 def _parse_and(tokens: deque[str], depth: int) -> list[Target]:
-    found = _parse_term(tokens, depth)
+    targets = _parse_term(tokens, depth)
     while _accept(tokens, "&&"):
         others = _parse_term(tokens, depth)
-        found = _check_count(
-            [both for target in found for other in others if (both := _intersect(target, other))]
+        targets = _check_count(
+            [both for target in targets for other in others if (both := _intersect(target, other))]
         )
-    return found
+    return targets
 
 
-def _check_count(found: list[Target]) -> list[Target]:
-    if len(found) > MOST_TARGETS:
+def _check_count(targets: list[Target]) -> list[Target]:
+    if len(targets) > MOST_TARGETS:
         raise ValueError
-    return found
+    return targets
 
 
 def _intersect(first: Target, other: Target) -> Target | None:
@@ -104,19 +110,20 @@ def _parse_term(tokens: deque[str], depth: int) -> list[Target]:
         _parse_term(tokens, depth + 1)
         return [Target(problem="its rule has a `!`: leave that part out, as the longest path wins")]
     if _accept(tokens, "("):
-        found = _parse_or(tokens, depth + 1)
+        targets = _parse_or(tokens, depth + 1)
     else:
         matcher = tokens.popleft()
         _expect(tokens, "(")
-        found = [_parse_matcher(matcher, tokens.popleft())]
+        targets = [_parse_matcher(matcher, tokens.popleft())]
         while _accept(tokens, ","):
-            found.append(_parse_matcher(matcher, tokens.popleft()))
+            targets.append(_parse_matcher(matcher, tokens.popleft()))
     _expect(tokens, ")")
-    return _check_count(found)
+    return _check_count(targets)
 
 
 def _parse_matcher(matcher: str, quoted: str) -> Target:
-    if not (matcher.isidentifier() and quoted[1:] and quoted[0] in '`"'):
+    is_string = len(quoted) > 1 and quoted.startswith(("`", '"'))
+    if not (matcher.isidentifier() and is_string):
         raise ValueError
     text = quoted[1:-1]
     kind = matcher.lower()
@@ -131,6 +138,7 @@ def _parse_matcher(matcher: str, quoted: str) -> Target:
     if is_path(path) and not re.search(r"[*$]", text):
         return Target(path=path)
     # The part before the first pattern or unusual character still says which requests are meant.
-    known = beginning_with(re.split(r"[^\w./~@+=-]", text, maxsplit=1, flags=re.ASCII)[0])
+    plain_text, *_ = re.split(r"[^\w./~@+=-]", text, maxsplit=1, flags=re.ASCII)
+    plain_prefix = beginning_with(plain_text)
     problem = f"the path {text!r:.80} has more than letters, digits and ._~@+=-: shorten it"
-    return Target(path=known if is_path(known) else "", problem=problem)
+    return Target(path=plain_prefix if is_path(plain_prefix) else "", problem=problem)

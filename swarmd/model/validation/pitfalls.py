@@ -22,7 +22,7 @@ _PREFIX = "swarmd."
 _KNOWN_NAMES = sorted(label.removeprefix(_PREFIX) for label in settings.SETTINGS)
 #: A CPU target of at least this many cores is more likely a percentage that lacks its sign.
 _MANY_CORES = 20
-#: So is a memory target of fewer bytes than this.
+#: A memory target of fewer bytes than this probably lacks its % sign or its unit.
 _FEW_BYTES = 1 << 16
 
 
@@ -46,8 +46,12 @@ def pitfalls(spec: ServiceSpec) -> list[str]:
 def _warn_of_labels(spec: ServiceSpec) -> Iterator[str]:
     for label in spec.labels:
         if label.startswith(_PREFIX) and (name := label.removeprefix(_PREFIX)) not in _KNOWN_NAMES:
-            close = difflib.get_close_matches(name, _KNOWN_NAMES, n=1)
-            advice = f"did you mean {_PREFIX}{close[0]}?" if close else "correct or remove it"
+            similar_names = difflib.get_close_matches(name, _KNOWN_NAMES, n=1)
+            advice = (
+                f"did you mean {_PREFIX}{similar_names[0]}?"
+                if similar_names
+                else "correct or remove it"
+            )
             yield f"label {label} is unknown and has no effect: {advice}"
     container = spec.task_template.container_spec
     # People put settings under `labels` in a Compose file, which makes them container labels.

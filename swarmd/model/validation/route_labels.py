@@ -34,9 +34,12 @@ def check_canary_options(spec: ServiceSpec, share_label: str) -> None:
     for label in filter(labels.get, (CANARY_HEADER, CANARY_PREVIEW, CANARY_VERDICT)):
         if not labels.get(share_label):
             raise InvalidArgumentError(f"label {label} needs {share_label}: add it, or omit both")
-        if not (labels.get(ROUTE) if label == CANARY_PREVIEW else claimed_routes(spec)):
+        # A preview needs `ROUTE`.  The other options also work with routes from Traefik's labels.
+        has_route = labels.get(ROUTE) if label == CANARY_PREVIEW else claimed_routes(spec)
+        if not has_route:
             raise InvalidArgumentError(f"label {label} needs a route: add {ROUTE}, or omit it")
-    if len({route.address for route in routes_of(spec)}) < len(routes_of(spec)):
+    addresses = [route.address for route in routes_of(spec)]
+    if len(set(addresses)) < len(addresses):
         raise InvalidArgumentError(
             f"label {CANARY_PREVIEW}: the service has a route for that host: choose another"
         )

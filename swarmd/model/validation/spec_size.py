@@ -32,12 +32,17 @@ MAX_SETTINGS_CHARACTERS = 16_384
 
 def body_problem(body: bytes) -> str:
     """Return why a spec's JSON is too large to decode, or "" if it is not."""
-    if len(body) <= _MAX_BODY_BYTES and sum(map(body.count, b"{[,")) <= _MAX_BODY_VALUES:
+    if len(body) <= _MAX_BODY_BYTES and _estimate_values(body) <= _MAX_BODY_VALUES:
         return ""
     return (
         f"the spec has more than {_MAX_BODY_BYTES >> 20} MiB or {_MAX_BODY_VALUES} brackets and commas: "
         "move long texts into configs"
     )
+
+
+def _estimate_values(body: bytes) -> int:
+    """Estimate the number of JSON values by the brackets and commas that precede them."""
+    return body.count(b"{") + body.count(b"[") + body.count(b",")
 
 
 def size_problem(spec: ServiceSpec, stored: ServiceSpec | None = None) -> str:
@@ -53,7 +58,8 @@ def size_problem(spec: ServiceSpec, stored: ServiceSpec | None = None) -> str:
             f"the spec has {entries} variables, labels, mounts and other entries; the limit is "
             f"{MAX_ENTRIES}: use a config for many values"
         )
-    if ports > max(MAX_PORTS, len(stored.ports) if stored else 0):
+    stored_ports = len(stored.ports) if stored else 0
+    if ports > MAX_PORTS and ports > stored_ports:
         return f"the spec has {ports} ports; the limit is {MAX_PORTS}: use the host's network"
     if not (spec.task_template.placement or spec.has_settings):
         return ""
@@ -72,13 +78,16 @@ def _list_expressions(spec: ServiceSpec) -> tuple[str, ...]:
 
 
 def _count_entries(value: object) -> int:
+    """Count the items of all lists and mappings in a record.  Ports have a limit of their own."""
     if isinstance(value, (str, EndpointSpec)):
         return 0
     if isinstance(value, msgspec.Struct):
         return sum(map(_count_entries, filter(None, msgspec.structs.astuple(value))))
     if isinstance(value, tuple):
-        is_flat = not value or isinstance(value[0], str) or len(value) > MAX_ENTRIES
-        return len(value) + (0 if is_flat else sum(map(_count_entries, value)))
+        # Strings contain no entries, and a list that is too long by itself need not be searched.
+        if not value or isinstance(value[0], str) or len(value) > MAX_ENTRIES:
+            return len(value)
+        return len(value) + sum(map(_count_entries, value))
     return len(value) if isinstance(value, dict) else 0
 
 

@@ -194,8 +194,8 @@ def check_service(spec: ServiceSpec, stored: ServiceSpec | None = None) -> None:
 def _check_labels(spec: ServiceSpec, stored: ServiceSpec | None) -> None:
     """Check the settings.
 
-    A stored label may be older than its meaning, and invalid.  An update that keeps such a label is
-    judged only by the labels that it changes.
+    A stored label may be invalid, because the version that stored it did not know the label yet.
+    An update that keeps such a label is judged only by the labels that it changes.
     """
     if stored and _keeps_refused_zone(spec, stored):
         spec = _in_utc(spec)
@@ -225,6 +225,7 @@ def _in_utc(spec: ServiceSpec) -> ServiceSpec:
 
 
 def _with_changed_labels(spec: ServiceSpec, stored: ServiceSpec) -> ServiceSpec:
+    """Return the spec with only those labels that are new or changed, compared with `stored`."""
     replace = msgspec.structs.replace
     template = spec.task_template
     if (new := template.container_spec) and (old := stored.task_template.container_spec):
@@ -300,7 +301,10 @@ def _check_stateful(spec: ServiceSpec) -> None:
 
 
 def _may_overlap(spec: ServiceSpec) -> bool:
-    """Whether a sticky service may use start-first.  Such a service may also be scaled to zero."""
+    """Whether a sticky service may use start-first, because its replicas share their data anyway.
+
+    Such a service may also be scaled to zero by hand.
+    """
     if spec.replicas == 0:
         return bool(spec.labels.get(SHARED_HOME)) and not is_autoscaled(spec.labels)
     return replicas_share_data(spec.labels, spec.replicas)
@@ -345,7 +349,11 @@ def _check_overlap(spec: ServiceSpec) -> None:
     Only the newest run gets new tasks, so an earlier one must already have all of its own.
     """
     job = spec.mode.replicated_job
-    if job and overlaps_runs(spec.labels) and (job.max_concurrent or 0) < (spec.slots or 0):
+    if job is None or not overlaps_runs(spec.labels):
+        return
+    tasks_at_once = job.max_concurrent or 0
+    tasks_per_run = spec.slots or 0
+    if tasks_at_once < tasks_per_run:
         raise InvalidArgumentError(
             "--concurrency allow needs all tasks of a run to start together: raise "
             f"--max-concurrent to {spec.slots}"
