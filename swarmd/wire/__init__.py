@@ -15,11 +15,11 @@ converts, and does no I/O.
     logs                Docker's log stream
     ipam                validates subnets as the engine does
     templates           expands templates in specs
-    packed              typed msgpack, between nodes
+    packed              encodes and decodes the msgpack that nodes send each other
     plane_shards        which parts of a data plane a node lacks
-    arrival             the objects of a Docker swarm that moves in
+    arrival             the objects of a Docker swarm that swarmd takes over
     backup              the encrypted backup file
-    backup_state        its content, which a node handles without that encryption
+    backup_state        the content of that file, before it is encrypted
 
 Requests to the engine:
 
@@ -28,11 +28,11 @@ Requests to the engine:
     container_names     its host name and /etc/hosts under `swarmd up`
     container_networks  its networks and name servers
     container_options   devices, privileges, shared networks and volumes
-    task_networks       the container's endpoints and name servers
+    task_networks       the records of a task's endpoints and resolver, which the caller fills in
     security            privileges as security options
     payload_files       secrets and configs as files of a container
     volumes             compares a requested volume with the existing one
-    mounts              options that older engines do not support
+    mounts              refuses mount options that an older engine would ignore
     bridge              creates the bridge of an overlay network
     node_local          creates a node-local network
     standalone          connects a standalone container to a network

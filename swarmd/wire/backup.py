@@ -40,10 +40,10 @@ def seal(state: bytes, passphrase: str, salt: bytes) -> bytes:
 def unseal(data: bytes, passphrase: str) -> bytes:
     """Decrypt a backup file.  Raises InvalidArgumentError with a sentence about what is wrong."""
     salt, end = _verify(data)
+    head = data[: _HEAD.size]
+    sealed_state = data[_HEAD.size : end]
     try:
-        return AESGCM(_key(passphrase, salt)).decrypt(
-            _NONCE, data[_HEAD.size : end], data[: _HEAD.size]
-        )
+        return AESGCM(_key(passphrase, salt)).decrypt(_NONCE, sealed_state, head)
     except InvalidTag:
         raise InvalidArgumentError("wrong passphrase for this backup") from None
 
@@ -55,7 +55,9 @@ def check(data: bytes) -> None:
 
 def _verify(data: bytes) -> tuple[bytes, int]:
     """Verify the file, and return its salt and the offset at which the sealed state ends."""
-    if data[: len(_MAGIC)] != _MAGIC[: len(data)] or not data:
+    # A file that ends within the magic number counts as a backup that is cut off.
+    start = data[: len(_MAGIC)]
+    if not start or not _MAGIC.startswith(start):
         raise InvalidArgumentError("this file is not a swarm backup")
     if len(data) < _HEAD.size:
         raise InvalidArgumentError(f"this backup is cut off after {len(data)} bytes")

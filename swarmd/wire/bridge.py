@@ -69,7 +69,7 @@ class _Ipam(msgspec.Struct, frozen=True, rename="pascal"):
 class _Create(msgspec.Struct, frozen=True, omit_defaults=True, rename="pascal"):
     name: str
     driver: str
-    #: engines before API 1.44 allow two networks of one name unless told
+    #: without this, engines before API 1.44 allow two networks of one name
     check_duplicate: bool
     ipam: _Ipam = msgspec.field(name="IPAM")
     options: Labels

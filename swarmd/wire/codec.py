@@ -69,9 +69,10 @@ _INTERNAL_FIELDS: Mapping[type[msgspec.Struct], frozenset[str]] = {
     ServiceSpec: frozenset({"reads_traefik", "docker_socket"}),
 }
 #: Types that `to_docker` leaves as they are.
-_PLAIN = frozenset({str, int, bool, dict})
+_UNCONVERTED_TYPES = frozenset({str, int, bool, dict})
 #: The smallest int64 and the largest uint64.
-_INTEGER_RANGE = (-(2**63), 2**64 - 1)
+_MIN_INTEGER = -(2**63)
+_MAX_INTEGER = 2**64 - 1
 #: Fields that are written as null although they have no value.
 _NULLED: Mapping[type[msgspec.Struct], frozenset[str]] = {
     Privileges: frozenset({"credential_spec", "selinux_context"}),
@@ -99,7 +100,7 @@ def _check_numbers(values: Iterable[Any]) -> None:
             _check_numbers(part.values())
         elif kind is list:
             _check_numbers(part)
-        elif kind is int and not _INTEGER_RANGE[0] <= part <= _INTEGER_RANGE[1]:
+        elif kind is int and not _MIN_INTEGER <= part <= _MAX_INTEGER:
             raise msgspec.DecodeError("a number does not fit into 64 bits")
 
 
@@ -128,14 +129,14 @@ def unknown_keys(value: Any, kind: type[msgspec.Struct], path: str = "") -> Iter
     if not isinstance(value, dict):
         return
     for key, part in value.items():
-        below = f"{path}.{key}".removeprefix(".")
+        key_path = f"{path}.{key}".removeprefix(".")
         if key.lower() not in fields:
             if part:
-                yield below
+                yield key_path
         elif inner := fields[key.lower()]:
             items = part if isinstance(part, list) else [part]
             for item in items:
-                yield from unknown_keys(item, inner, below)
+                yield from unknown_keys(item, inner, key_path)
 
 
 @lru_cache(maxsize=256)
@@ -143,14 +144,14 @@ def _types_by_key(kind: type[msgspec.Struct]) -> Mapping[str, type[msgspec.Struc
     """Map each lower-case key to the record type that it holds, alone or in a list, or to None."""
     described = inspect.type_info(kind)
     assert isinstance(described, inspect.StructType)
-    found = {}
+    types = {}
     for field in described.fields:
         inner = _strip_optional(field.type)
         inner = inner.item_type if isinstance(inner, inspect.VarTupleType) else inner
-        found[field.encode_name.lower()] = (
+        types[field.encode_name.lower()] = (
             inner.cls if isinstance(inner, inspect.StructType) else None
         )
-    return found
+    return types
 
 
 def to_docker(value: Any) -> Any:
@@ -158,7 +159,7 @@ def to_docker(value: Any) -> Any:
     if isinstance(value, msgspec.Struct):
         fields = zip(msgspec.structs.astuple(value), _list_written_fields(type(value)), strict=True)
         return {
-            name: part if type(part) in _PLAIN else to_docker(part)
+            name: part if type(part) in _UNCONVERTED_TYPES else to_docker(part)
             for part, (name, omitted) in fields
             if name and part not in omitted
         }
@@ -183,24 +184,25 @@ def at_path(value: Any, path: str) -> list[tuple[dict[str, Any], str]]:
     Keys match in any case, and are returned in the spelling and order of the JSON.
     """
     holders = [value]
-    found: list[tuple[dict[str, Any], str]] = []
+    matches: list[tuple[dict[str, Any], str]] = []
     for step in path.lower().split("."):
         name = step.removesuffix("[]")
-        found = []
-        below = []
+        is_list_step = step.endswith("[]")
+        matches = []
+        children = []
         for holder in holders:
             # Values of a wrong type are left for the record's decoder to refuse.
             if not isinstance(holder, dict):
                 continue
             for key in holder:
                 if key.lower() == name and (part := holder[key]) is not None:
-                    found.append((holder, key))
-                    if name == step:
-                        below.append(part)
+                    matches.append((holder, key))
+                    if not is_list_step:
+                        children.append(part)
                     elif isinstance(part, list):
-                        below += part
-        holders = below
-    return found
+                        children += part
+        holders = children
+    return matches
 
 
 # ---- reading
@@ -216,7 +218,6 @@ class _Shape(NamedTuple):
 class _Field(NamedTuple):
     name: str
     shape: _Shape
-    is_required: bool
     is_enum: bool
 
 
@@ -234,36 +235,39 @@ _ZEROS: Mapping[type[inspect.Type], Any] = {
 
 @lru_cache(maxsize=256)
 def _shape(kind: type[msgspec.Struct]) -> _Shape:
-    """Return the shape of a record, which is computed once."""
+    """Return the shape of a record, which is computed once.
+
+    Like all shapes, it leaves a value of the wrong type as it is, for msgspec to refuse later.
+    """
     described = inspect.type_info(kind)
     assert isinstance(described, inspect.StructType)
-    fields = {}
+    fields = {}  # by Docker's spelling, and also by that in lower case
+    required = []
     for field in described.fields:
         if field.name in _INTERNAL_FIELDS.get(kind, ()):
             continue
         inner = _strip_optional(field.type)
-        item = _Field(
-            field.encode_name, _shape_of(inner), field.required, isinstance(inner, inspect.EnumType)
-        )
+        is_enum = isinstance(inner, inspect.EnumType)
+        item = _Field(field.encode_name, _shape_of_type(inner), is_enum)
         fields[field.encode_name] = item
         fields.setdefault(field.encode_name.lower(), item)
-    # `fields` has each field under two spellings.
-    required = tuple({field.name: field for field in fields.values() if field.is_required}.values())
+        if field.required:
+            required.append(item)
 
     def read(value: Any) -> Any:
         if not isinstance(value, dict):
             return value
-        out: dict[str, Any] = {}
+        canonical_value: dict[str, Any] = {}
         for key, part in value.items():
             field = fields.get(key) or fields.get(key.lower())
             # Go leaves a null field at its zero value.  An empty enumeration also means the
             # default.
             if field is not None and part is not None and not (field.is_enum and part == ""):
-                out[field.name] = field.shape.read(part)
+                canonical_value[field.name] = field.shape.read(part)
         for field in required:
-            if field.name not in out:
-                out[field.name] = field.shape.read(field.shape.zero)
-        return out
+            if field.name not in canonical_value:
+                canonical_value[field.name] = field.shape.read(field.shape.zero)
+        return canonical_value
 
     return _Shape(read, {})
 
@@ -276,12 +280,12 @@ def _strip_optional(described: inspect.Type) -> inspect.Type:
     return described
 
 
-def _shape_of(described: inspect.Type) -> _Shape:
+def _shape_of_type(described: inspect.Type) -> _Shape:
     match described:
         case inspect.StructType(cls=kind):
             return _shape(kind)
         case inspect.VarTupleType(item_type=item):
-            return _list_shape(_shape_of(_strip_optional(item)))
+            return _list_shape(_shape_of_type(_strip_optional(item)))
         case inspect.DictType():
             return _Shape(_read_labels, {})
         case inspect.EnumType(cls=words):
@@ -306,12 +310,12 @@ def _read_labels(value: Any) -> Any:
 
 
 def _enum_shape(kind: type[Enum]) -> _Shape:
-    known = frozenset(member.value for member in kind)
+    valid_words = frozenset(member.value for member in kind)
 
     def read(value: Any) -> Any:
         if isinstance(value, str):
             word = value.lower() if kind in _ANY_CASE else value
-            if word not in known:
+            if word not in valid_words:
                 raise BadRequestError(_UNKNOWN_VALUE_ERRORS[kind].format(value))
             return word
         return value

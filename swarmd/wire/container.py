@@ -36,6 +36,7 @@ from swarmd.model.settings import is_one_off
 from swarmd.model.spec import (
     SECOND,
     ContainerSpec,
+    DNSConfig,
     Driver,
     GenericResource,
     Healthcheck,
@@ -61,7 +62,7 @@ from swarmd.wire.container_names import (
     get_domain_name,
 )
 from swarmd.wire.container_networks import (
-    _ALONE,
+    _EXCLUSIVE_NETWORKS,
     ALL_NETWORKS_AT_CREATE,
     dns_options,
     endpoint_settings,
@@ -90,6 +91,9 @@ ROTATED = LogConfig("json-file", {"max-size": "10m", "max-file": "3"})
 #: The longest hostname that Linux accepts (HOST_NAME_MAX).
 MOST_HOSTNAME_BYTES = 64
 
+
+#: Only older engines need `networks/connect`, so its requests leave out all newer fields.
+_OLDEST_API = (0, 0)
 
 #: The beginning of Docker's error message about a mount's template.
 _MOUNT_ERROR = "mounts failed: expanding mount"
@@ -127,18 +131,12 @@ class ContainerRequest(Record, frozen=True, kw_only=True):
 
     def connects(self, container_id: str) -> tuple[tuple[str, bytes], ...]:
         """Return the network and body of each `networks/connect` that has to follow the create."""
-        return tuple(
-            (
-                network,
-                msgspec.json.encode(
-                    {
-                        "Container": container_id,
-                        "EndpointConfig": endpoint_settings(endpoint, (0, 0)),
-                    }
-                ),
-            )
-            for network, endpoint in self.later
-        )
+        requests = []
+        for network, endpoint in self.later:
+            settings = endpoint_settings(endpoint, _OLDEST_API)
+            body = {"Container": container_id, "EndpointConfig": settings}
+            requests.append((network, msgspec.json.encode(body)))
+        return tuple(requests)
 
 
 def container_request(  # noqa: PLR0913 - all that a container depends on
@@ -161,19 +159,24 @@ def container_request(  # noqa: PLR0913 - all that a container depends on
     """
     container = _container_spec(spec)
     check_known(container.mounts, place.api_version)
-    fields = Expander(template_fields(task, spec, place))
+    expander = Expander(template_fields(task, spec, place))
     if options_of(spec).command_secrets:
-        container = _expand_commands(container, fields, secrets)
+        container = _expand_commands(container, expander, secrets)
     networks = with_engine_networks(task, spec, networks)
     takes_all_networks = place.api_version >= ALL_NETWORKS_AT_CREATE
-    joined = tuple(endpoint for endpoint in networks.endpoints if endpoint.network not in _ALONE)
+    # `host` and `none` are only network modes, and get no endpoint.
+    joined = tuple(
+        endpoint for endpoint in networks.endpoints if endpoint.network not in _EXCLUSIVE_NETWORKS
+    )
     at_create = joined if takes_all_networks else joined[:1]
-    host_config = _cap_cpu_limit(_build_host_config(task, spec, networks, fields, files_at), place)
+    after_create = joined[len(at_create) :]
+    host_config = _build_host_config(task, spec, networks, expander, files_at)
+    host_config = _cap_cpu_limit(host_config, place)
     if place.rotates_logs and host_config.log_config is None:
         host_config = msgspec.structs.replace(host_config, log_config=ROTATED)
-    hostname = _expand_hostname(container, fields) or choose_hostname(
-        task, spec, MOST_HOSTNAME_BYTES
-    )
+    hostname = _expand_hostname(container, expander)
+    if not hostname:
+        hostname = choose_hostname(task, spec, MOST_HOSTNAME_BYTES)
     extra_hosts = add_own_names(host_config.extra_hosts, task, spec, hostname)
     host_config = msgspec.structs.replace(host_config, extra_hosts=extra_hosts)
     networking_config = None
@@ -191,7 +194,7 @@ def container_request(  # noqa: PLR0913 - all that a container depends on
         networking_config=networking_config,
         hostname=hostname,
         domainname=get_domain_name(spec),
-        env=_expand_env(task, container, fields, secrets),
+        env=_expand_env(task, container, expander, secrets),
         entrypoint=container.command,
         cmd=container.args,
         working_dir=container.dir,
@@ -211,9 +214,9 @@ def container_request(  # noqa: PLR0913 - all that a container depends on
     return ContainerRequest(
         name=task_name(task, spec.name),
         body=msgspec.json.encode(body),
-        later=tuple((endpoint.network, endpoint) for endpoint in joined[len(at_create) :]),
+        later=tuple((endpoint.network, endpoint) for endpoint in after_create),
         volumes=tuple(
-            _expand_mount(mount, fields) for mount in container.mounts if wished_driver(mount)
+            _expand_mount(mount, expander) for mount in container.mounts if wished_driver(mount)
         ),
         node_local=node_local(spec),
         volume_names=tuple(
@@ -233,21 +236,21 @@ def check_templates(spec: ServiceSpec) -> None:
     some_id = "0" * 25  # as long as a real one: templates may cut it
     task = Task(id=TaskID(some_id), service_id=ServiceID(some_id), spec_version=Version(0), slot=1)
     platform = Platform(architecture="architecture", os="os")
-    place = ContainerHost(
+    host = ContainerHost(
         cluster_id=ClusterID(""),
         node_id=NodeID(some_id),
         description=NodeDescription(hostname="nodeHostname", platform=platform),
         api_version=(1, 51),
     )
-    fields = Expander(template_fields(task, spec, place))
-    _expand("hostname failed", container.hostname, Expander(fields.fields, OF_HOSTNAME))
+    expander = Expander(template_fields(task, spec, host))
+    _expand("hostname failed", container.hostname, Expander(expander.fields, OF_HOSTNAME))
     targets = (secret.file.name for secret in container.secrets if secret.file)
     secrets = dict.fromkeys(targets, b"0" * 256)
-    _expand_env(task, container, fields, secrets)
+    _expand_env(task, container, expander, secrets)
     if has_command_secrets:
-        _expand_commands(container, fields, secrets)
+        _expand_commands(container, expander, secrets)
     for mount in container.mounts:
-        _expand_mount(mount, fields)
+        _expand_mount(mount, expander)
 
 
 def volume_name(template: str, task: Task, spec: ServiceSpec, node: Node) -> str:
@@ -260,13 +263,13 @@ def volume_name(template: str, task: Task, spec: ServiceSpec, node: Node) -> str
 
 def _expander_on(node: Node, task: Task, spec: ServiceSpec) -> Expander:
     """Return an expander that works as the node's would, using the node's record."""
-    place = ContainerHost(
+    host = ContainerHost(
         cluster_id=ClusterID(""),
         node_id=node.id,
         description=node.description or NodeDescription(),
         api_version=(1, 51),
     )
-    return Expander(template_fields(task, spec, place))
+    return Expander(template_fields(task, spec, host))
 
 
 def template_fields(task: Task, spec: ServiceSpec, place: ContainerHost) -> Struct:
@@ -294,22 +297,22 @@ def _container_spec(spec: ServiceSpec) -> ContainerSpec:
 def _expand(
     what: str,
     text: str,
-    fields: Expander,
+    expander: Expander,
     *,
     entry: str | None = None,
     secrets: Mapping[str, bytes] | None = None,
 ) -> str:
     """Expand the templates in `text`.  As in Docker, an error names `what` and quotes the entry."""
     try:
-        return fields.expand(text, secrets)
+        return expander.expand(text, secrets)
     except TemplateError as error:
         quotes = "" if entry is None else quoted(entry)
         raise InvalidArgumentError(f"expanding {what}{quotes}: {error}") from error
 
 
-def _expand_hostname(container: ContainerSpec, fields: Expander) -> str:
+def _expand_hostname(container: ContainerSpec, expander: Expander) -> str:
     """Expand the hostname.  Raises InvalidArgumentError if the result is too long."""
-    name = _expand("hostname failed", container.hostname, Expander(fields.fields, OF_HOSTNAME))
+    name = _expand("hostname failed", container.hostname, Expander(expander.fields, OF_HOSTNAME))
     if len(name.encode()) > MOST_HOSTNAME_BYTES:
         raise InvalidArgumentError(
             f"the hostname {name} has {len(name)} characters; the limit is {MOST_HOSTNAME_BYTES}: "
@@ -319,7 +322,7 @@ def _expand_hostname(container: ContainerSpec, fields: Expander) -> str:
 
 
 def hostname_of(task: Task, spec: ServiceSpec, node: Node) -> str:
-    """Return the hostname of a task's container on a node, or "" if the name does not outlast it."""
+    """Return the hostname of a task's container on a node, or "" if it is not a lasting one."""
     container = spec.task_template.container_spec
     if not (container and container.hostname):
         return default_hostname(task, spec)
@@ -329,40 +332,40 @@ def hostname_of(task: Task, spec: ServiceSpec, node: Node) -> str:
         return ""  # Such a task has no container either.
 
 
-def _build_labels(task: Task, spec: ServiceSpec, place: ContainerHost) -> Labels:
+def _build_labels(task: Task, spec: ServiceSpec, host: ContainerHost) -> Labels:
     """Return the user's labels, overridden by Swarm's six and the cluster label."""
     return {
         **_container_spec(spec).labels,
         "com.docker.swarm.task": "",
         TASK_ID_LABEL: task.id,
         TASK_NAME_LABEL: task_name(task, spec.name),
-        NODE_ID_LABEL: place.node_id,
+        NODE_ID_LABEL: host.node_id,
         SERVICE_ID_LABEL: task.service_id,
         SERVICE_NAME_LABEL: spec.name,
-        CLUSTER_LABEL: place.cluster_id,
+        CLUSTER_LABEL: host.cluster_id,
     }
 
 
 def _expand_env(
-    task: Task, container: ContainerSpec, fields: Expander, secrets: Mapping[str, bytes]
+    task: Task, container: ContainerSpec, expander: Expander, secrets: Mapping[str, bytes]
 ) -> tuple[str, ...]:
     """Expand the values of the variables but not their names, and append the claimed resources."""
     env = []
     for entry in container.env:
         name, equals, value = entry.partition("=")
         what = "env failed: expanding env "
-        env.append(name + equals + _expand(what, value, fields, entry=entry, secrets=secrets))
+        env.append(name + equals + _expand(what, value, expander, entry=entry, secrets=secrets))
     return (*env, *_list_resource_variables(task.generic_resources))
 
 
 def _expand_commands(
-    container: ContainerSpec, fields: Expander, secrets: Mapping[str, bytes]
+    container: ContainerSpec, expander: Expander, secrets: Mapping[str, bytes]
 ) -> ContainerSpec:
     """Expand the words that call `secret`.  The braces in all others stay text."""
 
     def expand(what: str, words: Sequence[str]) -> tuple[str, ...]:
         return tuple(
-            _expand(f"{what} failed", word, fields, secrets=secrets)
+            _expand(f"{what} failed", word, expander, secrets=secrets)
             if calls("secret", word)
             else word
             for word in words
@@ -386,23 +389,25 @@ def _list_resource_variables(resources: tuple[GenericResource, ...]) -> list[str
             values.setdefault(named.kind, []).append(named.value)
         elif counted := resource.discrete_resource_spec:
             values.setdefault(counted.kind, []).append(str(counted.value))
-    return [f"DOCKER_RESOURCE_{kind.upper()}={','.join(found)}" for kind, found in values.items()]
+    return [
+        f"DOCKER_RESOURCE_{kind.upper()}={','.join(amounts)}" for kind, amounts in values.items()
+    ]
 
 
-def _cap_cpu_limit(config: HostConfig, place: ContainerHost) -> HostConfig:
+def _cap_cpu_limit(config: HostConfig, host: ContainerHost) -> HostConfig:
     """Lower the CPU limit to the node's cores, because the engine refuses a higher one."""
-    cores = place.description.resources.nano_cpus
+    cores = host.description.resources.nano_cpus
     is_above = 0 < cores < config.nano_cpus
     return msgspec.structs.replace(config, nano_cpus=cores) if is_above else config
 
 
 def _build_host_config(
-    task: Task, spec: ServiceSpec, networks: TaskNetworks, fields: Expander, files_at: str
+    task: Task, spec: ServiceSpec, networks: TaskNetworks, expander: Expander, files_at: str
 ) -> HostConfig:
     container = _container_spec(spec)
     resources = spec.task_template.resources
     limits = (resources and resources.limits) or Limits()
-    dns = container.dns_config
+    dns = container.dns_config or DNSConfig()
     swap_bytes, swappiness = spec.swap_settings or (None, None)
     return HostConfig(
         network_mode=networks.endpoints[0].network if networks.endpoints else "default",
@@ -411,7 +416,7 @@ def _build_host_config(
         mounts=tuple(
             {**msgspec.to_builtins(mount), "Type": mount.type}
             for mount in (
-                *(_expand_mount(mount, fields) for mount in hide_stores(container.mounts)),
+                *(_expand_mount(mount, expander) for mount in hide_stores(container.mounts)),
                 *payload_mounts(container, files_at),
             )
         ),
@@ -428,9 +433,9 @@ def _build_host_config(
         cap_add=container.capability_add,
         cap_drop=container.capability_drop,
         group_add=container.groups,
-        dns=name_servers((dns and dns.nameservers) or (), networks),
-        dns_search=(dns and dns.search) or (),
-        dns_options=dns_options((dns and dns.options) or (), networks),
+        dns=name_servers(dns.nameservers, networks),
+        dns_search=dns.search,
+        dns_options=dns_options(dns.options, networks),
         extra_hosts=_extra_hosts(container.hosts),
         init=container.init,
         readonly_rootfs=container.read_only,
@@ -449,37 +454,34 @@ def _add_swap(memory_bytes: int, swap_bytes: int | None) -> int:
     return -1 if swap_bytes == -1 else memory_bytes + swap_bytes
 
 
-def _expand_mount(mount: Mount, fields: Expander) -> Mount:
+def _expand_mount(mount: Mount, expander: Expander) -> Mount:
     """Expand a mount's templates.  The record's fields already have the engine's names."""
     options = mount.volume_options
     if options is not None:
+        labels = _expand_values("labels", options.labels, expander)
         driver = options.driver_config
-        options = msgspec.structs.replace(
-            options,
-            labels=_expand_values("labels", options.labels, fields),
-            driver_config=driver
-            and msgspec.structs.replace(
-                driver, options=_expand_values("driver config", driver.options, fields)
-            ),
-        )
+        if driver is not None:
+            driver_options = _expand_values("driver config", driver.options, expander)
+            driver = msgspec.structs.replace(driver, options=driver_options)
+        options = msgspec.structs.replace(options, labels=labels, driver_config=driver)
     return msgspec.structs.replace(
         mount,
-        source=_expand(f"{_MOUNT_ERROR} source ", mount.source, fields, entry=mount.source),
-        target=_expand(f"{_MOUNT_ERROR} target ", mount.target, fields, entry=mount.target),
+        source=_expand(f"{_MOUNT_ERROR} source ", mount.source, expander, entry=mount.source),
+        target=_expand(f"{_MOUNT_ERROR} target ", mount.target, expander, entry=mount.target),
         volume_options=options,
     )
 
 
-def _expand_values(what: str, values: Labels, fields: Expander) -> Labels:
-    of_map = f"mounts failed: expanding volume {what}: expanding map entry "
+def _expand_values(what: str, values: Labels, expander: Expander) -> Labels:
+    error_prefix = f"mounts failed: expanding volume {what}: expanding map entry "
     return {
-        name: _expand(f"{of_map}{quoted(name)}=", text, fields, entry=text)
+        name: _expand(f"{error_prefix}{quoted(name)}=", text, expander, entry=text)
         for name, text in values.items()
     }
 
 
 def _extra_hosts(hosts: tuple[str, ...]) -> tuple[str, ...]:
-    """`10.0.0.1 db database` → `db:10.0.0.1`, `database:10.0.0.1`."""
+    """Convert lines of a hosts file: `10.0.0.1 db pg` becomes `db:10.0.0.1` and `pg:10.0.0.1`."""
     entries = (entry.split() for entry in hosts)
     return tuple(f"{name}:{address}" for address, *names in filter(None, entries) for name in names)
 
@@ -512,4 +514,6 @@ def _port_bindings(
 def _stop_timeout(container: ContainerSpec) -> int | None:
     """Return the grace period in whole seconds, rounded up so that the engine gives no less."""
     grace = container.stop_grace_period
-    return None if grace is None else -(-grace // SECOND)
+    if grace is None:
+        return None
+    return (grace + SECOND - 1) // SECOND

@@ -28,15 +28,16 @@ def default_hostname(task: Task, spec: ServiceSpec) -> str:
     """
     if spec.docker_socket or not _needs_hostname(spec):
         return ""
-    slot = task.id if spec.mode.kind.is_job else task.slot or task.node_id
+    slot = task.id if spec.mode.kind.is_job else task.slot_key
     return hashlib.sha256(f"{spec.name}.{slot}".encode()).hexdigest()[:_HOSTNAME_DIGITS]
 
 
 def choose_hostname(task: Task, spec: ServiceSpec, max_length: int) -> str:
     """Return the host name for a container whose spec has none, or "" to let the engine choose.
 
-    A tool asks the engine's socket for its own container by that name.  The engine knows the
-    container's name and its id, but only the name can get an entry from `add_own_names`.
+    A tool with a mount of Docker's socket looks up its own container by its host name.  So that has
+    to be the container's name or its id.  The name is used if it fits, because only the name is
+    known early enough to get an entry from `add_own_names`.
     """
     if not (spec.docker_socket and _needs_hostname(spec)):
         return default_hostname(task, spec)
@@ -47,9 +48,11 @@ def choose_hostname(task: Task, spec: ServiceSpec, max_length: int) -> str:
 def get_domain_name(spec: ServiceSpec) -> str:
     """Return the container's domain name.
 
-    One that shares a partner's network gets the partner's.
+    It is empty for a container that shares a partner's network, which gets the partner's name.
     """
-    return "" if options_of(spec).network_of else value(spec.labels, DOMAIN_NAME) or ""
+    if options_of(spec).network_of:
+        return ""
+    return value(spec.labels, DOMAIN_NAME) or ""
 
 
 def _needs_hostname(spec: ServiceSpec) -> bool:
@@ -69,12 +72,14 @@ def add_own_names(
     names = [hostname, container_name(spec, task.slot)]
     if spec.slots == 1 and not (port_map(spec.labels) or is_autoscaled(spec.labels)):
         names.append(short_name(spec))
-    defined = {entry.partition(":")[0] for entry in extra_hosts}
-    own = [
-        name for name in dict.fromkeys(names) if _HOSTS_NAME.fullmatch(name) and name not in defined
+    user_names = {entry.partition(":")[0] for entry in extra_hosts}
+    added_names = [
+        name
+        for name in dict.fromkeys(names)
+        if _HOSTS_NAME.fullmatch(name) and name not in user_names
     ]
     domain = get_domain_name(spec)
-    if domain and hostname in own and f"{hostname}.{domain}" not in defined:
+    if domain and hostname in added_names and f"{hostname}.{domain}" not in user_names:
         # `hostname -f` prints the first name of the first line that has the host name.
-        own[own.index(hostname)] = f"{hostname}.{domain} {hostname}"
-    return (*extra_hosts, *(f"{name}:{address}" for name in own))
+        added_names[added_names.index(hostname)] = f"{hostname}.{domain} {hostname}"
+    return (*extra_hosts, *(f"{name}:{address}" for name in added_names))

@@ -31,13 +31,14 @@ ALL_NETWORKS_AT_CREATE = (1, 44)
 GATEWAY_PRIORITY = (1, 48)
 
 #: A container in one of these networks can join no other.
-_ALONE = ("host", "none")
+_EXCLUSIVE_NETWORKS = ("host", "none")
 
+#: The gateway priority of a node-local network.
 #: As in Docker, outside addresses are reached through a node-local network rather than an overlay.
 #: Answers to the clients of published ports leave through the ingress network.
 _LOCAL_PRIORITY = 500
 
-#: This priority is above that of the ingress network.
+#: The gateway priority of `TaskNetworks.own_gateway`, which is above that of the ingress network.
 _OWN_GATEWAY_PRIORITY = 2000
 
 #: An option that only repeats the resolver's default.  With no option at all, the engine would use
@@ -56,7 +57,7 @@ def with_engine_networks(task: Task, spec: ServiceSpec, networks: TaskNetworks) 
     Raises InvalidArgumentError if `host` or `none` is combined with other networks.  The engine
     would put the others' interfaces into the host's own namespace.
     """
-    named = tuple(
+    engine_endpoints = tuple(
         _local_endpoint(task, spec, config)
         if config.node_local
         else TaskEndpoint(network=config.target)
@@ -64,18 +65,25 @@ def with_engine_networks(task: Task, spec: ServiceSpec, networks: TaskNetworks) 
         if config.node_local or config.target in PREDEFINED_NETWORKS
     )
     overlays = networks.endpoints
-    if networks.own_gateway and not named and _can_answer_by_any_network(spec):
+    if networks.own_gateway and not engine_endpoints and _can_answer_by_any_network(spec):
         overlays = tuple(
             msgspec.structs.replace(endpoint, gateway_priority=_OWN_GATEWAY_PRIORITY)
             if endpoint.network == networks.own_gateway
             else endpoint
             for endpoint in overlays
         )
-    endpoints = (*named, *overlays)
-    alone = next((endpoint.network for endpoint in named if endpoint.network in _ALONE), None)
-    if alone is not None and len(endpoints) > 1:
+    endpoints = (*engine_endpoints, *overlays)
+    exclusive = next(
+        (
+            endpoint.network
+            for endpoint in engine_endpoints
+            if endpoint.network in _EXCLUSIVE_NETWORKS
+        ),
+        None,
+    )
+    if exclusive is not None and len(endpoints) > 1:
         raise InvalidArgumentError(
-            f"a container in network {alone} cannot join others: "
+            f"a container in network {exclusive} cannot join others: "
             "leave the other networks out, and publish ports with mode=host"
         )
     return msgspec.structs.replace(networks, endpoints=endpoints)
@@ -85,7 +93,8 @@ def _can_answer_by_any_network(spec: ServiceSpec) -> bool:
     """Whether a task serves the mesh's clients although its default route leads elsewhere.
 
     A UDP server would answer from the wrong address.  A container that filters or routes by itself,
-    as a VPN client does, expects its clients on the default route, and so may another runtime.
+    as a VPN client does, expects its clients on the default route.  A container with another
+    runtime may expect that too.
     """
     if any(port.is_ingress and port.protocol not in ("", "tcp") for port in spec.ports):
         return False
@@ -103,14 +112,14 @@ def _local_endpoint(task: Task, spec: ServiceSpec, config: NetworkAttachmentConf
 
     There the engine resolves the service's names itself, to the containers on its own node.
     """
-    given = (
+    allocated = (
         attachment.addresses
         for attachment in task.local_attachments
         if attachment.network_id == config.target
     )
     return TaskEndpoint(
         network=engine_name(NetworkID(config.target)),
-        addresses=next(given, ()),
+        addresses=next(allocated, ()),
         gateway_priority=_LOCAL_PRIORITY,
         aliases=(spec.name, *config.aliases),
     )
@@ -142,10 +151,10 @@ def dns_options(wished: tuple[str, ...], networks: TaskNetworks) -> tuple[str, .
     without a dot.
     """
     options = wished or networks.dns_options
-    others = tuple(option for option in options if not option.startswith("ndots"))
-    if not networks.resolver or others == options:
+    without_ndots = tuple(option for option in options if not option.startswith("ndots"))
+    if not networks.resolver or without_ndots == options:
         return wished
-    return others or _DEFAULT_DNS_OPTIONS
+    return without_ndots or _DEFAULT_DNS_OPTIONS
 
 
 def endpoint_settings(
@@ -156,10 +165,11 @@ def endpoint_settings(
     ipam_config = None
     if by_family:
         ipam_config = EndpointIPAMConfig(by_family.get(4, ""), by_family.get(6, ""))
+    is_new_engine = api_version >= ALL_NETWORKS_AT_CREATE
     return EndpointSettings(
         ipam_config=ipam_config,
-        mac_address=endpoint.mac if api_version >= ALL_NETWORKS_AT_CREATE else "",
-        links=unanswered(names if api_version >= ALL_NETWORKS_AT_CREATE else endpoint.swarm_names),
+        mac_address=endpoint.mac if is_new_engine else "",
+        links=unanswered(names if is_new_engine else endpoint.swarm_names),
         gw_priority=endpoint.gateway_priority if api_version >= GATEWAY_PRIORITY else 0,
         aliases=endpoint.aliases,
     )

@@ -16,7 +16,7 @@ _SECOND = 10**9
 TASK = "task"
 #: These filters name an object by a prefix of its id or its name.  Docker does not look at the
 #: event's type here, so `container=web` shows the service web, too.
-_NAMING = (
+_OBJECT_FILTERS = (
     "config",
     "container",
     "daemon",
@@ -76,13 +76,15 @@ def matches(event: Event, filters: Mapping[str, Sequence[str]]) -> bool:
 
     Unknown keys are ignored, as in Docker.
     """
-    naming = (*_NAMING, TASK) if event.kind == TASK else _NAMING
+    object_filters = (*_OBJECT_FILTERS, TASK) if event.kind == TASK else _OBJECT_FILTERS
     return (
         _matches_exactly(filters.get("type"), event.kind)
         and _matches_exactly(filters.get("event"), event.action)
         and _matches_exactly(filters.get("scope"), "swarm")
         and _matches_exactly(filters.get("image"), event.id)
-        and all(_matches_prefix(filters.get(key), *_list_names(event, key)) for key in naming)
+        and all(
+            _matches_prefix(filters.get(key), *_list_names(event, key)) for key in object_filters
+        )
         and has_labels(event.attributes, filters.get("label", ()))
     )
 

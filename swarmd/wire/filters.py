@@ -58,17 +58,14 @@ def check_node_filters(filters: Filters) -> None:
 
 def node_matches(node: Node, filters: Filters) -> bool:
     """Whether the node passes the filters.  `label` refers to its engine's labels."""
-    engine: Labels = node.description.engine.labels if node.description else {}
+    engine_labels: Labels = node.description.engine.labels if node.description else {}
     roles = {value.lower() for value in filters.get("role", ()) if value}
     memberships = {value.lower() for value in filters.get("membership", ()) if value}
     names = filters.get("name")
     return (
         _matches_prefix(filters.get("id"), node.id)
-        and (
-            _matches_prefix(names, node.hostname)
-            or (bool(names) and _matches_prefix(names, node.spec.name))
-        )
-        and has_labels(engine, filters.get("label", ()))
+        and (_matches_prefix(names, node.hostname) or _matches_prefix(names, node.spec.name))
+        and has_labels(engine_labels, filters.get("label", ()))
         and has_labels(node.spec.labels, filters.get("node.label", ()))
         and (not roles or node.spec.role in roles)
         and (not memberships or "accepted" in memberships)
@@ -117,13 +114,15 @@ def payload_matches(payload: Payload, filters: Filters) -> bool:
     `id`, `name` and `names` are alternatives.
     """
     name = payload.spec.name
-    wanted = [filters[key] for key in ("id", "name", "names") if filters.get(key)]
+    has_name_filter = any(filters.get(key) for key in ("id", "name", "names"))
     is_named = (
         name in filters.get("names", ())
         or name.startswith(filters.get("name", ()))
         or payload.id.startswith(filters.get("id", ()))
     )
-    return (is_named or not wanted) and has_labels(payload.spec.labels, filters.get("label", ()))
+    if has_name_filter and not is_named:
+        return False
+    return has_labels(payload.spec.labels, filters.get("label", ()))
 
 
 # ---- helpers

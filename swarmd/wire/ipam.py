@@ -48,32 +48,32 @@ def _normalize_address(address: str) -> str:
     return str(ipaddress.ip_address(address))
 
 
-def _find_problems(asked: Subnet) -> Iterator[str]:
-    subnet = _parse_network(asked.subnet)
+def _find_problems(config: Subnet) -> Iterator[str]:
+    subnet = _parse_network(config.subnet)
     if subnet is None:
-        yield f"invalid subnet {asked.subnet}: invalid CIDR block notation"
+        yield f"invalid subnet {config.subnet}: invalid CIDR block notation"
         return
-    if not _is_exact(asked.subnet, subnet):
-        yield f"invalid subnet {asked.subnet}: it should be {subnet}"
-    if asked.ip_range:
-        yield from _find_range_problems(asked.ip_range, subnet)
-    if asked.gateway:
-        yield from _find_address_problems(f"gateway {asked.gateway}", asked.gateway, subnet)
-    for name, address in sorted((asked.auxiliary or {}).items()):
+    if not _has_no_host_bits(config.subnet, subnet):
+        yield f"invalid subnet {config.subnet}: it should be {subnet}"
+    if config.ip_range:
+        yield from _find_range_problems(config.ip_range, subnet)
+    if config.gateway:
+        yield from _find_address_problems(f"gateway {config.gateway}", config.gateway, subnet)
+    for name, address in sorted((config.auxiliary or {}).items()):
         yield from _find_address_problems(f"auxiliary address {name}", address, subnet)
 
 
 def _find_range_problems(text: str, subnet: _Network) -> Iterator[str]:
-    part = _parse_network(text)
-    if part is None:
+    ip_range = _parse_network(text)
+    if ip_range is None:
         yield f"invalid ip-range {text}: invalid CIDR block notation"
         return
-    if part.prefixlen < subnet.prefixlen:
+    if ip_range.prefixlen < subnet.prefixlen:
         yield f"invalid ip-range {text}: CIDR block is bigger than its parent subnet {subnet}"
-    if part.version != subnet.version or part.network_address not in subnet:
+    if ip_range.version != subnet.version or ip_range.network_address not in subnet:
         yield f"invalid ip-range {text}: parent subnet {subnet} doesn't contain ip-range"
-    if not _is_exact(text, part):
-        yield f"invalid ip-range {text}: it should be {part}"
+    if not _has_no_host_bits(text, ip_range):
+        yield f"invalid ip-range {text}: it should be {ip_range}"
 
 
 def _find_address_problems(what: str, text: str, subnet: _Network) -> Iterator[str]:
@@ -96,6 +96,6 @@ def _parse_network(text: str) -> _Network | None:
         return None
 
 
-def _is_exact(text: str, network: _Network) -> bool:
+def _has_no_host_bits(text: str, network: _Network) -> bool:
     """Whether no bit is set after the prefix."""
     return ipaddress.ip_address(text.partition("/")[0]) == network.network_address

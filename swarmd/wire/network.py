@@ -76,61 +76,63 @@ def decode_create(body: bytes, version: tuple[int, int] = _OPTIONAL_IPV6_SINCE) 
 
     Raises msgspec.DecodeError, BadRequestError, UnsupportedError.
     """
-    asked = decode(body, _Create)
-    _refuse_unsupported(asked)
-    ipam = asked.ipam or _Ipam()
-    config_from = (asked.config_from or _From()).network
-    if config_from and (asked.options or ipam.config or asked.labels or asked.enable_ipv6):
-        what = "network driver options" if asked.options else "user specified configurations"
+    request = decode(body, _Create)
+    _refuse_unsupported(request)
+    ipam = request.ipam or _Ipam()
+    config_from = (request.config_from or _From()).network
+    if config_from and (request.options or ipam.config or request.labels or request.enable_ipv6):
+        what = "network driver options" if request.options else "user specified configurations"
         raise NotPermittedError(
             f"{what} are not supported if the network depends on a configuration network"
         )
     return NetworkSpec(
-        name=asked.name,
-        labels=asked.labels or {},
-        driver=asked.driver or "overlay",
-        options=asked.options or {},
-        internal=asked.internal,
-        attachable=asked.attachable,
-        ingress=asked.ingress,
-        enable_ipv6=_has_ipv6(asked, version),
+        name=request.name,
+        labels=request.labels or {},
+        driver=request.driver or "overlay",
+        options=request.options or {},
+        internal=request.internal,
+        attachable=request.attachable,
+        ingress=request.ingress,
+        enable_ipv6=_has_ipv6(request, version),
         ipam_configs=ipam_configs(ipam.config or ()),
         ipam_options=ipam.options or {},
         config_from=config_from,
     )
 
 
-def _has_ipv6(asked: _Create, version: tuple[int, int]) -> bool:
+def _has_ipv6(request: _Create, version: tuple[int, int]) -> bool:
     """Whether IPv6 is enabled.
 
     The field decides, or else the option, as in moby's daemon/network.go.
 
     `docker stack deploy` lacks `enable_ipv6`, so in a stack an IPv6 subnet enables it too.
     """
-    is_stack = NAMESPACE_LABEL in (asked.labels or {})
-    subnets = (asked.ipam or _Ipam()).config or ()
-    if asked.enable_ipv6 or (is_stack and any(":" in config.subnet for config in subnets)):
+    is_stack = NAMESPACE_LABEL in (request.labels or {})
+    subnets = (request.ipam or _Ipam()).config or ()
+    if request.enable_ipv6 or (is_stack and any(":" in config.subnet for config in subnets)):
         return True
-    if asked.enable_ipv6 is False and not (is_stack and version < _OPTIONAL_IPV6_SINCE):
+    # An older `docker stack deploy` sends false even if the user has said nothing.
+    may_be_unset = is_stack and version < _OPTIONAL_IPV6_SINCE
+    if request.enable_ipv6 is False and not may_be_unset:
         return False
-    option = (asked.options or {}).get(_IPV6_OPTION, "false").lower()
+    option = (request.options or {}).get(_IPV6_OPTION, "false").lower()
     if option not in _BOOLEANS:
         raise BadRequestError(f'driver-opt "{_IPV6_OPTION}" is not a valid bool')
     return _BOOLEANS[option]
 
 
-def _refuse_unsupported(asked: _Create) -> None:
+def _refuse_unsupported(request: _Create) -> None:
     """Raise an error for settings that the cluster's networks do not support yet."""
-    ipam = asked.ipam or _Ipam()
-    has_config = bool((asked.config_from or _From()).network)
-    refused = {
+    ipam = request.ipam or _Ipam()
+    has_config = bool((request.config_from or _From()).network)
+    unsupported = {
         f"the IPAM driver {ipam.driver}": ipam.driver not in (None, "", "default"),
-        "options out of a configuration": has_config and asked.driver in ("", "overlay"),
+        "options out of a configuration": has_config and request.driver in ("", "overlay"),
     }
-    if asked.enable_ipv4 is False:
+    if request.enable_ipv4 is False:
         raise BadRequestError("IPv4 cannot be disabled in a Swarm scoped network")
-    for what, is_asked in refused.items():
-        if is_asked:
+    for what, is_requested in unsupported.items():
+        if is_requested:
             raise UnsupportedError(f"{what} in networks of the swarm: not supported yet")
 
 
@@ -144,8 +146,8 @@ def _options(network: Network) -> Labels | None:
     """
     if network.spec.is_node_local:
         return network.spec.options or None
-    given = {VXLAN_IDS: ",".join(map(str, network.vnis))} if network.vni else {}
-    return {**given, **network.spec.options}
+    allocated = {VXLAN_IDS: ",".join(map(str, network.vnis))} if network.vni else {}
+    return {**allocated, **network.spec.options}
 
 
 _NO_MEMBERS: Mapping[str, Any] = MappingProxyType({})
@@ -222,14 +224,14 @@ def _subnets(network: Network) -> Sequence[IPAMConfig]:
 
 
 def _encode_subnets(
-    subnets: Iterable[IPAMConfig], ip_range: str = "IPRange"
+    subnets: Iterable[IPAMConfig], range_key: str = "IPRange"
 ) -> list[dict[str, str]]:
-    """Encode subnets.  `ip_range` is Docker's key for the range from which addresses are chosen."""
-    parts = [
-        {"Subnet": subnet.subnet, ip_range: subnet.ip_range, "Gateway": subnet.gateway}
+    """Encode subnets.  `range_key` is Docker's key for the range that addresses come from."""
+    documents = [
+        {"Subnet": subnet.subnet, range_key: subnet.ip_range, "Gateway": subnet.gateway}
         for subnet in subnets
     ]
-    return [{name: part for name, part in fields.items() if part} for fields in parts]
+    return [{name: part for name, part in fields.items() if part} for fields in documents]
 
 
 def _encode_engine_subnet(subnet: IPAMConfig) -> dict[str, Any]:
@@ -245,34 +247,39 @@ def _encode_task_subnets(subnets: Iterable[IPAMConfig]) -> list[dict[str, str]]:
 
 def attached(network: Network) -> msgspec.Raw:
     """Encode the network as it appears in a task's `NetworksAttachments`."""
-    spec = network.spec
     meta = network.meta
     document = {
         "ID": network.id,
         "Version": {"Index": meta.version},
         "CreatedAt": rfc3339(meta.created_at),
         "UpdatedAt": rfc3339(meta.updated_at),
-        "Spec": {
-            "Name": spec.name,
-            "Labels": spec.labels,
-            "DriverConfiguration": _driver(spec),
-            **({"Internal": True} if spec.internal else {}),
-            **({"Attachable": True} if spec.attachable else {}),
-            **({"Ingress": True} if spec.ingress else {}),
-            "IPAMOptions": {
-                "Driver": {} if spec.ingress else _ipam_driver(spec),
-                **(
-                    {"Configs": _encode_task_subnets(spec.ipam_configs)}
-                    if spec.ipam_configs
-                    else {}
-                ),
-            },
-            **({"ConfigFrom": {"Network": spec.config_from}} if spec.config_from else {}),
-            "Scope": "swarm",
-        },
+        "Spec": _encode_attached_spec(network.spec),
         **_encode_state(network),
     }
     return msgspec.Raw(msgspec.json.encode(document))
+
+
+def _encode_attached_spec(spec: NetworkSpec) -> Mapping[str, object]:
+    """Encode the spec of a task's network.  Docker leaves out most fields that are not set."""
+    document: dict[str, object] = {
+        "Name": spec.name,
+        "Labels": spec.labels,
+        "DriverConfiguration": _driver(spec),
+    }
+    if spec.internal:
+        document["Internal"] = True
+    if spec.attachable:
+        document["Attachable"] = True
+    if spec.ingress:
+        document["Ingress"] = True
+    ipam: dict[str, object] = {"Driver": {} if spec.ingress else _ipam_driver(spec)}
+    if spec.ipam_configs:
+        ipam["Configs"] = _encode_task_subnets(spec.ipam_configs)
+    document["IPAMOptions"] = ipam
+    if spec.config_from:
+        document["ConfigFrom"] = {"Network": spec.config_from}
+    document["Scope"] = "swarm"
+    return document
 
 
 def _encode_state(network: Network) -> Mapping[str, object]:

@@ -28,7 +28,7 @@ def encode(node: Node, manager: ManagerStatus | None, root: str = "") -> bytes:
     """Encode a node for `inspect`; `manager` is None for a worker.
 
     `root` is the swarm's root certificate.  Just after a rotation nodes also trust the old root.
-    Only `root` is shown then, or clients would report that the node needs a new certificate.
+    Only `root` is shown then.  Otherwise clients would say that the node needs a new certificate.
     """
     meta = node.meta
     description = node.description or NodeDescription()

@@ -64,7 +64,7 @@ class Configuration(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
 class _Create(msgspec.Struct, frozen=True, omit_defaults=True, rename="pascal"):
     name: str
     driver: str
-    #: engines before API 1.44 allow two networks of one name unless told
+    #: without this, engines before API 1.44 allow two networks of one name
     check_duplicate: bool
     labels: Labels
     internal: bool = False
@@ -81,7 +81,7 @@ def local_request(network: NodeLocal, configuration: Configuration | None = None
     names a configuration.
     """
     spec = network.spec
-    given = configuration or Configuration()
+    node_config = configuration or Configuration()
     subnets = tuple(
         _Subnet(config.subnet, config.ip_range, config.gateway) for config in spec.ipam_configs
     )
@@ -90,15 +90,15 @@ def local_request(network: NodeLocal, configuration: Configuration | None = None
         driver=spec.driver,
         check_duplicate=True,
         labels={
-            **(given.labels or {}),
+            **(node_config.labels or {}),
             **spec.labels,
             NETWORK_LABEL: network.id,
             NODE_LOCAL_LABEL: spec.name,
         },
         internal=spec.internal,
-        enable_ipv4=given.enable_ipv4,
-        enable_ipv6=spec.enable_ipv6 or given.enable_ipv6,
-        options={**(given.options or {}), **spec.options},
-        ipam=_Ipam(subnets) if subnets else given.ipam,
+        enable_ipv4=node_config.enable_ipv4,
+        enable_ipv6=spec.enable_ipv6 or node_config.enable_ipv6,
+        options={**(node_config.options or {}), **spec.options},
+        ipam=_Ipam(subnets) if subnets else node_config.ipam,
     )
     return msgspec.json.encode(body)

@@ -48,16 +48,16 @@ class _Body(Record, frozen=True, kw_only=True):
 
 def decode_spec(body: bytes) -> Asked:
     """Decode the spec and data of a secret or config.  Raises msgspec.DecodeError, BadRequestError."""
-    asked = decode(body, _Body)
+    request = decode(body, _Body)
     return Asked(
         spec=PayloadSpec(
-            name=asked.name,
-            labels=asked.labels,
-            templating=asked.templating,
-            generator=asked.generator,
+            name=request.name,
+            labels=request.labels,
+            templating=request.templating,
+            generator=request.generator,
         ),
-        data=_decode_base64(asked.data),
-        driver=asked.driver,
+        data=_decode_base64(request.data),
+        driver=request.driver,
     )
 
 
@@ -78,11 +78,11 @@ def _find_illegal_offset(text: str) -> int:
 
     That is the end of the padding, or else the first invalid character, or else the last group.
     """
-    padded = _PADDED.match(text)
-    wrong = _NO_BASE64.search(text)
-    if padded is not None:
+    if padded := _PADDED.match(text):
         return padded.end()
-    return len(text) - len(text) % 4 if wrong is None else wrong.start()
+    if invalid_character := _NO_BASE64.search(text):
+        return invalid_character.start()
+    return len(text) - len(text) % 4
 
 
 def encode(payload: Payload) -> bytes:

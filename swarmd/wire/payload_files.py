@@ -51,31 +51,32 @@ def payload_files(container: ContainerSpec) -> tuple[PayloadFile, ...]:
 
     References without a file are for the engine (Windows' credential specs).
     """
-    found: dict[str, PayloadFile] = {}
+    files_by_target: dict[str, PayloadFile] = {}
     for number, (kind, payload_id, name, file) in enumerate(payload_references(container)):
         if file is None:
             continue
         payload_file = _payload_file(kind, payload_id, name, file, number)
-        other = found.setdefault(payload_file.target, payload_file)
+        other = files_by_target.setdefault(payload_file.target, payload_file)
         if other is not payload_file:
             raise InvalidArgumentError(
                 f"{other.kind} {other.name} and {kind} {name} have the same target "
                 f"{payload_file.target}: give one of them another"
             )
-    for payload_file in found.values():
-        _check_folders(payload_file, found)
-    return tuple(found.values())
+    for payload_file in files_by_target.values():
+        _check_folders(payload_file, files_by_target)
+    return tuple(files_by_target.values())
 
 
-def _check_folders(file: PayloadFile, found: Mapping[str, PayloadFile]) -> None:
+def _check_folders(file: PayloadFile, files_by_target: Mapping[str, PayloadFile]) -> None:
     """Raise InvalidArgumentError if a folder above the file is also the target of a file."""
-    above = posixpath.dirname(file.target)
-    while above not in found and above != "/":
-        above = posixpath.dirname(above)
-    if above != "/":
+    folder = posixpath.dirname(file.target)
+    while folder not in files_by_target and folder != "/":
+        folder = posixpath.dirname(folder)
+    if folder != "/":
+        other = files_by_target[folder]
         raise InvalidArgumentError(
-            f"{file.kind} {file.name} has the target {file.target}, but {above} is the target of "
-            f"{found[above].kind} {found[above].name}: give one of them another target"
+            f"{file.kind} {file.name} has the target {file.target}, but {folder} is the target of "
+            f"{other.kind} {other.name}: give one of them another target"
         )
 
 
@@ -95,14 +96,16 @@ def contents(
 ) -> Sequence[bytes]:
     """Return the content of each file, with its templates expanded.
 
-    `fields` are the task's.  Each file may take a second.  Raises InvalidArgumentError, which names
-    the file that cannot be expanded and shows no secret.
+    `fields` are the task's values for templates.  Expanding one file may take up to a second.
+    Raises InvalidArgumentError, which names the file that cannot be expanded and shows no secret.
     """
-    given: dict[str, dict[str, bytes]] = {"secret": {}, "config": {}}
+    data_by_kind: dict[str, dict[str, bytes]] = {"secret": {}, "config": {}}
     for file, payload in zip(files, payloads, strict=True):
-        given[file.kind][file.target_name] = payload.data
+        data_by_kind[file.kind][file.target_name] = payload.data
     return [
-        _expand_template(file, payload, fields, given, env) if payload.templating else payload.data
+        _expand_template(file, payload, fields, data_by_kind, env)
+        if payload.templating
+        else payload.data
         for file, payload in zip(files, payloads, strict=True)
     ]
 
@@ -111,7 +114,7 @@ def _expand_template(
     file: PayloadFile,
     payload: PayloadData,
     fields: Struct,
-    given: Mapping[str, Mapping[str, bytes]],
+    data_by_kind: Mapping[str, Mapping[str, bytes]],
     env: Sequence[str],
 ) -> bytes:
     if payload.templating != TEMPLATING:
@@ -122,11 +125,16 @@ def _expand_template(
     is_secret = file.kind == "secret"
     try:
         return expand_payload(
-            payload.data, fields, given["secret"], given["config"], env, is_secret=is_secret
+            payload.data,
+            fields,
+            data_by_kind["secret"],
+            data_by_kind["config"],
+            env,
+            is_secret=is_secret,
         ).data
     except TemplateError as error:
         problem = f"expanding {file.kind} {file.name} failed: {error}"
-    raise InvalidArgumentError(problem)
+    raise InvalidArgumentError(problem)  # Raised out here, it has no cause that a log could print.
 
 
 def _payload_file(

@@ -1,9 +1,10 @@
 """How a node and a new leader find out which parts of a data plane the node lacks.
 
 Both sides divide the parts of each network, and those of the nodes, into *shards* by their hashes.  A
-shard's name is the sum of its parts' hashes.  The node sends the names of its shards.  The leader
-answers which of these are stale, and sends its shards that the node did not name.  So neither side
-needs to know what an earlier leader sent.
+shard's *checksum* is the sum of its parts' hashes.  The node sends the checksums of its shards.
+The leader answers with those checksums that match none of its own shards, which are stale, and
+sends the shards whose checksums the node did not list.  So neither side needs to know what an
+earlier leader sent.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -28,28 +29,29 @@ class PlaneRequest(Record, frozen=True, kw_only=True):
     """What a node has of its data plane when it subscribes again."""
 
     session_id: str
+    #: the checksums of the node's shards
     shards: Annotated[tuple[int, ...], Meta(max_length=MOST_SHARDS)]
 
 
 class Shards(Generic[T]):
-    """Parts, or their encodings, by shard."""
+    """Groups the parts of a data plane, or their encodings, into shards."""
 
     def __init__(self) -> None:
-        self._sums: dict[tuple[str, int], int] = {}
+        self._checksums: dict[tuple[str, int], int] = {}
         self._parts: dict[tuple[str, int], list[T]] = {}
 
     def add(self, place: str, digest: int, part: T) -> None:
-        """Add a part, given its `place_of` and its `digest_of`."""
+        """Add a part, given the id of its network (`place_of`) and its hash (`digest_of`)."""
         key = place, digest % SHARDS
-        self._sums[key] = (self._sums.get(key, 0) + digest) % DIGESTS
+        self._checksums[key] = (self._checksums.get(key, 0) + digest) % DIGESTS
         self._parts.setdefault(key, []).append(part)
 
     def __iter__(self) -> Iterator[tuple[int, list[T]]]:
-        """Iterate over the name and the parts of each shard."""
-        return zip(self._sums.values(), self._parts.values(), strict=True)
+        """Iterate over the checksum and the parts of each shard."""
+        return zip(self._checksums.values(), self._parts.values(), strict=True)
 
 
 def with_removals(change: PlaneChange, shards: Mapping[int, Sequence[Part]]) -> PlaneChange:
     """Return the message with a removal for each part of its stale shards, before its own parts."""
-    removals = (gone(part) for name in change.stale for part in shards.get(name, ()))
+    removals = (gone(part) for checksum in change.stale for part in shards.get(checksum, ()))
     return replace(change, parts=(*removals, *change.parts), stale=())

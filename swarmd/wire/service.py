@@ -74,7 +74,7 @@ _SWAP_ERRORS = {
 #: The endpoint spec that Docker shows of a service without one.
 _DEFAULT_ENDPOINT_SPEC = encoded(EndpointSpec(mode="vip"))
 #: Caches the JSON of specs, because lists ask for the same ones again and again.
-_spec: Memo[ServiceSpec, msgspec.Raw] = Memo(encoded)
+_encode_spec: Memo[ServiceSpec, msgspec.Raw] = Memo(encoded)
 
 
 def decode_spec(body: bytes, version: tuple[int, int]) -> ServiceSpec:
@@ -93,7 +93,10 @@ def decode_spec(body: bytes, version: tuple[int, int]) -> ServiceSpec:
 
 
 def _may_have_unsupported(value: Any) -> bool:
-    """Whether the spec has any of the parts that `_refuse_unsupported` looks into."""
+    """Whether the spec has any of the parts that `_refuse_unsupported` looks into.
+
+    This quick check spares most specs the slower search.
+    """
     for spec, spelling in at_path(value, "TaskTemplate"):
         template = spec[spelling]
         if not isinstance(template, dict):
@@ -121,8 +124,8 @@ def _refuse_unsupported(value: Any) -> None:
 def refuse_swap(spec: Any) -> None:
     """Raises UnsupportedError if a spec in JSON has settings of swap, in whichever API version."""
     for name, message in _SWAP_ERRORS.items():
-        found = at_path(spec, f"TaskTemplate.Resources.{name}")
-        if any(holder[key] is not None for holder, key in found):
+        matches = at_path(spec, f"TaskTemplate.Resources.{name}")
+        if any(holder[key] is not None for holder, key in matches):
             raise UnsupportedError(message)
 
 
@@ -222,8 +225,8 @@ def shown(
         version=_Version(meta.version),
         created_at=rfc3339(meta.created_at),
         updated_at=rfc3339(meta.updated_at),
-        spec=_spec(spec),
-        previous_spec=None if previous is None else _spec(previous),
+        spec=_encode_spec(spec),
+        previous_spec=None if previous is None else _encode_spec(previous),
         endpoint=_endpoint(service, spec, networks),
         update_status=_encode_update(service.update_status),
         job_status=_encode_job(service.job),
@@ -246,18 +249,7 @@ def _endpoint(
 ) -> _Endpoint:
     if not (service.ports or service.virtual_ips or spec.task_template.networks):
         return _EMPTY_ENDPOINT
-    ips = tuple(
-        _VirtualIP(network_id=vip.network_id, addr=prefixed(address, networks[vip.network_id]))
-        for vip in service.virtual_ips
-        if vip.network_id in networks
-        for address in networks[vip.network_id].addresses((vip.address,))
-        if address == vip.address or has_ipv6_vip(spec.labels)
-    )
-    if spec.uses_vip:
-        configs = spec.task_template.networks
-        ips += tuple(
-            _VirtualIP(network_id=config.target) for config in configs if config.node_local
-        )
+    ips = _list_virtual_ips(service, spec, networks)
     ports = _with_addresses(_list_published(service.ports), spec)
     if not (service.ports or ips):
         return _EMPTY_ENDPOINT
@@ -266,6 +258,25 @@ def _endpoint(
         ports=encoded(ports) if ports else None,
         virtual_ips=ips,
     )
+
+
+def _list_virtual_ips(
+    service: Service, spec: ServiceSpec, networks: Mapping[NetworkID, Network]
+) -> tuple[_VirtualIP, ...]:
+    """Return the service's virtual addresses, and an empty entry for each node-local network."""
+    ips: list[_VirtualIP] = []
+    for vip in service.virtual_ips:
+        network = networks.get(vip.network_id)
+        if network is None:
+            continue
+        addresses: tuple[str, ...] = (vip.address,)
+        if has_ipv6_vip(spec.labels):
+            addresses = network.addresses(addresses)  # adds the IPv6 address, if there is one
+        ips += [_VirtualIP(vip.network_id, prefixed(address, network)) for address in addresses]
+    if spec.uses_vip:
+        configs = spec.task_template.networks
+        ips += [_VirtualIP(network_id=config.target) for config in configs if config.node_local]
+    return tuple(ips)
 
 
 class _Port(PortConfig, frozen=True, kw_only=True):

@@ -61,11 +61,13 @@ def create_wishes(body: bytes) -> CreateWishes:
     """Parse a create request.  Malformed JSON names no networks; the engine will reject it."""
     document = _parse_document(body)
     mode = _to_document(document.get("HostConfig")).get("NetworkMode")
-    ends = _to_document(document.get("NetworkingConfig")).get("EndpointsConfig")
+    endpoint_configs = _to_document(document.get("NetworkingConfig")).get("EndpointsConfig")
     return CreateWishes(
         document,
         mode if isinstance(mode, str) else "",
-        {name: _to_document(end) for name, end in ends.items()} if isinstance(ends, dict) else {},
+        {name: _to_document(settings) for name, settings in endpoint_configs.items()}
+        if isinstance(endpoint_configs, dict)
+        else {},
     )
 
 
@@ -73,8 +75,8 @@ def connect_wishes(body: bytes) -> ConnectWishes:
     """Parse a connect or disconnect request, as leniently as `create_wishes`."""
     document = _parse_document(body)
     container = document.get("Container")
-    end = _to_document(document.get("EndpointConfig"))
-    return ConnectWishes(container if isinstance(container, str) else "", end)
+    settings = _to_document(document.get("EndpointConfig"))
+    return ConnectWishes(container if isinstance(container, str) else "", settings)
 
 
 def wished_address(end: Document) -> str:
@@ -102,28 +104,36 @@ def create_body(
     `endpoints` are those in cluster networks, keyed by the name that the user gave.
     """
     document = dict(wishes.document)
-    host = _to_document(document.get("HostConfig"))
-    ends = {name: end for name, end in wishes.ends.items() if name not in endpoints}
+    host_config = _to_document(document.get("HostConfig"))
+    endpoint_configs = {
+        name: settings for name, settings in wishes.ends.items() if name not in endpoints
+    }
     for name, endpoint in endpoints.items():
-        end = _rewrite_endpoint(wishes.ends.get(name, {}), endpoint)
+        settings = _rewrite_endpoint(wishes.ends.get(name, {}), endpoint)
         if api_version >= ALL_NETWORKS_AT_CREATE:
             # The engine refuses a main network whose MAC address is not the container-wide one.
             container_mac = document.get("MacAddress") if name == wishes.mode else ""
-            end["MacAddress"] = end.get("MacAddress") or container_mac or endpoint.mac
-            links = [*(end.get("Links") or ()), *unanswered(networks.names)]
-            end["Links"] = links or None
-        ends[endpoint.network] = end
+            settings["MacAddress"] = settings.get("MacAddress") or container_mac or endpoint.mac
+            links = [*(settings.get("Links") or ()), *unanswered(networks.names)]
+            settings["Links"] = links or None
+        endpoint_configs[endpoint.network] = settings
     if wishes.mode in endpoints:
-        host["NetworkMode"] = bridge = endpoints[wishes.mode].network
+        bridge = endpoints[wishes.mode].network
+        host_config["NetworkMode"] = bridge
         listed = [endpoints[name].network if name in endpoints else name for name in wishes.ends]
         if listed and bridge not in listed:
-            del ends[bridge]  # as in Docker, the mode alone joins a network only if none is listed
-    if host.get("Dns"):
+            # As in Docker, the network mode alone joins a network only if no network is listed.
+            del endpoint_configs[bridge]
+    if host_config.get("Dns"):
         document["Labels"] = {**(document.get("Labels") or {}), OWN_SERVERS_LABEL: ""}
-    host["Dns"] = name_servers(tuple(host.get("Dns") or ()), networks)
-    host["DnsOptions"] = dns_options(tuple(host.get("DnsOptions") or ()), networks)
+    host_config["Dns"] = name_servers(tuple(host_config.get("Dns") or ()), networks)
+    host_config["DnsOptions"] = dns_options(tuple(host_config.get("DnsOptions") or ()), networks)
     return msgspec.json.encode(
-        {**document, "HostConfig": host, "NetworkingConfig": {"EndpointsConfig": ends}}
+        {
+            **document,
+            "HostConfig": host_config,
+            "NetworkingConfig": {"EndpointsConfig": endpoint_configs},
+        }
     )
 
 
@@ -139,24 +149,26 @@ def moved(aliases: Sequence[str]) -> Document:
     return {"Aliases": list(aliases)}
 
 
-def _rewrite_endpoint(end: Document, endpoint: TaskEndpoint) -> Document:
+def _rewrite_endpoint(settings: Document, endpoint: TaskEndpoint) -> Document:
     # A client that copies a container sends the cluster network's id, which the engine does not know.
-    end = {name: value for name, value in end.items() if name != "NetworkID"}
+    settings = {name: value for name, value in settings.items() if name != "NetworkID"}
     if not endpoint.addresses:
-        return end
-    ipam = _to_document(end.get("IPAMConfig"))
-    wished = ipam.get("IPv6Address")
-    if wished and endpoint.addresses[1:] and not _is_same(str(wished), endpoint.addresses[1]):
+        return settings
+    ipam = _to_document(settings.get("IPAMConfig"))
+    requested_ipv6 = ipam.get("IPv6Address")
+    ipv4, *ipv6 = endpoint.addresses
+    if requested_ipv6 and ipv6 and not _is_same_address(str(requested_ipv6), ipv6[0]):
         raise InvalidArgumentError(
-            f"the IPv6 address of {endpoint.addresses[0]} is {endpoint.addresses[1]}, not {wished}: "
+            f"the IPv6 address of {ipv4} is {ipv6[0]}, not {requested_ipv6}: "
             "give only one of --ip and --ip6"
         )
-    names = ("IPv4Address", "IPv6Address")
-    others = {name: value for name, value in ipam.items() if name not in names}
-    return {**end, "IPAMConfig": others | dict(zip(names, endpoint.addresses, strict=False))}
+    address_keys = ("IPv4Address", "IPv6Address")
+    other_ipam = {name: value for name, value in ipam.items() if name not in address_keys}
+    addresses = dict(zip(address_keys, endpoint.addresses, strict=False))
+    return {**settings, "IPAMConfig": other_ipam | addresses}
 
 
-def _is_same(text: str, address: str) -> bool:
+def _is_same_address(text: str, address: str) -> bool:
     try:
         return str(ipaddress.ip_address(text)) == address
     except ValueError:

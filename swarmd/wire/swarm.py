@@ -122,17 +122,17 @@ def decode_init(body: bytes) -> tuple[InitRequest, SpecChange]:
         change = _decode_change(_value_at(value, "Spec"))
         value = {key: part for key, part in value.items() if key.lower() != "spec"}
         value["Spec"] = to_docker(change.over(ClusterSpec(name="default", labels={})))
-    asked = convert(value, InitRequest)
-    if asked.auto_lock_managers:
+    request = convert(value, InitRequest)
+    if request.auto_lock_managers:
         locked = {**change.values, "EncryptionConfig": {"AutoLockManagers": True}}
         change = msgspec.structs.replace(change, values=locked)
-    asked = msgspec.structs.replace(
-        asked,
-        spec=change.over(asked.spec),
+    request = msgspec.structs.replace(
+        request,
+        spec=change.over(request.spec),
         root_certificate=change.signing_certificate,
         root_key=change.signing_key,
     )
-    return asked, change
+    return request, change
 
 
 def update_after_recovery(change: SpecChange, present: ClusterSpec) -> bytes:
@@ -141,18 +141,18 @@ def update_after_recovery(change: SpecChange, present: ClusterSpec) -> bytes:
     The body is empty if nothing changes.  The update removes no lock, label or external CA, because
     clients send `false` and `{}` for "not given".
     """
-    wanted = change.over(present)
-    is_locked = any(spec.encryption_config.auto_lock_managers for spec in (present, wanted))
-    external_cas = wanted.ca_config.external_cas or present.ca_config.external_cas
-    wanted = msgspec.structs.replace(
-        wanted,
-        labels={**present.labels, **wanted.labels},
+    updated = change.over(present)
+    is_locked = any(spec.encryption_config.auto_lock_managers for spec in (present, updated))
+    external_cas = updated.ca_config.external_cas or present.ca_config.external_cas
+    updated = msgspec.structs.replace(
+        updated,
+        labels={**present.labels, **updated.labels},
         encryption_config=EncryptionConfig(auto_lock_managers=is_locked),
-        ca_config=msgspec.structs.replace(wanted.ca_config, external_cas=external_cas),
+        ca_config=msgspec.structs.replace(updated.ca_config, external_cas=external_cas),
     )
-    if wanted == present and not (change.signing_certificate or change.signing_key):
+    if updated == present and not (change.signing_certificate or change.signing_key):
         return b""
-    body = to_docker(wanted)
+    body = to_docker(updated)
     root = {"SigningCACert": change.signing_certificate, "SigningCAKey": change.signing_key}
     return msgspec.json.encode({**body, "CAConfig": {**body["CAConfig"], **root}})
 
@@ -174,14 +174,15 @@ def _decode_change(value: Any) -> SpecChange:
         if str(holder[key]).lower() != CFSSL:
             raise BadRequestError(f'invalid protocol: "{holder[key]}"')
         holder[key] = CFSSL
-    signing = [_text_at(value, f"CAConfig.{name}") for name in ("SigningCACert", "SigningCAKey")]
-    known = {} if value is None else canonical(value, ClusterSpec)
-    if isinstance(known, dict):
+    signing_certificate = _text_at(value, "CAConfig.SigningCACert")
+    signing_key = _text_at(value, "CAConfig.SigningCAKey")
+    settings = {} if value is None else canonical(value, ClusterSpec)
+    if isinstance(settings, dict):
         # Drop what `canonical` has filled in, because a field that was left out keeps its present
         # value.
-        given = {key.lower() for key, part in (value or {}).items() if part is not None}
-        known = {key: part for key, part in known.items() if key.lower() in given}
-    change = SpecChange(known, *signing)
+        given_keys = {key.lower() for key, part in (value or {}).items() if part is not None}
+        settings = {key: part for key, part in settings.items() if key.lower() in given_keys}
+    change = SpecChange(settings, signing_certificate, signing_key)
     change.over(ClusterSpec(name="default", labels={}))
     return change
 
@@ -193,22 +194,27 @@ def _value_at(value: Any, path: str) -> Any:
 
 def _text_at(value: Any, path: str) -> str:
     """Return the string at `path`, which is not part of the settings.  Raises BadRequestError."""
-    found = _value_at(value, path) or ""
-    if not isinstance(found, str):
+    text = _value_at(value, path) or ""
+    if not isinstance(text, str):
         raise BadRequestError(f"{path} must be a string")
-    return found
+    return text
 
 
-def _merge(base: Any, top: Any) -> Any:
-    if not isinstance(base, dict) or not isinstance(top, dict):
-        return top
-    out = dict(base)
-    for key, part in top.items():
+def _merge(base: Any, change: Any) -> Any:
+    """Lay the JSON of a change over that of the settings, as Docker does.
+
+    Labels and external CAs are replaced as a whole.  A zero or empty value means "not given",
+    except for booleans and the fields in `_MAY_BE_ZERO`.
+    """
+    if not isinstance(base, dict) or not isinstance(change, dict):
+        return change
+    merged = dict(base)
+    for key, part in change.items():
         if key in ("Labels", "ExternalCAs"):
-            out[key] = part
+            merged[key] = part
         elif part or isinstance(part, bool) or (key in _MAY_BE_ZERO and part is not None):
-            out[key] = _merge(base.get(key), part)
-    return out
+            merged[key] = _merge(base.get(key), part)
+    return merged
 
 
 # ---- writing
@@ -267,16 +273,14 @@ def info_section(
     Only a manager has `cluster`, which is its ClusterInfo, and the `counts` of nodes and managers.
     """
     managers = sorted(standing.managers, key=lambda manager: manager.node_id)
+    remote_managers = [{"NodeID": manager.node_id, "Addr": manager.address} for manager in managers]
     section: dict[str, Any] = {
         "NodeID": standing.node_id,
         "NodeAddr": standing.node_address,
         "LocalNodeState": standing.state,
         "ControlAvailable": standing.is_manager,
         "Error": standing.error,
-        "RemoteManagers": [
-            {"NodeID": manager.node_id, "Addr": manager.address} for manager in managers
-        ]
-        or None,
+        "RemoteManagers": remote_managers or None,
     }
     warnings = [*(f"WARNING: {text}" for text in standing.crashing), *standing.warnings]
     if standing.is_leaderless and not standing.error:
@@ -286,4 +290,6 @@ def info_section(
         if manager_count == 2:
             warnings.append(_TWO_MANAGERS)
         section |= {"Nodes": nodes, "Managers": manager_count, "Cluster": cluster}
-    return section | ({"Warnings": warnings} if warnings else {})
+    if warnings:
+        section["Warnings"] = warnings
+    return section

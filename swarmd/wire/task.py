@@ -136,10 +136,10 @@ class TaskEncoder:
 
 def _list_attachments(task: Task, spec: ServiceSpec) -> Iterable[Attachment]:
     """Yield the task's networks, including those in which only its node knows its address."""
-    known = {attachment.network_id for attachment in task.held}
+    attached_ids = {attachment.network_id for attachment in task.held}
     yield from task.held
     for config in spec.task_template.networks:
-        if config.node_local and config.target not in known:
+        if config.node_local and config.target not in attached_ids:
             yield Attachment(network_id=NetworkID(config.target), addresses=())
 
 
@@ -169,7 +169,7 @@ def _status(status: TaskStatus, spec: ServiceSpec) -> _Status:
 
 
 def _ports(ports: Iterable[HostPort], spec: ServiceSpec) -> Iterable[_Port]:
-    asked = port_addresses(spec, is_ingress=False)
+    addresses_by_port = port_addresses(spec, is_ingress=False)
     for port in ports:
-        addresses = addresses_of(asked, port) or msgspec.UNSET
+        addresses = addresses_of(addresses_by_port, port) or msgspec.UNSET
         yield _Port(port.protocol, port.target_port, port.published_port, host_ips=addresses)

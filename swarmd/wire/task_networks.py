@@ -16,7 +16,8 @@ class TaskEndpoint(Record, frozen=True, kw_only=True):
     gateway_priority: int = 0
     #: names that the engine answers with its address
     aliases: tuple[str, ...] = ()
-    #: `TaskNetworks.names`, if even an older engine may know them as aliases
+    #: takes the place of `TaskNetworks.names` for an engine before API 1.44.  It is set only if the
+    #: task joins a host's own bridge, where even such an engine may know those names as aliases
     swarm_names: tuple[str, ...] = ()
 
 

@@ -32,7 +32,7 @@ _NAME = "expansion"
 OF_SPEC = Limits(steps=10_000, characters=250_000)
 #: The limits for a hostname are lower, because the leader expands it for each task.
 OF_HOSTNAME = Limits(steps=200, characters=4096)
-#: What a template costs before its first token.
+#: The steps that each template is charged at its start, so that many short ones are limited too.
 _START_STEPS = 10
 _PAYLOAD_LIMITS = Limits(steps=200_000, characters=16_000_000)
 #: Linux allows 128 KiB for a name and its value.
@@ -212,22 +212,22 @@ class _References:
         self._secrets = secrets
         self._configs = configs
         self._env = env
-        self._missing = ""
+        self._missing_target_error = ""
 
     def functions(self) -> Mapping[str, Function]:
         """Return the functions `secret`, `config` and `env`."""
-        of_a_name = ("string",)
+        parameter_types = ("string",)
         return {
-            "secret": Function(self._secret, of_a_name),
-            "config": Function(self._config, of_a_name),
-            "env": Function(self._variable, of_a_name),
+            "secret": Function(self._secret, parameter_types),
+            "config": Function(self._config, parameter_types),
+            "env": Function(self._variable, parameter_types),
         }
 
     def describe_error(self, error: gotemplate.errors.TemplateError, *, is_secret: bool) -> str:
         """Return the error's message without anything that could reveal a secret."""
         if is_secret:
-            unsaid = "the template in this secret fails here; its text is not shown"
-            return f"template: {error.place}: {self._missing or unsaid}"
+            generic_message = "the template in this secret fails here; its text is not shown"
+            return f"template: {error.place}: {self._missing_target_error or generic_message}"
         return error.without_data if self.is_sensitive else str(error)
 
     def secret_line(self, target: str) -> str:
@@ -242,18 +242,20 @@ class _References:
     def _config(self, target: str) -> str:
         return self._look_up("config", target, self._configs)
 
-    def _look_up(self, kind: str, target: str, given: Mapping[str, bytes]) -> str:
-        if target in given:
-            return from_utf8(given[target])
+    def _look_up(self, kind: str, target: str, data_by_target: Mapping[str, bytes]) -> str:
+        if target in data_by_target:
+            return from_utf8(data_by_target[target])
+        # The error may show a name only if the template spells it out.  A computed name may have
+        # been made from a secret.
         if f'"{target}"' in self._source or f"`{target}`" in self._source:
-            self._missing = f"{kind} target {target} not found"
-            raise CallError(self._missing)
-        raise CallError(f"{kind} target ", target, " not found")  # a name made of other data
+            self._missing_target_error = f"{kind} target {target} not found"
+            raise CallError(self._missing_target_error)
+        raise CallError(f"{kind} target ", target, " not found")
 
     def _variable(self, name: str) -> str:
         """Return the variable's unexpanded value in the spec, or "" if there is none."""
         entries = (entry.partition("=") for entry in self._env)
-        text = next((value for found, equals, value in entries if equals and found == name), "")
+        text = next((value for key, equals, value in entries if equals and key == name), "")
         if calls("secret", text):
             raise CallError("variable ", name, " comes from a secret: use the function secret here")
         return text
@@ -266,4 +268,4 @@ def without_values(message: str) -> str:
     """
     too_large = _TOO_LARGE.fullmatch(message)
     why = too_large[1] if too_large else "its value is not a valid template"
-    return _QUOTED_VALUE.sub(lambda found: f'{found[1]}": {why}', message)
+    return _QUOTED_VALUE.sub(lambda match: f'{match[1]}": {why}', message)

@@ -36,10 +36,12 @@ def parse_rfc3339(text: str) -> Timestamp:
     match = _RFC3339.fullmatch(text)
     if match is None:
         raise ValueError(f"not a time: {text!r}")
-    zone = "+00:00" if match[3] == "Z" else match[3]
-    passed = datetime.fromisoformat(match[1] + zone) - _EPOCH
-    seconds = passed.days * 86_400 + passed.seconds
-    return max(0, seconds * _NANOS_PER_SECOND + int((match[2] or "0").ljust(9, "0")))
+    date_and_time, fraction, zone = match.groups("")
+    offset = "+00:00" if zone == "Z" else zone
+    since_epoch = datetime.fromisoformat(date_and_time + offset) - _EPOCH
+    seconds = since_epoch.days * 86_400 + since_epoch.seconds
+    nanos = int(fraction.ljust(9, "0"))
+    return max(0, seconds * _NANOS_PER_SECOND + nanos)
 
 
 @lru_cache(maxsize=4096)

@@ -26,29 +26,29 @@ def volume_conflict(mount: Mount, there: Volume) -> str:
 
     Option values are left out: those of a network share contain passwords.
     """
-    wished = wished_driver(mount)
-    found = _list_differences(wished, there) if wished else []
-    if not found:
+    requested = wished_driver(mount)
+    differences = _list_differences(requested, there) if requested else []
+    if not differences:
         return ""
     return (
         f"volume {there.name} is on this node already, made with other options "
-        f"({', '.join(found)}): to keep its data, give the mount its former options. For new "
+        f"({', '.join(differences)}): to keep its data, give the mount its former options. For new "
         "options, give the volume another name: it starts empty"
     )
 
 
-def _list_differences(wished: Driver, there: Volume) -> list[str]:
-    if wished.name and _add_default_tag(wished.name) != _add_default_tag(there.driver):
-        return [f"driver {there.driver}, not {wished.name}"]
+def _list_differences(requested: Driver, existing: Volume) -> list[str]:
+    if requested.name and _add_default_tag(requested.name) != _add_default_tag(existing.driver):
+        return [f"driver {existing.driver}, not {requested.name}"]
     # A plugin's volume that another node made is known here without its options.
-    has_known_options = there.driver == _LOCAL or bool(there.options)
-    if not wished.options or not has_known_options:
+    has_known_options = existing.driver == _LOCAL or bool(existing.options)
+    if not requested.options or not has_known_options:
         return []
-    names = sorted({*wished.options, *there.options})
+    names = sorted({*requested.options, *existing.options})
     return [
-        _describe_option(name, wished.options, there.options)
+        _describe_option(name, requested.options, existing.options)
         for name in names
-        if _split_option(wished.options, name) != _split_option(there.options, name)
+        if _split_option(requested.options, name) != _split_option(existing.options, name)
     ]
 
 
@@ -57,12 +57,12 @@ def _add_default_tag(driver: str) -> str:
     return driver if driver == _LOCAL or ":" in driver else f"{driver}:latest"
 
 
-def _describe_option(name: str, wished: Labels, there: Labels) -> str:
+def _describe_option(name: str, requested: Labels, existing: Labels) -> str:
     """Name an option that differs, without its value.
 
     For a list such as `o=size=1m,uid=1000`, also name the entries that differ, as in `o: size`.
     """
-    differing = _split_option(wished, name) ^ _split_option(there, name)
+    differing = _split_option(requested, name) ^ _split_option(existing, name)
     parts = sorted({part.partition("=")[0] for part in differing if "=" in part})
     return f"{name}: {', '.join(parts)}" if parts else name
 
