@@ -1,6 +1,6 @@
 """The providers of dns-lexicon that can harm records other than the challenge's own.  Pure.
 
-`tests/unit/routes/test_dns_hazards.py` names all others.
+`tests/unit/routes/test_dns_hazards.py` lists the remaining providers.
 """
 
 #: These providers parse the whole zone and write it back, which loses what they do not understand.
@@ -36,4 +36,7 @@ def locate_value(provider: str, name: str) -> str:
 
     Challenges with the same result share their values.
     """
-    return ".".join(name.split(".")[-3:]) if provider == "duckdns" else name
+    if provider == "duckdns":
+        last_labels = name.split(".")[-3:]  # DOMAIN.duckdns.org
+        return ".".join(last_labels)
+    return name

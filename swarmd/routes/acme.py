@@ -70,6 +70,7 @@ class AcmeClient:
     async def _probe(
         self, host: str, thumbprint: str, addresses: list[str]
     ) -> dict[str, bool | None]:
+        """Map each address to the result of `_is_ours`."""
         async with asyncio.TaskGroup() as group:
             probes = {
                 address: group.create_task(self._is_ours(host, thumbprint, address))
@@ -115,10 +116,13 @@ async def _has_body(answer: aiohttp.ClientResponse, expected: bytes) -> bool:
 
 async def _resolve_addresses(host: str) -> list[str]:
     try:
-        found = await asyncio.get_running_loop().getaddrinfo(host, None, type=socket.SOCK_STREAM)
+        address_infos = await asyncio.get_running_loop().getaddrinfo(
+            host, None, type=socket.SOCK_STREAM
+        )
     except OSError:
         return []
-    return list(dict.fromkeys(str(info[4][0]) for info in found))[:_MAX_ADDRESSES]
+    addresses = dict.fromkeys(str(socket_address[0]) for *_, socket_address in address_infos)
+    return list(addresses)[:_MAX_ADDRESSES]
 
 
 async def _in_thread(call: Callable[[ModuleType], T]) -> T:

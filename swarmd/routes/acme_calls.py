@@ -82,8 +82,8 @@ def new_key() -> tuple[str, str]:
 def register(account: Account) -> str:
     """As `Acme.register`."""
     with _open_client(account) as client:
-        if known := _find_account_url(client, account.email):
-            return known
+        if account_url := _find_account_url(client, account.email):
+            return account_url
         binding = None
         if account.binding:
             public_key = JWK.load(account.key.encode()).public_key()
@@ -98,8 +98,8 @@ def register(account: Account) -> str:
         )
         try:
             return str(client.new_account(registration).uri)
-        except errors.ConflictError as made:
-            return made.location
+        except errors.ConflictError as conflict:
+            return conflict.location
 
 
 def _find_account_url(client: ClientV2, email: str) -> str:
@@ -109,18 +109,18 @@ def _find_account_url(client: ClientV2, email: str) -> str:
     """
     empty_registration = messages.RegistrationResource(body=messages.Registration())
     try:
-        known = client.query_registration(empty_registration)
+        registration = client.query_registration(empty_registration)
     except messages.Error:
         return ""
     # Let's Encrypt stores no email addresses.
-    if known.body.emails and email not in known.body.emails:
+    if registration.body.emails and email not in registration.body.emails:
         try:
-            client.update_registration(known, messages.Registration.from_data(email=email))
+            client.update_registration(registration, messages.Registration.from_data(email=email))
         except messages.Error as error:
             log.warning(
                 "the CA keeps the account's old address", extra={"reason": _describe_error(error)}
             )
-    return str(known.uri)
+    return str(registration.uri)
 
 
 def order(account: Account, host: str, key: str) -> str:
@@ -145,7 +145,7 @@ def finish(
     account: Account, host: str, key: str, url: str, by_dns: bool = False
 ) -> tuple[str, str]:
     """As `Acme.finish`.  The order's state says what is left to do."""
-    request = crypto_util.make_csr(key.encode(), [host])
+    csr = crypto_util.make_csr(key.encode(), [host])
     with _open_client(account) as client:
         waited_s = 0.0
         is_finalized = False
@@ -159,7 +159,7 @@ def finish(
             if body.status == messages.STATUS_READY:
                 # A lagging replica still reports "ready", and a second request would fail the
                 # order.
-                ready = messages.OrderResource(body=body, csr_pem=request)
+                ready = messages.OrderResource(body=body, csr_pem=csr)
                 is_finalized = is_finalized or _finalize(client, ready)
             elif body.status != messages.STATUS_PROCESSING:
                 for authorization in body.authorizations:
@@ -168,9 +168,8 @@ def finish(
                     raise AcmeError(f"the CA has given up the order: {_describe_error(body.error)}")
             # Retry-After says when the CA will have issued the certificate.  ZeroSSL names a whole
             # day if it cannot verify the name.
-            pause_s = max(
-                1.0, 0 if body.status == messages.STATUS_PENDING else _retry_after(answer)
-            )
+            is_pending = body.status == messages.STATUS_PENDING
+            pause_s = 1.0 if is_pending else max(1.0, _retry_after(answer))
             waited_s += pause_s
             if waited_s < _FINISH_TIMEOUT_S:
                 time.sleep(pause_s)
@@ -203,10 +202,10 @@ def _finalize(client: ClientV2, ready: messages.OrderResource) -> bool:
 
 
 def _read_authorization(client: ClientV2, url: str) -> messages.Authorization:
-    found = _read(client, url).json()
-    if found["status"] == "expired":  # the library does not know this status
+    document = _read(client, url).json()
+    if document["status"] == "expired":  # the library does not know this status
         raise AcmeError("the order has expired")
-    authorization: messages.Authorization = messages.Authorization.from_json(found)
+    authorization: messages.Authorization = messages.Authorization.from_json(document)
     return authorization
 
 
@@ -239,8 +238,9 @@ def _authorize(client: ClientV2, url: str, answered: set[str], by_dns: bool) -> 
 
 
 def _read(client: ClientV2, url: str) -> requests.Response:
-    nothing: Any = None
-    return client.net.post(url, nothing, new_nonce_url=client.directory["newNonce"])
+    """Fetch an object by POST-as-GET, which is a signed request without a payload."""
+    no_payload: Any = None
+    return client.net.post(url, no_payload, new_nonce_url=client.directory["newNonce"])
 
 
 @contextlib.contextmanager
@@ -249,7 +249,7 @@ def _open_client(account: Account) -> Iterator[ClientV2]:
     with tempfile.NamedTemporaryFile("w") as roots:
         roots.write(account.roots)
         roots.flush()
-        # Without the host's roots, `requests` has its own.
+        # If the host has no CA bundle, `requests` uses its own.
         trusted: Any = roots.name if account.roots else find_roots()
         net = _Network(
             JWK.load(account.key.encode()),
@@ -267,22 +267,30 @@ def _open_client(account: Account) -> Iterator[ClientV2]:
             raise _convert_error(account, error, net.last_response) from error
 
 
-def _convert_error(account: Account, error: Exception, last: requests.Response | None) -> AcmeError:
+def _convert_error(
+    account: Account, error: Exception, last_response: requests.Response | None
+) -> AcmeError:
     ca = f"the CA at {urlsplit(account.directory).netloc}"
     if isinstance(error, requests.exceptions.SSLError):
         text = f"the TLS of {ca} is not trusted: name a secret with its root in --acme-ca"
         return AcmeError(text, is_down=True)
-    if last is None or (isinstance(error, OSError) and not isinstance(error, ValueError)):
+    # The error of `requests` for invalid JSON is both an OSError and a ValueError.
+    is_network_error = isinstance(error, OSError) and not isinstance(error, ValueError)
+    if last_response is None or is_network_error:
         return AcmeError(f"{ca} cannot be reached", is_down=True)
-    wait_s = _retry_after(last)
+    wait_s = _retry_after(last_response)
     if not isinstance(error, messages.Error):
-        what = "does not answer as an ACME directory" if last.ok else f"answers {last.status_code}"
+        what = (
+            "does not answer as an ACME directory"
+            if last_response.ok
+            else f"answers {last_response.status_code}"
+        )
         return AcmeError(f"{ca} {what}", is_down=True, wait_s=wait_s)
-    if error.code == "rateLimited" and last.status_code < 500:  # with 503 it is only busy
+    if error.code == "rateLimited" and last_response.status_code < 500:  # with 503 it is only busy
         return AcmeError(
             f"{ca} limits this swarm: {_describe_error(error)}", wait_s=wait_s or 3600.0
         )
-    is_down = last.status_code >= 500 or error.code in _ACCOUNT_ERROR_CODES
+    is_down = last_response.status_code >= 500 or error.code in _ACCOUNT_ERROR_CODES
     return AcmeError(f"{ca} refuses: {_describe_error(error)}", is_down=is_down, wait_s=wait_s)
 
 
@@ -298,11 +306,9 @@ def _retry_after(answer: requests.Response) -> Seconds:
     """
     text = answer.headers.get("Retry-After", "0")
     try:
-        return (
-            float(text[:9])
-            if text.isdecimal()
-            else max(0, _seconds_until(parsedate_to_datetime(text)))
-        )
+        if text.isdecimal():
+            return float(text[:9])
+        return max(0, _seconds_until(parsedate_to_datetime(text)))
     except (ValueError, OverflowError):
         return 0.0
 
@@ -315,7 +321,7 @@ def _seconds_until(moment: datetime) -> Seconds:
 def _read_issuer(chain: str) -> str:
     name = x509.load_pem_x509_certificate(chain.encode()).issuer
     kinds = (NameOID.ORGANIZATION_NAME, NameOID.COMMON_NAME)
-    found = (
+    names = (
         str(attribute.value) for kind in kinds for attribute in name.get_attributes_for_oid(kind)
     )
-    return one_line(next(found, "ACME")[:64])
+    return one_line(next(names, "ACME")[:64])

@@ -96,9 +96,9 @@ def _find_service(view: View, stack: str, name: str) -> Service:
     Raises InvalidArgumentError.  An auth request bypasses the rules of the auth service's routes,
     so a service of another stack must consent with a label.
     """
-    own = view.service_named(f"{stack}_{name}") if stack else None
-    if own and view.spec(own).labels.get(NAMESPACE_LABEL) == stack:
-        return own
+    in_stack = view.service_named(f"{stack}_{name}") if stack else None
+    if in_stack and view.spec(in_stack).labels.get(NAMESPACE_LABEL) == stack:
+        return in_stack
     if service := view.service_named(name):
         spec = view.spec(service)
         if spec.labels.get(NAMESPACE_LABEL, "") == stack or admits_stack(spec, stack):

@@ -87,19 +87,22 @@ class Wish(msgspec.Struct, frozen=True, kw_only=True):
     def name_for(self, host: str) -> str:
         """Return the name to order for a host, which below a DNS-01 domain is the matching wildcard.
 
-        A challenge for the host itself would hide it from a wildcard A record meanwhile.
+        The challenge for the host itself would need a TXT record below the host's name.  While that
+        record exists, a wildcard A record would no longer match the host.
         """
         return host if self.dns.find_domain(host) in ("", host) else wildcard_for(host)
 
     def covers(self, host: str) -> bool:
-        """Whether this CA can verify the name."""
+        """Whether this CA can verify the name.  Only a private CA verifies a private name."""
         if host.startswith("*") and not self.uses_dns(host):
             return False
         if host.rpartition(".")[2] == "localhost":
             return False
         ca_host = urlsplit(self.account.directory).hostname or ""
-        is_private = self.account.roots or not is_host(ca_host) or _PRIVATE_NAME.fullmatch(ca_host)
-        return bool(is_private or not _PRIVATE_NAME.fullmatch(host))
+        is_private_ca = (
+            self.account.roots or not is_host(ca_host) or _PRIVATE_NAME.fullmatch(ca_host)
+        )
+        return bool(is_private_ca or not _PRIVATE_NAME.fullmatch(host))
 
 
 def wish_in(view: View, crypto: Crypto, labels: Mapping[str, str]) -> Wish | None:
@@ -113,14 +116,14 @@ def wish_in(view: View, crypto: Crypto, labels: Mapping[str, str]) -> Wish | Non
     binding = None
     if name := option(labels, routes.ACME_CA):
         text = secret_text(view, crypto, "", name)
-        blocks = r"-----BEGIN CERTIFICATE-----[A-Za-z0-9+/=\s]+-----END CERTIFICATE-----"
-        if not (roots := "\n".join(re.findall(blocks, text, re.ASCII))):
+        pem_pattern = r"-----BEGIN CERTIFICATE-----[A-Za-z0-9+/=\s]+-----END CERTIFICATE-----"
+        if not (roots := "\n".join(re.findall(pem_pattern, text, re.ASCII))):
             raise InvalidArgumentError(f"secret {name} has no certificate: put the CA's root in it")
     if name := option(labels, routes.ACME_BINDING):
-        found = re.fullmatch(r"(\S+):([\w-]{16,})=*", secret_text(view, crypto, "", name).strip())
-        if found is None:
+        match = re.fullmatch(r"(\S+):([\w-]{16,})=*", secret_text(view, crypto, "", name).strip())
+        if match is None:
             raise InvalidArgumentError(f"secret {name} is not KEY_ID:HMAC_KEY: create it again")
-        binding = found[1], found[2]
+        binding = match[1], match[2]
     directory = option(labels, routes.ACME_DIRECTORY)
     account = Account(directory=directory, email=email, roots=roots, binding=binding)
     checks = not option(labels, routes.ACME_SKIP_CHECK)
@@ -173,8 +176,10 @@ def find_issued(host: str, records: Records, wish: Wish | None) -> Certificate |
     """
     names = (host, wildcard_for(host))
     issued = [records[name] for name in names if name in records and records[name].expires_at]
-    wanted = wish.name_for(host) if wish else None
-    return max(issued, key=lambda record: (record.host == wanted, record.expires_at), default=None)
+    preferred_name = wish.name_for(host) if wish else None
+    return max(
+        issued, key=lambda record: (record.host == preferred_name, record.expires_at), default=None
+    )
 
 
 def opened(crypto: Crypto, record: Certificate) -> Keys:
@@ -197,16 +202,17 @@ def account_of(records: Records, wish: Wish) -> Certificate | None:
 
     The directory must match, and so must the binding or, without a binding, the email address.
 
-    A CA may accept a binding only once, so an account with one outlasts a change of the address.
+    A CA may accept an external account binding only once, so an account that has a binding is kept
+    when the email address changes.
     """
-    found = records.get(ACCOUNT)
-    wanted = wish.account
-    if not found or found.directory != wanted.directory:
+    record = records.get(ACCOUNT)
+    configured = wish.account
+    if not record or record.directory != configured.directory:
         return None
-    is_same = (
-        found.binding_id == wanted.binding[0] if wanted.binding else found.email == wanted.email
-    )
-    return found if is_same else None
+    if configured.binding:
+        binding_id, _ = configured.binding
+        return record if record.binding_id == binding_id else None
+    return record if record.email == configured.email else None
 
 
 def due_at(record: Certificate | None, wish: Wish) -> Timestamp:
@@ -236,7 +242,8 @@ def renewal(record: Certificate, account: Certificate, hint: Timestamp | None = 
         offset = int.from_bytes(blake2b(account.thumbprint.encode(), digest_size=8).digest())
         renew_at -= (renew_at - offset) % HOUR
     # A wrong hint or a tiny lifetime must not cause an endless series of orders.
-    return max(renew_at, record.issued_at + max(10 * SECOND, min(HOUR, lifetime // 3)))
+    min_age = max(10 * SECOND, min(HOUR, lifetime // 3))
+    return max(renew_at, record.issued_at + min_age)
 
 
 def failed(record: Certificate, wish: Wish, error: AcmeError, now: Timestamp) -> Certificate:
@@ -260,11 +267,9 @@ def account_failed(
     """
     if error.is_down or not account.url:
         return replace(_record_backoff(account, wish, error, now, _OUTAGE_PAUSES), url="")
-    return (
-        _pause_until(account, wish, "", now + _RATE_LIMIT_PAUSE)
-        if error.wait_s
-        else mended(account)
-    )
+    if error.wait_s:
+        return _pause_until(account, wish, "", now + _RATE_LIMIT_PAUSE)
+    return mended(account)
 
 
 def mended(record: Certificate) -> Certificate:
@@ -278,7 +283,8 @@ def _record_backoff(
     failures = record.failures if record.settings == wish.digest else 0
     requested_pause = min(int(error.wait_s * SECOND), _LONGEST_WAIT)
     first_pause, longest_pause = pauses
-    pause = max(requested_pause, min(first_pause << min(failures, 20), longest_pause))
+    backoff = first_pause * 2 ** min(failures, 20)
+    pause = max(requested_pause, min(backoff, longest_pause))
     return replace(_pause_until(record, wish, str(error), now + pause), failures=failures + 1)
 
 
@@ -299,17 +305,20 @@ def tidied(
     names |= {issued.host for host in hosts if (issued := find_issued(host, records, wish))}
     for certificate in view.certificates().values():
         # Without renewals, a certificate serves until it expires.
-        is_wanted = is_acme_enabled and (wish is None or wish.covers(certificate.host))
-        is_used = certificate.host in names and (is_wanted or now < certificate.expires_at)
-        if not certificate.key or certificate.host == ACCOUNT:
-            if not (certificate.key and is_acme_enabled):
+        is_renewed = is_acme_enabled and (wish is None or wish.covers(certificate.host))
+        is_used = certificate.host in names and (is_renewed or now < certificate.expires_at)
+        keep_until = max(certificate.expires_at, certificate.retry_at)
+        has_nothing_to_keep = not certificate.url and now >= keep_until
+        is_long_unused = certificate.unused_since and now >= certificate.unused_since + KEEP_UNUSED
+        if not certificate.key:
+            yield certificate, None
+        elif certificate.host == ACCOUNT:
+            if not is_acme_enabled:
                 yield certificate, None
         elif is_used or certificate.challenges:
             if certificate.unused_since:
                 yield certificate, replace(certificate, unused_since=0)
-        elif (not certificate.url and now >= max(certificate.expires_at, certificate.retry_at)) or (
-            certificate.unused_since and now >= certificate.unused_since + KEEP_UNUSED
-        ):
+        elif has_nothing_to_keep or is_long_unused:
             yield certificate, None
         elif not certificate.unused_since:
             yield certificate, replace(certificate, unused_since=now)

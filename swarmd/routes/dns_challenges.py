@@ -1,7 +1,8 @@
 """Adds and removes the TXT records of DNS-01, for the loop that orders certificates.
 
-A record is stored before the provider gets it, and forgotten when the zone's servers have lost it,
-so the next leader can remove it.  No call waits for those servers: the loop asks again.
+A TXT record is written to the store before it is sent to the provider, and stays in the store until
+the zone's name servers no longer serve it.  That way the next leader can still remove it.  No
+method waits for the name servers to catch up: the loop calls again later.
 Providers are called one at a time, because some read a name's values and write them back.
 """
 
@@ -51,7 +52,7 @@ class _Progress:
     retry_at: Timestamp = 0
 
 
-class _Verdict(NamedTuple):
+class _RemovalOutcome(NamedTuple):
     """What follows from an attempt to remove a record."""
 
     may_forget: bool
@@ -63,7 +64,7 @@ class NotReadyError(AcmeError):
 
 
 class NameInUseError(NotReadyError):
-    """The order waits for another one, whose value its own would replace."""
+    """The order must wait, because its TXT value would replace that of another order."""
 
 
 class DnsChallenges:
@@ -149,13 +150,15 @@ class DnsChallenges:
 
     async def _follow_cnames(self, host: str, settings: DnsSettings) -> tuple[str, str]:
         parent = host.removeprefix("*.")
-        name = first = f"_acme-challenge.{parent}"
+        name = challenge_name = f"_acme-challenge.{parent}"
         for _ in range(_MAX_CNAMES):
             if not (domain := settings.find_domain(name)):
-                raise AcmeError(f"{first} is a CNAME to {name}: add that zone to --acme-dns")
+                raise AcmeError(
+                    f"{challenge_name} is a CNAME to {name}: add that zone to --acme-dns"
+                )
             zone = await self._acme.dns.find_zone(domain, settings.resolvers)
             facts = await self._acme.dns.inspect(zone, name, settings.resolvers)
-            if facts.hides_parent and name == first:
+            if facts.hides_parent and name == challenge_name:
                 raise AcmeError(
                     f"a record at {name} would hide {parent} from the zone's wildcard: copy the "
                     f"wildcard's records to {parent} and *.{parent}"
@@ -171,7 +174,9 @@ class DnsChallenges:
                     f"{name} has no CNAME record: add one to a name in a zone that has a provider "
                     "in --acme-dns"
                 )
-        raise AcmeError(f"the CNAME records of {first} form a loop or a long chain: shorten it")
+        raise AcmeError(
+            f"the CNAME records of {challenge_name} form a loop or a long chain: shorten it"
+        )
 
     async def _check_servers(
         self, txt: TxtRecord, added_at: Timestamp, settings: DnsSettings
@@ -213,20 +218,20 @@ class DnsChallenges:
             return progress.retry_at
         since = progress.removing_since or now
         progress = self._progress[txt] = _Progress(provider, removing_since=since)
-        verdict = _judge_removal(
+        outcome = _judge_removal(
             error=await self._try_removal(txt, provider),
             is_served=await self._is_served(txt, settings),
             has_domain=bool(settings.find_domain(txt.name)),
             waited=now - since,
         )
-        if verdict.problem:
-            details = {"record": txt.name, "value": txt.value, "reason": verdict.problem}
+        if outcome.problem:
+            details = {"record": txt.name, "value": txt.value, "reason": outcome.problem}
             log.warning("could not remove a TXT record", extra=details)
-        if verdict.may_forget:
+        if outcome.may_forget:
             await self._forget(name, txt)
             return now
-        if verdict.problem:
-            await self._store_problem(name, challenge, verdict.problem)
+        if outcome.problem:
+            await self._store_problem(name, challenge, outcome.problem)
         pause = min(max(now - since, _MIN_REMOVAL_PAUSE), _MAX_REMOVAL_PAUSE)
         progress.retry_at = self._store.now() + pause
         return progress.retry_at
@@ -268,22 +273,23 @@ class DnsChallenges:
 
 def _judge_removal(
     *, error: str, is_served: bool | None, has_domain: bool, waited: int
-) -> _Verdict:
+) -> _RemovalOutcome:
     """Decide whether a record may be forgotten after an attempt to remove it.
 
     `waited` is the time since the first attempt.  `is_served` is None if no server answers.
     """
     # A success alone proves nothing: lexicon also reports one if it has not found the record.
     if not (error or is_served):
-        return _Verdict(may_forget=True)
+        return _RemovalOutcome(may_forget=True)
     # At the first failure, the record may still be on its way to the servers.
     if waited and is_served is False:
-        return _Verdict(may_forget=True)
+        return _RemovalOutcome(may_forget=True)
     if waited < (_USUAL_PROPAGATION if error else _MAX_PROPAGATION):
-        return _Verdict(may_forget=False)
+        return _RemovalOutcome(may_forget=False)
     problem = error or "its provider has reported the removal, but a server still has it"
-    # The zone may be gone, and then nothing would end the problem.
-    return _Verdict(may_forget=is_served is None and not has_domain, problem=problem)
+    # If no server answers and the settings have dropped the domain, the zone may be gone.  The
+    # removal could then never succeed.
+    return _RemovalOutcome(may_forget=is_served is None and not has_domain, problem=problem)
 
 
 def _to_txt_record(challenge: DnsChallenge) -> TxtRecord:

@@ -80,6 +80,7 @@ def _run(call: ProviderCall) -> None:
     parser = argparse.ArgumentParser()
     client.provider_class.configure_parser(parser)
     defaults = vars(parser.parse_args([]))
+    # Maps each variable that the provider knows to the name of its option.
     names = {f"LEXICON_{provider.name}_{option}".upper(): option for option in defaults}
     if not provider.variables.keys() <= names.keys():
         raise AcmeError(
@@ -87,7 +88,8 @@ def _run(call: ProviderCall) -> None:
             f"write only {', '.join(names)}"
         )
     try:
-        # Lexicon has guessed the zone from the public suffix list.  `ddns` seeks it in its options.
+        # Override the zone that lexicon has guessed from the public suffix list.  The provider
+        # `ddns` reads the zone from its own options.
         options = _read_options(provider, names, defaults) | {"domain": zone}
         settings: dict[str, object] = {"domain": zone, provider.name: options}
         if provider.name in _SHORT_TTL_PROVIDERS:
@@ -174,14 +176,14 @@ def _needs_change(operations: Any, call: ProviderCall) -> bool:
     if name not in NOT_REPEATABLE:
         return True
     # The providers quote values differently, and one returns a list of them.
-    values = [str(found["content"]) for found in operations.list_records("TXT", record.name)]
+    values = [str(entry["content"]) for entry in operations.list_records("TXT", record.name)]
     is_present = any(record.value in value for value in values)
     if call.action == "add" and name in SINGLE_VALUE and values and not is_present:
         raise AcmeError(
             f"the DNS provider {name} cannot add a second TXT value to {record.name}: remove "
             "the one that is there if nothing needs it, or use a zone at another provider"
         )
-    return is_present == (call.action == "remove")
+    return is_present if call.action == "remove" else not is_present
 
 
 def _remove_at_godaddy(godaddy: Any, record: TxtRecord) -> None:
@@ -191,9 +193,9 @@ def _remove_at_godaddy(godaddy: Any, record: TxtRecord) -> None:
     """
     name = godaddy._relative_name(record.name)  # noqa: SLF001
     path = f"/domains/{godaddy.get_root_domain_name()}/records/TXT/{name}"
-    found = godaddy._get(path)  # noqa: SLF001
-    others = [entry for entry in found if entry["data"] != record.value]
-    if others == found:
+    entries = godaddy._get(path)  # noqa: SLF001
+    others = [entry for entry in entries if entry["data"] != record.value]
+    if others == entries:
         return
     if others:
         godaddy._put(path, others)  # noqa: SLF001

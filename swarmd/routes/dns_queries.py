@@ -48,9 +48,11 @@ def inspect(zone: str, name: str, resolvers: Sequence[str]) -> NameFacts:
         # If `name` exists, no wildcard matches this query, not even `*.name` (RFC 4592, 2.2.1).
         return any(ask(f"x.*.{name}", kind) for kind in ("CNAME", "A", "AAAA"))
 
+    # A CNAME that equals the wildcard's comes from the wildcard, and is not the name's own.
     if aliases[server] and aliases[server] != ask(f"*.{parent}", "CNAME"):
         return NameFacts(alias=aliases[server][0].lower().removesuffix("."))
-    # If a server answers that query even for the zone's apex, no record hides its wildcards.
+    # The apex always exists.  A server that claims a wildcard match even there does not follow the
+    # RFC, and so a new record would not hide its wildcards.
     is_hidden = parent.endswith(f".{zone}") and is_from_wildcard(parent)
     return NameFacts(hides_parent=is_hidden and not is_from_wildcard(zone))
 
@@ -124,5 +126,5 @@ def _ask(addresses: Sequence[str], name: str, kind: str) -> dns.message.Message 
 def _read_values(response: dns.message.Message) -> list[str]:
     """Return the values of the name that was asked for, without those of a CNAME's target."""
     question = response.question[0]
-    found = response.get_rrset(response.answer, question.name, question.rdclass, question.rdtype)
-    return [value.to_text() for value in found or ()]
+    rrset = response.get_rrset(response.answer, question.name, question.rdclass, question.rdtype)
+    return [value.to_text() for value in rrset or ()]

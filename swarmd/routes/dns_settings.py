@@ -104,21 +104,25 @@ def _read_accounts(
     accounts = {}
     for name in names:
         prefix = f"LEXICON_{name.upper()}_"
-        own = {key: text for key, text in variables.items() if key.startswith(prefix)}
-        if not own:
+        provider_variables = {
+            key: text for key, text in variables.items() if key.startswith(prefix)
+        }
+        if not provider_variables:
             raise InvalidArgumentError(
                 f"secret {secret} has no credentials for {name}: check that provider's name, or "
                 f"add a line such as {prefix}AUTH_TOKEN=…"
             )
-        _check_variables(own, [domain for domain in domains if domains[domain] == name], secret)
-        accounts[name] = DnsProvider(name, own)
+        _check_variables(
+            provider_variables, [domain for domain in domains if domains[domain] == name], secret
+        )
+        accounts[name] = DnsProvider(name, provider_variables)
     return accounts
 
 
 def _check_variables(variables: Mapping[str, str], domains: Sequence[str], secret: str) -> None:
     """Refuse variables that would pass a provider's login and fail later."""
-    top = min(domains, key=len)
-    has_several_zones = any(not f".{domain}".endswith(f".{top}") for domain in domains)
+    shortest = min(domains, key=len)
+    has_several_zones = any(not f".{domain}".endswith(f".{shortest}") for domain in domains)
     for variable, text in variables.items():
         if variable in _KEY_VARIABLES and not text.startswith("base64::"):
             raise InvalidArgumentError(
@@ -128,15 +132,15 @@ def _check_variables(variables: Mapping[str, str], domains: Sequence[str], secre
         if variable.endswith("_ZONE_ID") and has_several_zones:
             raise InvalidArgumentError(
                 f"the ZONE_ID in secret {secret} would put the records of other domains and of "
-                f"{top} into one zone: remove that line"
+                f"{shortest} into one zone: remove that line"
             )
 
 
 def _parse_variables(text: str, secret: str) -> dict[str, str]:
     variables = {}
     for number, line in enumerate(map(str.strip, text.splitlines()), 1):
-        if (found := _ASSIGNMENT.fullmatch(line)) and (value := _parse_value(found[2])):
-            variables[found[1]] = value
+        if (match := _ASSIGNMENT.fullmatch(line)) and (value := _parse_value(match[2])):
+            variables[match[1]] = value
         elif line and not line.startswith("#"):
             raise InvalidArgumentError(
                 f"line {number} of secret {secret}: write LEXICON_PROVIDER_OPTION=VALUE, such as "

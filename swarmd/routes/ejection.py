@@ -83,20 +83,18 @@ class Ejections:
             if task_id in groups and ejection.began_at <= now < ejection.ends_at + _PROBATION
         }
         ejected = {task_id for task_id, ejection in ejections.items() if ejection.ends_at > now}
-        latest = self._windows.sum_by_task(service_id, now - 1)
-        suspects = [key for key in groups if key in latest and is_suspect(latest[key])]
+        latest = self._windows.sum_by_task(service_id, now - 1)  # only this reading
+        suspects = [
+            key
+            for key in groups
+            if key in latest and key not in ejected and is_suspect(latest[key])
+        ]
         # Judge only the worst suspect in each reading, so that a large service that fails
         # everywhere costs little.
-        task_id = max(
-            (key for key in suspects if key not in ejected),
-            key=lambda key: (
-                max(latest[key].errors, latest[key].started - latest[key].requests)
-                - latest[key].unreachable
-            ),
-            default=None,
-        )
+        task_id = max(suspects, key=lambda key: _count_failed_or_waiting(latest[key]), default=None)
         if task_id and len(ejected) < len(groups) // 2:
-            peers = {key for key in groups if groups[key] == groups[task_id]} - {task_id, *ejected}
+            group = {key for key in groups if groups[key] == groups[task_id]}
+            peers = group - {task_id, *ejected}
             new = self._judge(service_id, task_id, peers, ejections.get(task_id), timeout_s)
             if new and (not is_sticky or new.errors >= _MIN_STICKY_SHARE * new.requests):
                 ejections[task_id] = new
@@ -115,30 +113,37 @@ class Ejections:
         service_id: str,
         task_id: str,
         peers: Collection[str],
-        last: Ejection | None,
+        previous: Ejection | None,
         timeout_s: int,
     ) -> Ejection | None:
         now = self._windows.read_at
         steps = self._windows.list_steps(service_id)
-        min_errors, min_readings, deviations = _PROBATION_EVIDENCE if last else _FIRST_EVIDENCE
-        since = max(now - RECENT, last.ends_at if last else 0)
-        own, times = _count_failures(steps, task_id, since, timeout_s)
-        if own.errors < max(min_errors, _MIN_SHARE * own.requests) or len(times) < min_readings:
+        min_errors, min_readings, deviations = _PROBATION_EVIDENCE if previous else _FIRST_EVIDENCE
+        since = max(now - RECENT, previous.ends_at if previous else 0)
+        task_tally, failure_times = _count_failures(steps, task_id, since, timeout_s)
+        if (
+            task_tally.errors < max(min_errors, _MIN_SHARE * task_tally.requests)
+            or len(failure_times) < min_readings
+        ):
             return None
-        tallies = self._windows.sum_by_task(service_id, times[0] - 1)
-        others = _sum_better_half([_keep_reached(tallies[key]) for key in tallies if key in peers])
-        if not _is_outlier(own, others, deviations):
+        before_first_failure = failure_times[0] - 1
+        tallies = self._windows.sum_by_task(service_id, before_first_failure)
+        peer_tally = _sum_better_half(
+            [_keep_reached(tallies[key]) for key in tallies if key in peers]
+        )
+        if not _is_outlier(task_tally, peer_tally, deviations):
             return None
-        if is_one_clients_fault(self._windows, service_id, times[0] - 1):
+        if is_one_clients_fault(self._windows, service_id, before_first_failure):
             return None
-        count = last.count + 1 if last else 1
+        count = previous.count + 1 if previous else 1
+        duration = _DURATIONS[min(count, len(_DURATIONS)) - 1]
         return Ejection(
-            since=last.since if last else now,
+            since=previous.since if previous else now,
             began_at=now,
-            ends_at=now + _DURATIONS[:count][-1],
+            ends_at=now + duration,
             count=count,
-            errors=own.errors,
-            requests=own.requests,
+            errors=task_tally.errors,
+            requests=task_tally.requests,
         )
 
 
@@ -150,6 +155,12 @@ def remove_ejected(tasks: Tasks, is_ejected: Callable[[str], bool]) -> Tasks:
     regular = [address for address, share in tasks.items() if share is None]
     ejected = set(sorted(filter(is_ejected, regular))[: len(regular) // 2])
     return {address: share for address, share in tasks.items() if address not in ejected}
+
+
+def _count_failed_or_waiting(tally: Tally) -> int:
+    """Return how badly a task did in one reading.  Failed connections do not count."""
+    waiting = tally.started - tally.requests
+    return max(tally.errors, waiting) - tally.unreachable
 
 
 def _count_failures(

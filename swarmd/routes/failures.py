@@ -20,7 +20,8 @@ from swarmd.wire.times import rfc3339
 
 DEFAULT_TAIL = 50
 MAX_TAIL = 1000
-#: A request may have begun this much earlier than it seems: calls and cut answers take their time.
+#: A request may really have begun this much earlier than its reported age suggests, because the
+#: call to the node takes time, and so does an answer that breaks off.
 _TOLERANCE_MS = 30_000
 #: Who has ended a request, and how.
 _ENDINGS = {

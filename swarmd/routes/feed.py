@@ -104,9 +104,11 @@ class RouteFeed:
         ends_at = asyncio.get_running_loop().time() + POLL_S
         while True:
             await self.refresh()
-            own = self._select_for(NodeID(peer.node_id))
-            if digest != own.digest.encode():
-                return self._packed if own is self._published else pack(own.close_for_old_nodes())
+            published = self._select_for(NodeID(peer.node_id))
+            if digest != published.digest.encode():
+                if published is self._published:
+                    return self._packed
+                return pack(published.close_for_old_nodes())
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout_at(ends_at):
                     if not self._is_stale:
@@ -118,7 +120,8 @@ class RouteFeed:
     def _select_for(self, node_id: NodeID) -> Published:
         """Return what one node gets.
 
-        Its claimed ports change only its own digest, so they disturb no other node.
+        The ports that services claim on the node go into a suffix of its digest, so a change of
+        those ports sends nothing to the other nodes.
         """
         if node_id not in self.node_ids:
             return Published()
@@ -161,8 +164,8 @@ class RouteFeed:
     async def _build(self) -> None:
         view = self._store.view()
         nodes = proxy_nodes(view)
-        found = all_routes(view, self._crypto)
-        served = tuple(entry.route for entry in found.entries if entry.is_served)
+        routes = all_routes(view, self._crypto)
+        served = tuple(entry.route for entry in routes.entries if entry.is_served)
         hosts = dict.fromkeys(route.host for route in served)
         ca = await self._ensure_ca() if hosts else None
         labels = view.cluster.spec.labels if view.cluster else {}
@@ -170,22 +173,22 @@ class RouteFeed:
             trusted=trusted_proxies(view),
             expects_proxy_protocol=bool(settings.value(labels, PROXY_PROTOCOL)),
             max_header_bytes=settings.value(labels, MAX_HEADER_SIZE),
-            reserved=found.reserved,
+            reserved=routes.reserved,
         )
         if ca is not None:
-            kept = {*hosts, _DEFAULT_HOST}
-            self._issued = {host: pem for host, pem in self._issued.items() if host in kept}
+            needed_hosts = {*hosts, _DEFAULT_HOST}
+            self._issued = {host: pem for host, pem in self._issued.items() if host in needed_hosts}
             self._acme_snapshot = self._acme_snapshot or (records_of(view), self._store.now())
             records, read_at = self._acme_snapshot
             wish, _ = wish_of(view, self._crypto)
             certificates = tuple(
-                [await self._choose_certificate(host, found, records, wish, ca) for host in hosts]
+                [await self._choose_certificate(host, routes, records, wish, ca) for host in hosts]
             )
-            by_http = [host for host in hosts_of(found) if wish and not wish.uses_dns(host)]
+            by_http = [host for host in hosts_of(routes) if wish and not wish.uses_dns(host)]
             account = account_of(records, wish) if wish else None
-            if wish and account and (waiting := tuple(due(by_http, records, wish, read_at))):
+            if wish and account and (due_hosts := tuple(due(by_http, records, wish, read_at))):
                 thumbprint = account.thumbprint
-                table = msgspec.structs.replace(table, challenged=waiting, thumbprint=thumbprint)
+                table = msgspec.structs.replace(table, challenged=due_hosts, thumbprint=thumbprint)
             default = await self._issue(_DEFAULT_HOST, ca)
             table = msgspec.structs.replace(
                 table, routes=served, certificates=certificates, default_certificate=default
@@ -200,10 +203,10 @@ class RouteFeed:
             self._on_table()
 
     async def _choose_certificate(
-        self, host: str, found: Routes, records: Records, wish: Wish | None, ca: RouteCA
+        self, host: str, routes: Routes, records: Records, wish: Wish | None, ca: RouteCA
     ) -> SiteCertificate:
         """Return the host's own certificate, or else one from ACME, or else one from the swarm's CA."""
-        if own := found.certificates.get(host):
+        if own := routes.certificates.get(host):
             return SiteCertificate(host=host, pem=own.facts.pem, is_own=True)
         if record := find_issued(host, records, wish):
             return SiteCertificate(host=host, pem=opened(self._crypto, record).pem)
@@ -245,14 +248,14 @@ class RouteFeed:
 
 def _find_claimed_ports(view: View) -> dict[NodeID, list[_ClaimedPort]]:
     """Return the ports that services claim on each node that answers routes."""
-    found: dict[NodeID, list[_ClaimedPort]] = {}
+    ports_by_node: dict[NodeID, list[_ClaimedPort]] = {}
     for port in (HTTP_PORT, HTTPS_PORT):
         if not (claims := list_claims(view, ("tcp", port))):
             continue
         needed = [claim for claim in claims if view.scaled_spec(claim.service).slots != 0]
         for node in select_proxies(view.nodes().values()):
-            user = find_claimant(view, needed, node)
-            if service := user or find_claimant(view, claims, node):
-                claim = _ClaimedPort(port, service.name, is_needed=user is not None)
-                found.setdefault(node.id, []).append(claim)
-    return found
+            active_claimant = find_claimant(view, needed, node)
+            if service := active_claimant or find_claimant(view, claims, node):
+                claim = _ClaimedPort(port, service.name, is_needed=active_claimant is not None)
+                ports_by_node.setdefault(node.id, []).append(claim)
+    return ports_by_node

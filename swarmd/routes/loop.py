@@ -8,6 +8,7 @@ import contextlib
 import logging
 from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
@@ -58,6 +59,13 @@ _RELEASE_TIMEOUT_S: Seconds = 15.0
 _RELEASE_POLL_S: Seconds = 0.1
 
 
+class _FailedStart(NamedTuple):
+    """A start of the proxy that has failed, and when to try the same start again."""
+
+    serving: Serving
+    retry_at: Seconds
+
+
 class ProxyLoop:
     """One node's proxy."""
 
@@ -84,7 +92,7 @@ class ProxyLoop:
         self._plane: DataPlane | None = None
         #: The tasks of the routed services.  The mapping is replaced, never changed in place.
         self._servers: Servers = {}
-        #: the version of each of their tasks, by service id and address
+        #: The spec version of each of those tasks, by service id and address
         self._versions: dict[str, dict[str, int]] = {}
         self._published: Published | None = None
         #: True if it is known that no proxy runs and none is wanted.
@@ -94,8 +102,7 @@ class ProxyLoop:
         self._refused: dict[TableItem, str] = {}
         #: The identity of the program that has refused them.
         self._refused_by = ""
-        #: What failed to start, and when to try it again.
-        self._failed_start: tuple[Serving, Seconds] | None = None
+        self._failed_start: _FailedStart | None = None
         self._problem = ""
         #: when a hung proxy was killed, within the last `_HANG_MINUTES`
         self._hang_times: list[Seconds] = []
@@ -194,11 +201,11 @@ class ProxyLoop:
         The leader announces the port's claim and the task at the same time, and the task may start
         before the proxy has given up the port.
         """
-        own = (port for port in spec.ports if not port.is_ingress and port.protocol == "tcp")
-        wanted = {port.published_port for port in own}
+        host_ports = (port for port in spec.ports if not port.is_ingress and port.protocol == "tcp")
+        needed = {port.published_port for port in host_ports}
         with contextlib.suppress(TimeoutError):  # Then the task fails with the engine's error.
             async with asyncio.timeout(_RELEASE_TIMEOUT_S):
-                while self._serving and wanted.intersection(self._serving.ports):  # noqa: ASYNC110
+                while self._serving and needed.intersection(self._serving.ports):  # noqa: ASYNC110
                     await asyncio.sleep(_RELEASE_POLL_S)
 
     async def remove(self) -> None:
@@ -214,14 +221,17 @@ class ProxyLoop:
             return True
         if self._proxy.is_stalled():
             return False
-        return (self._serving is not None and not self._blocked_ports) if self._has_looked else None
+        if not self._has_looked:
+            return None
+        return self._serving is not None and not self._blocked_ports
 
     @property
     def problems(self) -> tuple[str, ...]:
         """Why this node does not answer routes, or not on both ports."""
-        taken = map(self._describe_blocked_port, self._blocked_ports)
-        problem = self._describe_failure()
-        return (*([f"the proxy of routes fails: {problem}"] if problem else []), *taken)
+        port_problems = tuple(map(self._describe_blocked_port, self._blocked_ports))
+        if failure := self._describe_failure():
+            return (f"the proxy of routes fails: {failure}", *port_problems)
+        return port_problems
 
     def _describe_failure(self) -> str:
         if not self._problem and len(self._hang_times) >= _MAX_HANGS:
@@ -283,10 +293,13 @@ class ProxyLoop:
     async def _read_counts(self) -> dict[str, tuple[int, int]]:
         try:
             await self.traffic.read()
-            found = await self._proxy.counts(self._routes)
+            counts_by_route = await self._proxy.counts(self._routes)
         except OSError:  # `run` reports that
             return {}
-        return {address: (counts.requests, counts.errors) for (_, address), counts in found.items()}
+        return {
+            address: (counts.requests, counts.errors)
+            for (_, address), counts in counts_by_route.items()
+        }
 
     async def answer_samples(self, _peer: Peer, payload: bytes) -> bytes:
         """Answer the leader with `samples`."""
@@ -354,9 +367,9 @@ class ProxyLoop:
         """Follow the leader's table until cancelled.  A new session cancels the old call."""
         while True:
             async with asyncio.TaskGroup() as group:
-                asking = group.create_task(self._fetch_tables())
+                fetching = group.create_task(self._fetch_tables())
                 await self._poll_bell.wait()
-                asking.cancel()
+                fetching.cancel()
 
     async def _fetch_tables(self) -> None:
         while self._servers and self._leader:
@@ -396,19 +409,19 @@ class ProxyLoop:
     async def _run_rounds(self) -> None:
         while True:
             if self.is_needed:
-                number = self._settled.begin()
+                round_number = self._settled.begin()
                 try:
-                    await self._run_round(number)
+                    await self._run_round(round_number)
                 except (OSError, ProgramError) as error:
                     problem = str(error) or "it does not answer"
                     if problem != self._problem:
                         log.warning("the proxy of routes fails", extra={"reason": problem})
                     if self._problem:  # a proxy that hangs must not keep tasks from stopping
-                        self._settled.end(number)
+                        self._settled.end(round_number)
                     self._problem = problem
             await self._bell.wait(None if self._is_idle else LOOK_S)
 
-    async def _run_round(self, number: int) -> None:
+    async def _run_round(self, round_number: int) -> None:
         servers = self._servers
         published = self._published
         if not servers or (published and not published.table.routes):
@@ -420,14 +433,14 @@ class ProxyLoop:
                 self._borrowed_ports = {}
             self._is_idle = True
             self._serving = None
-            self._settled.end(number)
+            self._settled.end(round_number)
             return
         self._is_idle = False
         self._serving = await self._proxy.serving()
         self._has_looked = True
         await self._update_trusted()
         has_room = await self._proxy.set_servers(self.traffic.remove_ejected(servers))
-        self._settled.end(number)
+        self._settled.end(round_number)
         if published is None:
             return
         if self._refused and await self._proxy.identify_program() != self._refused_by:
@@ -439,14 +452,13 @@ class ProxyLoop:
         digest = f"{__version__} {published.table_digest}"
         wanted = Serving(digest, ports, bool(self._refused), self._find_source_address())
         now = asyncio.get_running_loop().time()
-        if (wanted != self._serving or not has_room or self._wants_restart) and wanted.ports:
-            if (
-                self._failed_start
-                and self._failed_start[0] == wanted
-                and now < self._failed_start[1]
-            ):
+        needs_start = wanted != self._serving or not has_room or self._wants_restart
+        if needs_start and wanted.ports:
+            failed = self._failed_start
+            if failed and failed.serving == wanted and now < failed.retry_at:
                 return
-            self._failed_start = (wanted, now + RETRY_S)
+            # Record the failure in advance.  It is cleared below unless the start raises.
+            self._failed_start = _FailedStart(wanted, now + RETRY_S)
             self._wants_restart = False
             await self._start_while_following(published.table, wanted)
         if self._serving:
@@ -481,31 +493,31 @@ class ProxyLoop:
         """Update the proxy's servers until cancelled.  The next round reports a lasting failure."""
         while True:
             await self._tasks_bell.wait(LOOK_S)
-            number = self._settled.begin()
+            round_number = self._settled.begin()
             with contextlib.suppress(OSError, ProgramError):
                 await self._update_trusted()
                 await self._proxy.set_servers(self.traffic.remove_ejected(self._servers))
-                self._settled.end(number)
+                self._settled.end(round_number)
 
     async def _find_usable_ports(self, published: Published) -> tuple[int, ...]:
         """Return the ports that the proxy may keep, or can take.
 
-        The proxy keeps a port whose service has no replicas.  An older proxy has taken such ports,
-        and an upgrade must not end the routes for a service that nobody means to start again.
+        If the proxy already has a port that a service without replicas publishes, it keeps the
+        port.  Older versions of swarmd took such ports, and an upgrade must not take the routes
+        down for the sake of a service that nobody means to start again.
         """
         claimed = dict(published.claimed)
-        own = self._serving.ports if self._serving else ()
-        taken = {}
+        held_ports = self._serving.ports if self._serving else ()
+        obstacles = {}
         for port in (HTTP_PORT, HTTPS_PORT):
             if obstacle := await self._find_obstacle(port, claimed):
-                taken[port] = obstacle
-        self._borrowed_ports = {
-            port: taken.pop(port)
-            for port in published.unused
-            if port in own and port in taken and not self._find_mesh_publisher(port)
-        }
-        self._blocked_ports = taken
-        return tuple(port for port in (HTTP_PORT, HTTPS_PORT) if port not in taken)
+                obstacles[port] = obstacle
+        self._borrowed_ports = {}
+        for port in published.unused:
+            if port in held_ports and port in obstacles and not self._find_mesh_publisher(port):
+                self._borrowed_ports[port] = obstacles.pop(port)
+        self._blocked_ports = obstacles
+        return tuple(port for port in (HTTP_PORT, HTTPS_PORT) if port not in obstacles)
 
     async def _find_obstacle(self, port: int, claimed: Mapping[int, str]) -> str:
         """Return why the proxy cannot have the port, or "" if it can.
@@ -541,13 +553,16 @@ class ProxyLoop:
             await self._start_without_refused(table, wanted)
         except ProgramError:
             if await self._proxy.refusal(ProxyTable()):
+                # Even an empty table is refused, so no route or certificate is to blame.
                 raise
             if not self._refused:
                 self._refused_by = await self._proxy.identify_program()
             suspects = [item for item in items if item not in self._refused]
-            if not (found := await find_refused(self._proxy, suspects, lambda: self._table)):
+            if not (
+                newly_refused := await find_refused(self._proxy, suspects, lambda: self._table)
+            ):
                 raise
-            self._refused |= found
+            self._refused |= newly_refused
             await self._start_without_refused(table, wanted)
 
     async def _start_without_refused(self, table: ProxyTable, wanted: Serving) -> None:
@@ -560,22 +575,24 @@ def _servers_in(plane: DataPlane) -> dict[str, Tasks]:
     return {
         service.id: {
             address: backend.canary_share
-            for backend in part.backends
+            for backend in network.backends
             for address in backend.addresses
             if ":" not in address
         }
         for service in plane.services
-        for part in service.networks
-        if part.routed_ports
+        for network in service.networks
+        if network.routed_ports
     }
 
 
 def _versions_in(plane: DataPlane) -> dict[str, dict[str, int]]:
     return {
         service.id: {
-            address: backend.version for backend in part.backends for address in backend.addresses
+            address: backend.version
+            for backend in network.backends
+            for address in backend.addresses
         }
         for service in plane.services
-        for part in service.networks
-        if part.routed_ports
+        for network in service.networks
+        if network.routed_ports
     }

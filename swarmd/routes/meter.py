@@ -50,15 +50,17 @@ class FailedRequest(msgspec.Struct, frozen=True, gc=False):
 
 class _Record(NamedTuple):
     failure: FailedRequest
+    #: The time of the reading that found the request.
     read_at: Seconds
-    missed_at: Seconds | None
+    #: The time of the reading before that one, if there was any.
+    previous_read_at: Seconds | None
 
     def add_ages(self, now: Seconds) -> FailedRequest:
-        return msgspec.structs.replace(
-            self.failure,
-            min_age_ms=int(1000 * (now - self.read_at)),
-            max_age_ms=None if self.missed_at is None else int(1000 * (now - self.missed_at)),
-        )
+        min_age_ms = int(1000 * (now - self.read_at))
+        max_age_ms = None
+        if self.previous_read_at is not None:
+            max_age_ms = int(1000 * (now - self.previous_read_at))
+        return msgspec.structs.replace(self.failure, min_age_ms=min_age_ms, max_age_ms=max_age_ms)
 
 
 class TrafficMeter:
@@ -90,9 +92,9 @@ class TrafficMeter:
     def note_tasks(self, plane: DataPlane) -> None:
         """Learn the addresses of the routed tasks in this plane."""
         current: dict[str, str] = {}
-        for part in (part for service in plane.services for part in service.networks):
-            if part.routed_ports:
-                for backend in part.backends:
+        for network in (network for service in plane.services for network in service.networks):
+            if network.routed_ports:
+                for backend in network.backends:
                     current |= dict.fromkeys(backend.addresses, backend.task_id)
         former = [item for item in self._task_ids.items() if item[0] not in current]
         self._task_ids = dict(former[-_MAX_FORMER_ADDRESSES:]) | current
@@ -146,21 +148,26 @@ class TrafficMeter:
             if traffic.tasks or traffic.total.requests or traffic.total.started:
                 summary = summarize(traffic, self._task_ids)
                 self._unreported.setdefault(key, Summary()).add(summary)
-                self._totals[key[0]] = self._totals.get(key[0], Tally()) + summary.total
+                service_id, _ = key
+                self._totals[service_id] = self._totals.get(service_id, Tally()) + summary.total
         if readings or self._read_at is not None:
             self._read_at = now
         if readings or not routes:
             self._prune({route.key for route in routes})
 
     def _keep_failures(self, key: RouteKey, log: Sequence[LoggedRequest], now: Seconds) -> None:
-        for request in [request for request in log if request.has_failed][-MAX_FAILURES_PER_ROUTE:]:
+        service_id, _ = key
+        failed = [request for request in log if request.has_failed]
+        for request in failed[-MAX_FAILURES_PER_ROUTE:]:
             anonymous = msgspec.structs.replace(request, client="")
-            failure = FailedRequest(key[0], self._task_ids.get(request.address, ""), anonymous)
+            failure = FailedRequest(service_id, self._task_ids.get(request.address, ""), anonymous)
             records = self._failures.setdefault(key, deque(maxlen=MAX_FAILURES_PER_ROUTE))
             if request.ending is Ending.RATE_LIMITED:
-                alike = [old for old in records if old.failure.request.ending is request.ending]
-                if len(alike) >= _MAX_RATE_LIMITED:
-                    records.remove(alike[0])
+                rate_limited = [
+                    old for old in records if old.failure.request.ending is request.ending
+                ]
+                if len(rate_limited) >= _MAX_RATE_LIMITED:
+                    records.remove(rate_limited[0])
             records.append(_Record(failure, now, self._read_at))
 
     def _prune(self, keys: Collection[RouteKey]) -> None:

@@ -1,7 +1,7 @@
 """The leader's loop that reads what clients got from the proxies, and tells them whom to eject."""
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 
 from msgspec.structs import replace
@@ -13,6 +13,7 @@ from swarmd.lib.bell import Broadcast
 from swarmd.model.ids import NodeID
 from swarmd.peers import methods
 from swarmd.ports import Seconds
+from swarmd.ports.proxy import RouteKey
 from swarmd.routes.ejection import Ejections
 from swarmd.routes.feed import RouteFeed
 from swarmd.routes.outages import Outages, is_suspect
@@ -64,7 +65,8 @@ class TrafficMonitor:
                 await self._calls.ask(view, node_ids, methods.TRAFFIC, pack(ejected), Report)
             )
             self.updated.notify()
-            if set(self.ejections.list_ejected()) <= set(ejected):  # else tell the nodes at once
+            newly_ejected = set(self.ejections.list_ejected()) - set(ejected)
+            if not newly_ejected:  # otherwise the next reading tells the nodes at once
                 await asyncio.sleep(began + READ_INTERVAL_S - clock())
 
     def _choose_nodes(self) -> set[NodeID]:
@@ -79,19 +81,23 @@ class TrafficMonitor:
     def _judge(self, reports: Mapping[NodeID, Report]) -> None:
         view = self._store.view()
         now = self._store.now()
-        served = self._feed.served
         self._active_at |= {node_id: now for node_id, report in reports.items() if report}
         summaries = [
             (key, _drop_unknown_tasks(view, key[0], summary))
             for report in reports.values()
             for key, summary in dict(report).items()
-            if key in served
+            if key in self._feed.served
         ]
         self.windows.add(summaries, now)
+        self._update_outages(summaries)
+        self._update_ejections(view, summaries)
+
+    def _update_outages(self, summaries: Sequence[tuple[RouteKey, Summary]]) -> None:
+        """Judge the routes that have an outage, and those that look suspect in this reading."""
+        suspects = [key for key, summary in summaries if is_suspect(summary.total)]
+        routes = filter(None, map(self._feed.served.get, (*self.outages.current, *suspects)))
         # Skip closed routes, which are reported already, and previews, which answer 503 while no
         # canary runs.
-        watched = (*self.outages.current, *(key for key, new in summaries if is_suspect(new.total)))
-        routes = filter(None, map(served.get, watched))
         self.outages.update(
             {
                 route.key: route.timeout_s
@@ -99,12 +105,18 @@ class TrafficMonitor:
                 if not (route.is_closed or route.is_preview)
             }
         )
-        timeouts = dict.fromkeys(self.ejections.current, 0) | {
-            key[0]: served[key].timeout_s
-            for key, summary in summaries
-            if any(map(is_suspect, summary.tasks.values()))
-        }
-        sticky_ids = {key[0] for key, _ in summaries if served[key].cookie}
+
+    def _update_ejections(self, view: View, summaries: Sequence[tuple[RouteKey, Summary]]) -> None:
+        """Judge the services that have an ejection, and those that have a suspect task now."""
+        timeouts = dict.fromkeys(self.ejections.current, 0)
+        sticky_ids = set()
+        for key, summary in summaries:
+            service_id, _ = key
+            route = self._feed.served[key]
+            if any(map(is_suspect, summary.tasks.values())):
+                timeouts[service_id] = route.timeout_s
+            if route.cookie:
+                sticky_ids.add(service_id)
         for service_id, timeout_s in timeouts.items():
             self.ejections.update(
                 service_id,
@@ -119,9 +131,9 @@ def _drop_unknown_tasks(view: View, service_id: str, summary: Summary) -> Summar
 
     Ids that a node has invented would fill the leader's memory, and push the real ones out.
     """
-    known = view.tasks_of(service_id)
+    stored_tasks = view.tasks_of(service_id)
     return replace(
-        summary, tasks={key: tally for key, tally in summary.tasks.items() if key in known}
+        summary, tasks={key: tally for key, tally in summary.tasks.items() if key in stored_tasks}
     )
 
 

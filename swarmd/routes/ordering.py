@@ -8,6 +8,7 @@ import asyncio
 import contextlib
 import logging
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
@@ -58,6 +59,14 @@ _POINT_HERE = (
 _WATCHED_KINDS = frozenset((Kind.SERVICE, Kind.SPEC, Kind.SECRET, Kind.CLUSTER))
 
 
+class _Recheck(NamedTuple):
+    """When to check again whether the CA can verify a host."""
+
+    due_at: Timestamp = 0
+    #: The pause that led to `due_at`.  The next one is twice as long.
+    pause: Timestamp = 0
+
+
 class Ordering:
     """Orders certificates during one leadership term.
 
@@ -80,9 +89,8 @@ class Ordering:
         self._challenges = DnsChallenges(store, ports.acme, self._put)
         #: Maps the name of each certificate to the id of its oldest service.
         self._hosts: Mapping[str, str] = {}
-        #: For each host that the CA could not verify yet: when to check it again, and the last
-        #: pause.
-        self._checks: dict[str, tuple[Timestamp, Timestamp]] = {}
+        #: The hosts that the CA could not verify yet.
+        self._checks: dict[str, _Recheck] = {}
         #: When to ask for the CA's hint again, by record id.
         self._next_hint_at: dict[str, Timestamp] = {}
 
@@ -118,6 +126,7 @@ class Ordering:
 
     async def _round(self) -> Timestamp:
         """Run one round, and return the time at which there is work again."""
+        # This empty write fails on a deposed leader, which must not order from its old records.
         await self._store.write(Write(request_id=RequestID(""), principal="", decide=nothing))
         view = self._store.view()
         now = self._store.now()
@@ -144,37 +153,38 @@ class Ordering:
             return min(paused_until, now + HOUR)
         begun = {host for host, record in records.items() if record.url}
         due = (host for host in hosts if attempt_times[host] <= now)
-        if batch := sorted(due, key=lambda host: (host not in begun, attempt_times[host]))[:BATCH]:
+        # Orders that have begun come first, and then the hosts that have been due the longest.
+        queue = sorted(due, key=lambda host: (host not in begun, attempt_times[host]))
+        if batch := queue[:BATCH]:
             await self._order_all(batch, wish, account.thumbprint)
             return now
         serving = [
             records[name] for name in hosts if certificates.due_at(records.get(name), wish) > now
         ]
-        return min(
-            now + HOUR, await self._ask_hints(serving, wish, account), *attempt_times.values()
-        )
+        next_hint_at = await self._ask_hints(serving, wish, account)
+        return min(now + HOUR, next_hint_at, *attempt_times.values())
 
     async def _remove_txt_records(self) -> Timestamp:
         wish = self._wish
-        wanted = {
+        dns_hosts = {
             host for host in self._hosts if wish and wish.covers(host) and wish.uses_dns(host)
         }
-        return await self._challenges.remove_unused(wanted, wish.dns if wish else DnsSettings())
+        return await self._challenges.remove_unused(dns_hosts, wish.dns if wish else DnsSettings())
 
     def _next_attempt_at(self, host: str, records: certificates.Records, wish: Wish) -> Timestamp:
         record = records.get(host)
-        checked = self._checks.get(host, (0, 0))[0]
+        recheck = self._checks.get(host, _Recheck())
         due_at = certificates.due_at(record, wish)
-        return max(due_at, certificates.paused_until(record, wish), checked)
+        return max(due_at, certificates.paused_until(record, wish), recheck.due_at)
 
     async def _ensure_account(self, wish: Wish) -> Certificate:
         records = records_of(self._store.view())
-        if found := certificates.account_of(records, wish):
-            if found.email != wish.account.email:
-                old = found
-                found = replace(old, email=wish.account.email, url="")
-                await self._put(old, found)
-            return found
+        if account := certificates.account_of(records, wish):
+            if account.email != wish.account.email:
+                old = account
+                account = replace(old, email=wish.account.email, url="")
+                await self._put(old, account)
+            return account
         key, thumbprint = await self._acme.new_key()
         directory = wish.account.directory
         email = wish.account.email
@@ -198,7 +208,8 @@ class Ordering:
         begun: dict[str, Account] = {}
         for host in hosts:
             view = self._store.view()
-            if certificates.wish_of(view, self._crypto)[0] != wish:
+            current_wish, _ = certificates.wish_of(view, self._crypto)
+            if current_wish != wish:
                 return
             if host in checks and (problem := checks[host].result()):
                 await self._postpone(host, f"{problem}. {_POINT_HERE}")
@@ -207,7 +218,7 @@ class Ordering:
                     begun[host] = await convert_bugs(self._begin(host, wish), AcmeError, SwarmError)
                     self._checks.pop(host, None)
                 except NameInUseError:  # no failure, so the pause does not grow
-                    self._checks[host] = self._store.now() + _NAME_IN_USE_PAUSE, 0
+                    self._checks[host] = _Recheck(self._store.now() + _NAME_IN_USE_PAUSE)
                 except NotReadyError as error:
                     await self._postpone(host, str(error))
                 except AcmeError as error:
@@ -218,6 +229,7 @@ class Ordering:
                 begun = {}
 
     async def _check(self, host: str, thumbprint: str, address: str = "") -> str:
+        """Return why the host's HTTP-01 challenge would fail, or "" if the swarm answers it."""
         try:
             return await convert_bugs(self._acme.check(host, thumbprint, address), AcmeError)
         except AcmeError as error:
@@ -235,17 +247,18 @@ class Ordering:
                     await asyncio.sleep(0.5)
 
         view = self._store.view()
-        wanted = proxy_nodes(view)
+        proxy_ids = proxy_nodes(view)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(_PROXIES_TIMEOUT_S), asyncio.TaskGroup() as group:
                 for node in view.nodes().values():
-                    if node.id in wanted and node.status.state is NodeState.READY:
+                    if node.id in proxy_ids and node.status.state is NodeState.READY:
                         group.create_task(await_one(node.status.addr))
 
     async def _postpone(self, host: str, problem: str) -> None:
-        first, longest = _RECHECK_PAUSES
-        pause = min(longest, 2 * self._checks.get(host, (0, 0))[1] or first)
-        self._checks[host] = self._store.now() + pause, pause
+        first_pause, longest_pause = _RECHECK_PAUSES
+        last_pause = self._checks.get(host, _Recheck()).pause
+        pause = min(2 * last_pause, longest_pause) if last_pause else first_pause
+        self._checks[host] = _Recheck(self._store.now() + pause, pause)
         if problem:
             record = self._get_record(host)
             await self._put_failure(record, replace(record, problem=problem))
@@ -284,7 +297,8 @@ class Ordering:
             if wish.uses_dns(host):
                 # Check first: an order that cannot be proved uses up the limit of all hosts.
                 await self._challenges.locate(host, wish.dns)
-            keys = replace(keys, key=(await self._acme.new_key())[0])
+            private_key, _ = await self._acme.new_key()
+            keys = replace(keys, key=private_key)
             url = await self._acme.order(account, host, keys.key)
             begun = self._seal(replace(record, url=url, thumbprint=account_record.thumbprint), keys)
             await self._put(record, begun)
@@ -365,7 +379,7 @@ class Ordering:
     ) -> Timestamp:
         """Ask the CA when to renew these certificates, and return when to ask again.
 
-        A hint is stored only if it matters before then.
+        A hint is stored only if the old or the new time of renewal comes before the next query.
         """
         now = self._store.now()
         account = self._build_account(wish, account_record)
@@ -386,9 +400,9 @@ class Ordering:
                 self._next_hint_at |= {certificate.id: now + HOUR for certificate in waiting}
                 self._next_hint_at[record.id] = now + 6 * HOUR  # the CA may know all but this one
                 break
-            ask_at = self._next_hint_at[record.id] = now + int(
-                min(max(ask_again_s, 60), 86_400) * SECOND
-            )
+            pause_s = min(max(ask_again_s, 60), 86_400)  # between a minute and a day
+            ask_at = now + int(pause_s * SECOND)
+            self._next_hint_at[record.id] = ask_at
             if renew_s is not None:
                 renew_at = certificates.renewal(record, account_record, now + int(renew_s * SECOND))
                 if min(renew_at, record.renew_at) <= ask_at:

@@ -1,7 +1,8 @@
 """Decides from the windows which routes fail their clients.
 
-Errors count only if they go on: a burst, or a few on a quiet site, are no outage.  Nor are those
-that a scanner or a single client brings on itself.  Answers from 400 to 499 count for neither side.
+Errors count only if they go on: a burst, or a few on a quiet site, are no outage.  Errors that a
+scanner or a single client brings on itself are ignored.  Answers from 400 to 499 count neither as
+errors nor as successes.
 """
 
 from bisect import bisect_left
@@ -72,14 +73,15 @@ class Outages:
         self.current = {}
         now = self._windows.read_at
         for key, timeout_s in timeouts.items():
-            steps = self._windows.list_steps(key[0], address=key[1])
-            known = before.get(key)
-            outage = _find_errors(steps, now, known)
+            service_id, address = key
+            steps = self._windows.list_steps(service_id, address=address)
+            previous = before.get(key)
+            outage = _find_errors(steps, now, previous)
             if outage is None or now - outage.failed_at > _MAX_GAP:
                 outage = _find_stall(steps, timeout_s) or outage
-            if outage and known:
-                outage = replace(outage, since=min(outage.since, known.since))
-            outage = outage or known
+            if outage and previous:
+                outage = replace(outage, since=min(outage.since, previous.since))
+            outage = outage or previous
             if outage and not _is_over(outage, steps, now):
                 self.current[key] = outage
 
@@ -103,11 +105,20 @@ def find_silence(attempts: Series, steps: Sequence[Step], timeout_s: int) -> Ser
     """
     silent = takewhile(lambda item: item[1].requests <= item[1].errors, reversed(attempts))
     run = _find_last_run(list(silent)[::-1], lambda tally: tally.started > 0)
-    if len(run) < _MIN_STALLED_READINGS or 3 * (run[-1][0] - run[0][0]) < timeout_s * SECOND:
+    if len(run) < _MIN_STALLED_READINGS or 3 * _measure_duration(run) < timeout_s * SECOND:
         return ()
-    slow = bisect_left(ANSWER_TIMES_MS, timeout_s * 1000 // 3)
-    is_usual = any(any(summary.total.times[slow:]) for _, summary in steps)
-    return run if count_waiting(run) >= _MIN_STALLED_READINGS and not is_usual else ()
+    first_slow_class = bisect_left(ANSWER_TIMES_MS, timeout_s * 1000 // 3)
+    has_slow_answers = any(any(summary.total.times[first_slow_class:]) for _, summary in steps)
+    if has_slow_answers or count_waiting(run) < _MIN_STALLED_READINGS:
+        return ()
+    return run
+
+
+def _measure_duration(series: Series) -> int:
+    """Return the time from the first reading to the last."""
+    first_at, _ = series[0]
+    last_at, _ = series[-1]
+    return last_at - first_at
 
 
 def count_waiting(attempts: Series) -> int:
@@ -117,37 +128,40 @@ def count_waiting(attempts: Series) -> int:
 
 def _is_over(outage: Outage, steps: Sequence[Step], now: Timestamp) -> bool:
     has_served = any(summary.total.successes for time, summary in steps if time > outage.failed_at)
-    return not 0 <= now - outage.failed_at <= (_MAX_GAP if has_served else _MAX_IDLE)
+    max_age = _MAX_GAP if has_served else _MAX_IDLE
+    age = now - outage.failed_at
+    return age < 0 or age > max_age  # the age is negative if the swarm's time was set back
 
 
 def _find_stall(steps: Sequence[Step], timeout_s: int) -> Outage | None:
     silent = takewhile(lambda step: not step[1].total.successes, reversed(steps))
     attempts = [(time, _sum_attempts(summary)) for time, summary in silent][::-1]
     run = find_silence(attempts, steps, timeout_s)
-    if not run or _is_quiet(sum(tally.started for _, tally in run), run[-1][0] - run[0][0]):
+    started = sum(tally.started for _, tally in run)
+    if not run or _is_quiet(started, _measure_duration(run)):
         return None
     waiting = count_waiting(run)
-    return Outage(
-        since=run[0][0], failed_at=run[-1][0], errors=waiting, requests=waiting, is_stall=True
-    )
+    since, _ = run[0]
+    failed_at, _ = run[-1]
+    return Outage(since=since, failed_at=failed_at, errors=waiting, requests=waiting, is_stall=True)
 
 
 def _sum_attempts(summary: Summary) -> Tally:
     """Sum the attempts of all tasks.
 
-    Requests that wait for a service to wake have reached none.
+    Requests that wait for a service to wake have reached no task, so they come from the total.
     """
     if not summary.tasks:
         return Tally(started=summary.total.started)
     return sum(summary.tasks.values(), Tally())
 
 
-def _find_errors(steps: Sequence[Step], now: Timestamp, known: Outage | None) -> Outage | None:
+def _find_errors(steps: Sequence[Step], now: Timestamp, previous: Outage | None) -> Outage | None:
     outage = _apply_thresholds([step for step in steps if step[0] > now - RECENT], ())
     if outage is None:
         return None
     run = [step for step in steps if step[0] >= outage.since]
-    main_client = (known.main_client if known else None) or _find_main_client(steps)
+    main_client = (previous.main_client if previous else None) or _find_main_client(steps)
     # The first reading also has answers from before the first error.
     summary = sum_steps(run[1:])
     if (outage := _apply_thresholds(run, _find_culprits(summary, main_client))) is None:
@@ -168,6 +182,9 @@ def _apply_thresholds(steps: Sequence[Step], culprits: Collection[int]) -> Outag
         errors = summary.total.errors - _count_errors_of(culprits, summary)
         series.append((time, Tally(requests=errors + summary.total.successes, errors=errors)))
     run = _find_last_run(series, _has_many_errors)
+    if not run:
+        return None
+    failed_at, _ = run[-1]
     outage = None
     errors = 0
     requests = 0
@@ -176,19 +193,19 @@ def _apply_thresholds(steps: Sequence[Step], culprits: Collection[int]) -> Outag
         errors += tally.errors
         requests += tally.requests
         readings += _has_many_errors(tally)
-        duration = run[-1][0] - time
+        duration = failed_at - time
         is_bad = _has_many_errors(tally) and any(
             duration >= min_duration and readings >= min_readings and errors >= share * requests
             for min_duration, min_readings, share in _THRESHOLDS
         )
         if is_bad and not _is_quiet(requests, duration):
-            outage = Outage(since=time, failed_at=run[-1][0], errors=errors, requests=requests)
+            outage = Outage(since=time, failed_at=failed_at, errors=errors, requests=requests)
     return outage
 
 
 def _has_many_errors(tally: Tally) -> bool:
     """Whether the errors exceed the few that a busy site always has, and that prolong no outage."""
-    return tally.errors >= _MIN_SHARE * tally.requests > 0
+    return tally.requests > 0 and tally.errors >= _MIN_SHARE * tally.requests
 
 
 def _is_quiet(requests: int, duration: int) -> bool:
@@ -200,8 +217,10 @@ def _find_last_run(series: Series, is_bad: Callable[[Tally], bool]) -> Series:
     indexes = [index for index, (_, tally) in enumerate(series) if is_bad(tally)]
     if not indexes:
         return ()
-    first = last = indexes.pop()
-    while indexes and series[first][0] - series[indexes[-1]][0] <= _MAX_GAP:
+    times = [time for time, _ in series]
+    last = indexes.pop()
+    first = last
+    while indexes and times[first] - times[indexes[-1]] <= _MAX_GAP:
         first = indexes.pop()
     return series[first : last + 1]
 
@@ -224,13 +243,13 @@ def _find_culprits(summary: Summary, main_client: int | None) -> set[int]:
     These are scanners, which mostly get 4xx, and the client with most errors if the others are
     served.
     """
-    known = {key: tally for key, tally in summary.clients.items() if key != OTHER_CLIENTS}
-    culprits = {key for key, tally in known.items() if 2 * tally.client_errors > tally.requests}
+    clients = {key: tally for key, tally in summary.clients.items() if key != OTHER_CLIENTS}
+    culprits = {key for key, tally in clients.items() if 2 * tally.client_errors > tally.requests}
     if main_client is not None and main_client in culprits:
-        main = known[main_client]
+        main = clients[main_client]
         if main.errors > _MAX_ERRORS_PER_SUCCESS * main.successes:
             culprits.remove(main_client)
-    worst = max(known, key=lambda key: known[key].errors, default=None)
+    worst = max(clients, key=lambda key: clients[key].errors, default=None)
     if worst is not None and worst != main_client:
         others = sum((tally for key, tally in summary.clients.items() if key != worst), Tally())
         if others.errors < _MIN_SHARE * others.successes:
@@ -243,7 +262,7 @@ def _count_errors_of(culprits: Collection[int], summary: Summary) -> int:
 
     A task that takes no connection is never a client's fault.
     """
-    own = [summary.clients[key] for key in culprits if key in summary.clients]
-    caused = sum(max(0, tally.errors - tally.unreachable) for tally in own)
+    culprit_tallies = [summary.clients[key] for key in culprits if key in summary.clients]
+    caused = sum(max(0, tally.errors - tally.unreachable) for tally in culprit_tallies)
     logged = sum(tally.errors for tally in summary.clients.values())
     return round(summary.total.errors * caused / logged) if caused else 0

@@ -25,7 +25,8 @@ async def find_refused(
     )
     if not (items and (refusal := await proxy.refusal(table))):
         return {}
-    if half := len(items) // 2:
+    if len(items) > 1:
+        half = len(items) // 2
         first = await find_refused(proxy, items[:half], get_newest)
         return first | await find_refused(proxy, items[half:], get_newest)
     what = "it is closed: the proxy refuses it" if table.routes else "its certificate is refused"

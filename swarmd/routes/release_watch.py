@@ -8,7 +8,8 @@ new tasks fail nearly all requests.
 
 Answers of 401 are only reported: a rollback of a new login would open the site again.
 
-Time counts only while a new task is ready.
+A version that looks worse is first *in doubt*, which holds the update up.  It fails only if the
+readings since the doubt began prove a fault.  Time counts only while a new task is ready.
 """
 
 from bisect import bisect_left
@@ -86,9 +87,9 @@ class ReleaseWatch:
         #: The nanoseconds for which a new task has been ready.  The times below use this clock.
         self._time = 0
         #: When the new tasks last got a request.
-        self._asked_at = 0
+        self._last_request_at = 0
         #: When the current doubt began.
-        self._doubted_at = 0
+        self._doubt_began_at = 0
         #: How long all doubts have lasted together.
         self._doubt_time = 0
         #: When the version last looked bad after it had failed.
@@ -103,8 +104,8 @@ class ReleaseWatch:
             return
         self._time += reading.duration
         if reading.new.requests or reading.new.started:
-            self._asked_at = self._time
-        if self._asked_at == self._time or reading.old.requests:
+            self._last_request_at = self._time
+        if self._last_request_at == self._time or reading.old.requests:
             self._steps.append(_Step(self._time, reading.new, reading.old))
         if self.check.state is CheckState.FAILED:
             self._judge_recovery()
@@ -116,14 +117,14 @@ class ReleaseWatch:
     def _judge_success(self) -> None:
         new, _ = self._sum_last(_REQUESTS_TO_JUDGE)
         self._has_answered |= new.requests >= _REQUESTS_TO_JUDGE and not _count_bad(new)
-        self._doubted_at = self._time
+        self._doubt_began_at = self._time
         usual_gap = BASELINE_PERIOD // max(1, self.check.baseline.requests)
-        idle = (
+        idle_limit = (
             _DOUBT_IDLE
             if self.check.state is CheckState.DOUBTED
             else _REQUESTS_TO_SUSPECT * usual_gap
         )
-        is_idle = self._time - self._asked_at > max(_MIN_IDLE, idle)
+        is_idle = self._time - self._last_request_at > max(_MIN_IDLE, idle_limit)
         if new.requests >= _REQUESTS_TO_JUDGE or is_idle or self._time >= _MAX_WAIT:
             self._set_state(CheckState.PASSED, self._describe_login(new))
 
@@ -138,12 +139,12 @@ class ReleaseWatch:
     def _judge_doubt(self, reading: Reading) -> None:
         self._doubt_time += reading.duration
         if reading.is_sticky_clients_fault or (reading.is_excused and not reading.old.requests):
-            self._doubted_at = self._time
+            self._doubt_began_at = self._time
         is_over = self._doubt_time >= _MAX_DOUBT + self._warm_up
         if cause := self._find_fault(reading):
             self._failing_at = self._time
             self._set_state(CheckState.FAILED, cause)
-        elif is_over or self._time - self._asked_at >= _DOUBT_IDLE:
+        elif is_over or self._time - self._last_request_at >= _DOUBT_IDLE:
             self._set_state(CheckState.PASSED)
         else:
             self._set_state(CheckState.DOUBTED)
@@ -162,21 +163,22 @@ class ReleaseWatch:
         new, old = self._sum_last(_REQUESTS_TO_JUDGE)
         if not new.requests:
             return new.started >= _REQUESTS_TO_SUSPECT and not reading.may_be_silent
-        latest = sum(_take_last(self._last_old, _REQUESTS_TO_SUSPECT), Tally())
-        if _count_bad(latest) > 1 and not _looks_worse(new, latest):
+        latest_old = sum(_take_last(self._last_old, _REQUESTS_TO_SUSPECT), Tally())
+        if _count_bad(latest_old) > 1 and not _looks_worse(new, latest_old):
             return False  # The old tasks fail too, or did so before they stopped.
         old = old if old.requests >= _REQUESTS_TO_JUDGE else self._get_baseline()
         return _looks_worse(new, old) if old.requests else is_mostly_failing(new)
 
     def _find_fault(self, reading: Reading) -> str:
         """Return the fault that the readings since the doubt began prove, or "" if they prove none."""
-        steps = [step for step in self._steps if step.time > self._doubted_at]
+        steps = [step for step in self._steps if step.time > self._doubt_began_at]
         new, old = _sum_sides(steps)
-        lasted = self._time - self._doubted_at
+        lasted = self._time - self._doubt_began_at
         if not new.requests:
             is_hung = new.started >= _REQUESTS_TO_JUDGE and lasted >= _MAX_DOUBT
             return f"its new tasks answered none of {new.started} requests" if is_hung else ""
-        if lasted < self._warm_up or not _count_bad(self._sum_last(_REQUESTS_TO_SUSPECT)[0]):
+        latest_new, _ = self._sum_last(_REQUESTS_TO_SUSPECT)
+        if lasted < self._warm_up or not _count_bad(latest_new):
             return ""
         when = "in the same time"
         if not (reading.has_old_tasks and old.requests >= _REQUESTS_TO_JUDGE):
@@ -188,17 +190,17 @@ class ReleaseWatch:
             return f"its new tasks failed {new.errors} of {new.requests} requests"
         if is_far_worse(to_figures(new), to_figures(old)):
             fault = f"failed {new.errors} of {new.requests} requests"
-            before = old.errors
+            old_count = old.errors
         elif (
             not (reading.is_scanned or new.may_be_login)
             and self._has_lost_answers(new, lasted)
             and is_mostly_rejected(to_figures(new), to_figures(old))
         ):
             fault = f"answered {new.client_errors} of {new.requests} requests with 4xx"
-            before = old.client_errors
+            old_count = old.client_errors
         else:
             return ""
-        return f"its new tasks {fault}, and the old ones {before} of {old.requests} {when}"
+        return f"its new tasks {fault}, and the old ones {old_count} of {old.requests} {when}"
 
     def _has_lost_answers(self, new: Tally, period: int) -> bool:
         """Whether good answers have dropped far below the baseline.
@@ -247,7 +249,7 @@ def is_silence_usual(total: Tally, timeout_s: int) -> bool:
 
 def is_mostly_failing(tally: Tally) -> bool:
     """Whether nine requests in ten have failed, which is bad without any comparison."""
-    return 10 * tally.errors >= 9 * tally.requests > 0
+    return tally.requests > 0 and 10 * tally.errors >= 9 * tally.requests
 
 
 def to_figures(tally: Tally) -> Figures:
@@ -266,6 +268,7 @@ def _looks_worse(new: Tally, old: Tally) -> bool:
 
 
 def _count_bad(tally: Tally) -> int:
+    """Count the errors.  Add the 4xx if they are nearly all answers, and not due to a login."""
     if to_figures(tally).is_mostly_4xx and not tally.may_be_login:
         return tally.errors + tally.client_errors
     return tally.errors
@@ -276,6 +279,7 @@ def _count_good(tally: Tally) -> int:
 
 
 def _take_last(tallies: Sequence[Tally], requests: int) -> list[Tally]:
+    """Return the last tallies, newest first, until they add up to this many requests."""
     taken = []
     for tally in reversed(tallies):
         taken.append(tally)

@@ -56,20 +56,18 @@ def is_watched(view: View, service: Service) -> bool:
 def begin_check(view: View, service: Service, windows: Windows) -> AnswerCheck | None:
     """Return the initial check of an update, or None if the service has no traffic.
 
-    A release that follows a bad one has to match the last good one.  Traffic that begins with the
-    update, as when a service wakes from zero, counts only if it fails.
+    If the old tasks have had too few requests, the check takes over the baseline of the previous or
+    a failed release.  So a release that follows a bad one is compared with the last good one.
+    Traffic that begins with the update, as when a service wakes from zero, counts only if it fails.
     """
-    recent = sum_steps(windows.list_steps(service.id, _get_baseline_start(windows)))
+    recent_steps = windows.list_steps(service.id, _get_baseline_start(windows))
+    recent = sum_steps(recent_steps)
     new, old = _sum_new_and_old(view, service, recent.tasks)
     if old.requests >= MIN_BASELINE_REQUESTS:
         return AnswerCheck(state=CheckState.AWAITED, baseline=to_figures(old))
     previous = view.stored_spec(service.id, service.previous_spec_version or service.spec_version)
     for stored in (previous, *list_failed_releases(view, service)):
-        if (
-            stored
-            and stored.answers
-            and windows.list_steps(service.id, _get_baseline_start(windows))
-        ):
+        if stored and stored.answers and recent_steps:
             return AnswerCheck(state=CheckState.AWAITED, baseline=stored.answers.baseline)
     # One refused request is several attempts at the tasks.
     if is_mostly_failing(new) and min(new.errors, recent.total.errors) >= _MIN_ERRORS:
@@ -80,7 +78,8 @@ def begin_check(view: View, service: Service, windows: Windows) -> AnswerCheck |
 def list_old_readings(view: View, service: Service, windows: Windows) -> Iterator[Tally]:
     """Yield what the old tasks did in each of the recent readings."""
     for _, summary in windows.list_steps(service.id, _get_baseline_start(windows)):
-        yield _sum_new_and_old(view, service, summary.tasks)[1]
+        _, old = _sum_new_and_old(view, service, summary.tasks)
+        yield old
 
 
 def read_release(view: View, service: Service, windows: Windows, since: Timestamp) -> Reading:
@@ -111,7 +110,8 @@ def read_release(view: View, service: Service, windows: Windows, since: Timestam
 
 def may_ask_for_login(view: View, service: Service, windows: Windows) -> bool:
     """Whether the current version's 4xx are 401, or the leader has yet to see one."""
-    return _sum_new_and_old(view, service, windows.sum_by_task(service.id, 0))[0].may_be_login
+    new, _ = _sum_new_and_old(view, service, windows.sum_by_task(service.id, 0))
+    return new.may_be_login
 
 
 def _is_scanned(view: View, service: Service, steps: Sequence[Step]) -> bool:
@@ -120,7 +120,8 @@ def _is_scanned(view: View, service: Service, steps: Sequence[Step]) -> bool:
     served = []
     rejected = []
     for step in steps:
-        tallies = step[1].tasks.items()
+        _, summary = step
+        tallies = summary.tasks.items()
         if any(tally.successes for task_id, tally in tallies if task_id not in new_ids):
             served.append(step)
         if any(tally.client_errors for task_id, tally in tallies if task_id in new_ids):
@@ -159,17 +160,19 @@ def _has_worked(stored: StoredSpec, good: StoredSpec | None) -> bool:
 
 
 def _is_neighbour_down(view: View, service: Service, now: Timestamp) -> bool:
-    """Whether a server in one of its networks has lately lost all its tasks."""
+    """Whether another long-running service in a shared network has lately lost all its tasks."""
     networks = {network.target for network in view.spec(service).task_template.networks}
     if networks:
         for other in view.services().values():
             spec = view.spec(other)
-            is_near = any(network.target in networks for network in spec.task_template.networks)
-            if other.id == service.id or spec.runs_to_completion or not is_near:
+            shares_network = any(
+                network.target in networks for network in spec.task_template.networks
+            )
+            if other.id == service.id or spec.runs_to_completion or not shares_network:
                 continue
             tasks = view.tasks_of(other.id).values()
             if tasks and not any(task.is_ready and is_up(view, task) for task in tasks):
-                last = max(tasks, key=lambda task: task.created_at)
-                if (last.tried_since or last.meta.updated_at) + _RECENT_OUTAGE > now:
+                newest_task = max(tasks, key=lambda task: task.created_at)
+                if (newest_task.tried_since or newest_task.meta.updated_at) + _RECENT_OUTAGE > now:
                     return True
     return False

@@ -54,28 +54,28 @@ async def collect(
     view: View, own: Identity, peers: ConnectionPool, here: Callable[[], Awaitable[ProxyReport]]
 ) -> dict[NodeID, ProxyReport]:
     """Return the reports of the nodes that answer routes, leaving out those that do not reply."""
-    found = {}
-    wanted = proxy_nodes(view)
+    reports = {}
+    proxy_ids = proxy_nodes(view)
 
     async def ask(node: Node) -> None:
-        if node.id == own.node_id and node.id in wanted:
-            found[node.id] = await here()
-        elif node.id in wanted and node.feature_level >= ROUTES_LEVEL:
+        if node.id == own.node_id and node.id in proxy_ids:
+            reports[node.id] = await here()
+        elif node.id in proxy_ids and node.feature_level >= ROUTES_LEVEL:
             link = await peers.to_node(node, own.advertise_address)
             answer = await link.call(methods.PROXY, b"", timeout_s=None)
-            found[node.id] = unpack(answer, ProxyReport)
+            reports[node.id] = unpack(answer, ProxyReport)
 
     await for_ready_nodes(view, ask, each_s=ANSWER_S, all_s=COLLECT_S)
-    return found
+    return reports
 
 
 def node_problems(view: View, reports: Mapping[NodeID, ProxyReport]) -> Iterator[str]:
     """Yield a sentence for each fault of a node that should answer routes."""
-    wanted = proxy_nodes(view)
-    if not wanted:
+    proxy_ids = proxy_nodes(view)
+    if not proxy_ids:
         yield "no node answers routes: set the label swarmd.proxy=yes on one"
     for node in view.nodes().values():
-        if node.id not in wanted or node.status.state is not NodeState.READY:
+        if node.id not in proxy_ids or node.status.state is not NodeState.READY:
             continue
         name = f"node {node.hostname or node.id}"
         if node.feature_level < ROUTES_LEVEL:
@@ -87,7 +87,7 @@ def node_problems(view: View, reports: Mapping[NodeID, ProxyReport]) -> Iterator
 
 
 class Certified(msgspec.Struct, frozen=True):
-    """The certificate of a host."""
+    """What is shown of a host's certificate."""
 
     issuer: str = "swarm CA"
     #: 0 for one of the swarm's CA
@@ -98,15 +98,17 @@ class Certified(msgspec.Struct, frozen=True):
 def certified(view: View, crypto: Crypto, found: Routes, now: Timestamp) -> dict[str, Certified]:
     """Return the certificate of each served host, and any problem with it."""
     records = records_of(view)
-    wish, fault = wish_of(view, crypto)
+    wish, settings_problem = wish_of(view, crypto)
 
     def describe(host: str) -> Certified:
         if own := found.certificates.get(host):
             expired = f"its certificate has expired: put a new one into secret {own.secrets}"
-            until = own.facts.not_after
-            return Certified(f"secret {own.secrets}", until, expired if until < now else "")
+            expires_at = own.facts.not_after
+            return Certified(
+                f"secret {own.secrets}", expires_at, expired if expires_at < now else ""
+            )
         problem = problem_of(host, records, wish, now) if wish else ""
-        cause = wish.dns.problem if wish and wish.uses_dns(host) else fault
+        cause = wish.dns.problem if wish and wish.uses_dns(host) else settings_problem
         problem = f"no certificate is ordered: {cause}" if cause else problem
         if record := find_issued(host, records, wish):
             return Certified(record.issuer, record.expires_at, problem)
@@ -120,9 +122,9 @@ def certified(view: View, crypto: Crypto, found: Routes, now: Timestamp) -> dict
 
 def route_problems(view: View, crypto: Crypto, now: Timestamp) -> Iterator[str]:
     """Yield a sentence for each fault of a route that the committed state shows."""
-    found = all_routes(view, crypto)
-    hosts = certified(view, crypto, found, now)
-    for entry in found.entries:
+    routes = all_routes(view, crypto)
+    hosts = certified(view, crypto, routes, now)
+    for entry in routes.entries:
         if problem := entry.problem or hosts.get(entry.route.host, Certified()).problem:
             yield f"Route {entry.route.key[1]} of service {entry.service}: {problem}."
 
@@ -173,4 +175,6 @@ def _list_guards(route: ProxyRoute) -> tuple[str, ...]:
         "password": route.users,
         "forward-auth": route.forward_auth,
     }
-    return ("closed",) if route.is_closed else tuple(filter(guards.get, guards))
+    if route.is_closed:
+        return ("closed",)
+    return tuple(name for name, setting in guards.items() if setting)

@@ -14,11 +14,12 @@ NAMES_BYTES = 1 << 20
 def left_out(stacks: Mapping[str, Mapping[_Key, int]], free: int = TABLE_BYTES) -> Iterator[_Key]:
     """Yield the hosts for which there is no room.
 
-    `stacks` has the size of each stack's hosts, the oldest first.  Each stack is guaranteed an
+    `stacks` maps each stack to the sizes of its hosts, oldest first.  Each stack is guaranteed an
     equal share of `free`, and larger stacks get what smaller ones leave.  A host is left out as a
     whole, because otherwise an open route could get the requests of a guarded one.
     """
-    for number, hosts in enumerate(sorted(stacks.values(), key=lambda sizes: sum(sizes.values()))):
+    smallest_first = sorted(stacks.values(), key=lambda sizes: sum(sizes.values()))
+    for number, hosts in enumerate(smallest_first):
         share = free // (len(stacks) - number)
         for host, size in hosts.items():
             if size > share:
@@ -30,9 +31,11 @@ def left_out(stacks: Mapping[str, Mapping[_Key, int]], free: int = TABLE_BYTES) 
 
 def reserved(stacks: Mapping[str, Iterable[str]], out: Collection[str]) -> tuple[str, ...]:
     """Return the hosts in `out` that the table still names, so that no wildcard gets their requests."""
-    names = {
+    name_sizes = {
         stack: {name: len(name) + 2 for name in hosts if name in out}
         for stack, hosts in stacks.items()
     }
-    nameless = set(left_out(names, NAMES_BYTES))
-    return tuple(host for hosts in names.values() for host in hosts if host not in nameless)
+    unnamed_hosts = set(left_out(name_sizes, NAMES_BYTES))
+    return tuple(
+        host for hosts in name_sizes.values() for host in hosts if host not in unnamed_hosts
+    )

@@ -49,19 +49,19 @@ async def read_samples(
     services: Collection[str],
 ) -> Readings:
     """Return the samples of the nodes that answer routes, leaving out those that do not reply."""
-    found = {}
-    wanted = proxy_nodes(view)
+    samples = {}
+    proxy_ids = proxy_nodes(view)
 
     async def ask(node: Node) -> None:
-        if node.id == own().node_id and node.id in wanted:
-            found[node.id] = await here(services)
-        elif node.id in wanted and node.feature_level >= ROUTES_LEVEL:
+        if node.id == own().node_id and node.id in proxy_ids:
+            samples[node.id] = await here(services)
+        elif node.id in proxy_ids and node.feature_level >= ROUTES_LEVEL:
             link = await peers.to_node(node, own().advertise_address)
             answer = await link.call(methods.SAMPLES, pack(tuple(services)), timeout_s=None)
-            found[node.id] = unpack(answer, tuple[Sample, ...])
+            samples[node.id] = unpack(answer, tuple[Sample, ...])
 
     await for_ready_nodes(view, ask, each_s=_NODE_TIMEOUT_S, all_s=_TOTAL_TIMEOUT_S)
-    return found
+    return samples
 
 
 class ProxyCalls:
@@ -117,21 +117,22 @@ class Growth:
 
         A counter's first reading only sets its baseline.
         """
-        grown: dict[str, Figures] = {}
+        growths: dict[str, Figures] = {}
         for node_id, samples in readings.items():
-            own = (sample for sample in samples if sample.service_id == self._service_id)
+            service_samples = (
+                sample for sample in samples if sample.service_id == self._service_id
+            )
             last = self._last.get(node_id, {})
             self._last[node_id] = {
-                (sample.slot, sample.address): _to_figures(sample) for sample in own
+                (sample.slot, sample.address): _to_figures(sample) for sample in service_samples
             }
             for (slot, address), current in self._last[node_id].items():
-                step = plus(current, last.get((slot, address), current), -1)
-                if all(
-                    0 <= count < _IMPLAUSIBLE_COUNT
-                    for count in (step.requests, step.errors, step.client_errors, *step.times)
-                ):
-                    grown[address] = plus(grown.get(address, Figures()), step)
-        return grown
+                baseline = last.get((slot, address), current)
+                step = plus(current, baseline, factor=-1)
+                counts = (step.requests, step.errors, step.client_errors, *step.times)
+                if all(0 <= count < _IMPLAUSIBLE_COUNT for count in counts):
+                    growths[address] = plus(growths.get(address, Figures()), step)
+        return growths
 
 
 def _to_figures(sample: Sample) -> Figures:

@@ -37,9 +37,9 @@ def find_secret(view: View, stack: str, name: str) -> Secret | None:
 
     The name in the stack's file is tried first, and then the full name.
     """
-    own = view.secret(view.id_by_name("secret", f"{stack}_{name}") or "") if stack else None
-    if own is not None and own.spec.labels.get(NAMESPACE_LABEL) == stack:
-        return own
+    in_stack = view.secret(view.id_by_name("secret", f"{stack}_{name}") or "") if stack else None
+    if in_stack is not None and in_stack.spec.labels.get(NAMESPACE_LABEL) == stack:
+        return in_stack
     return view.secret(view.id_by_name("secret", name) or "")
 
 
@@ -58,7 +58,7 @@ def users_in(text: str, source: str) -> tuple[tuple[str, str], ...]:
     """Return (user, hash) for each line of an htpasswd file.  Raises InvalidArgumentError."""
     if len(text) > _MAX_KIB << 10:
         raise InvalidArgumentError(f"{source} has over {_MAX_KIB} KiB: remove some users")
-    found = {}
+    hashes = {}
     for number, line in enumerate(map(str.strip, text.splitlines()), 1):
         if not line or line.startswith("#"):
             continue
@@ -73,7 +73,7 @@ def users_in(text: str, source: str) -> tuple[tuple[str, str], ...]:
                 f"line {number} of {source} is not USER:HASH with bcrypt (cost 10 at most) or "
                 "SHA-2 (under 10,000 rounds): make it with `htpasswd -nB USER`"
             )
-        found[user] = hashed
-    if not found:
+        hashes[user] = hashed
+    if not hashes:
         raise InvalidArgumentError(f"{source} has no user: add one with `htpasswd -nB USER`")
-    return tuple(found.items())
+    return tuple(hashes.items())

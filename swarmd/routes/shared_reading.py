@@ -1,4 +1,7 @@
-"""Lets any number of callers share the readings of a proxy, so that they do not hold up the leader's."""
+"""Lets concurrent callers share one query of a proxy.
+
+However many callers there are, they leave the proxy time for the leader's own queries.
+"""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -26,15 +29,19 @@ class SharedReading(Generic[_Result]):
 
     async def read(self) -> _Result:
         """Return the result of a reading that began after this call, so it lacks no earlier request."""
-        begun = self._count
+        begun_before = self._count
         clock = asyncio.get_running_loop().time
         async with self._turn:
-            if self._last is None or self._last[0] <= begun:
-                if (pause_s := self._next_at - clock()) > 0:
-                    await asyncio.sleep(pause_s)
-                self._count += 1
-                try:
-                    self._last = self._count, await self._read()
-                finally:
-                    self._next_at = clock() + _PAUSE_S
-            return self._last[1]
+            if self._last is not None:
+                number, result = self._last
+                if number > begun_before:
+                    return result
+            if (pause_s := self._next_at - clock()) > 0:
+                await asyncio.sleep(pause_s)
+            self._count += 1
+            try:
+                result = await self._read()
+            finally:
+                self._next_at = clock() + _PAUSE_S
+            self._last = self._count, result
+            return result

@@ -22,6 +22,7 @@ _ROUTE_US = 400
 _SLOT_US = 100
 #: Each slot that speaks TLS has a context of its own.
 _TLS_FACTOR = 9
+#: The cost of a rate limit, and also that of the rules which remove identity headers.
 _GUARD_US = 300
 _HEADER_US = 5
 _IDENTITY_CHAR_US = 2
@@ -63,10 +64,15 @@ def describe_slow_passwords(routes: Sequence[ProxyRoute]) -> list[str]:
 def _estimate_route_us(route: ProxyRoute) -> int:
     auth_headers = route.forward_auth.request_headers if route.forward_auth else ()
     has_tls = route.is_tls or any(target.is_tls for _, target in route.other_targets)
+    backend_us = _ROUTE_US + _SLOT_US * route.canary_room
+    if has_tls:
+        backend_us *= _TLS_FACTOR
+    guard_count = sum((bool(route.rate), route.identity_headers is not None))
+    header_count = len(route.response_headers) + len(route.request_headers) + len(auth_headers)
     return (
-        (_ROUTE_US + _SLOT_US * route.canary_room) * (_TLS_FACTOR if has_tls else 1)
-        + _GUARD_US * (bool(route.rate) + (route.identity_headers is not None))
-        + _HEADER_US * len((*route.response_headers, *route.request_headers, *auth_headers))
+        backend_us
+        + _GUARD_US * guard_count
+        + _HEADER_US * header_count
         + _IDENTITY_CHAR_US * sum(map(len, route.identity_headers or ()))
     )
 

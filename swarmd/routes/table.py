@@ -100,7 +100,7 @@ def all_routes(view: View, crypto: Crypto) -> Routes:
     """Return the routes of all services, those of the oldest service first."""
     entries: list[Entry] = []
     certificates: dict[str, OwnCertificate] = {}
-    owners: dict[str, Entry] = {}
+    address_owners: dict[str, Entry] = {}
     middlewares = _collect_middlewares(view)
     shadows: dict[tuple[str, str], list[tuple[Service, Shadow]]] = {}
     routed = [service for service in view.services().values() if addresses(view, service)]
@@ -110,23 +110,28 @@ def all_routes(view: View, crypto: Crypto) -> Routes:
         list(_build_entries(view, crypto, service, middlewares.get(_get_stack(spec), {})))
         for service, spec in zip(routed, specs, strict=True)
     ]
-    stacks = _find_host_owners(specs, [[entry for entry, _ in own] for own in claims])
-    for service, spec, own in zip(routed, specs, claims, strict=True):
+    host_owners = _find_host_owners(
+        specs, [[entry for entry, _ in service_claims] for service_claims in claims]
+    )
+    for service, spec, service_claims in zip(routed, specs, claims, strict=True):
         stack = _get_stack(spec)
         defined = middlewares.get(stack, {})
-        for entry, certificate in own:
+        for entry, certificate in service_claims:
             host = entry.route.host
             address = entry.route.key[1]
             # Writes refuse a foreign host and a duplicate address, but a restored stack or an old
             # label can bring either.
-            problem = _explain_foreign_host(entry, spec, stacks[host], specs)
-            if problem or owners.setdefault(address, entry) != entry:
-                problem = entry.problem if entry.route.is_closed else (problem or _HOST_TAKEN)
+            problem = _explain_foreign_host(entry, spec, host_owners[host], specs)
+            if not problem and address_owners.setdefault(address, entry) != entry:
+                problem = _HOST_TAKEN
+            if problem:
+                if entry.route.is_closed:
+                    problem = entry.problem
                 entries.append(replace(entry, is_served=False, problem=problem))
                 continue
             entries.append(entry)
-            if certificate is not None and stacks[host] == stack:
-                certificates[host] = certificates.get(host, certificate)
+            if certificate is not None and host_owners[host] == stack:
+                certificates.setdefault(host, certificate)
         if _has_traefik(view, spec):
             for shadow in traefik.shadows(spec, defined):
                 shadows.setdefault((stack, shadow.host), []).append((service, shadow))
@@ -135,7 +140,7 @@ def all_routes(view: View, crypto: Crypto) -> Routes:
                 for why in traefik.unserved(spec, defined)
             )
     if shadows:
-        entries += _close_paths_on_all_hosts(stacks, owners, shadows)
+        entries += _close_paths_on_all_hosts(host_owners, address_owners, shadows)
         entries = [_apply_shadows(entry, shadows) for entry in entries]
     entries = _link_auth_services(view, list(_separate_cookies(entries)))
     return _fit_to_limits(view, Routes(tuple(_note_old_nodes(view, entries)), certificates))
@@ -174,8 +179,10 @@ def _note_old_nodes(view: View, entries: Iterable[Entry]) -> Iterator[Entry]:
     Writes refuse a new option while there is an old node, but one may join later.
     """
     nodes = view.nodes().values()
-    old = {node.id for node in nodes if ROUTES_LEVEL <= node.feature_level < ROUTE_OPTIONS_LEVEL}
-    has_old_proxy = bool(old and old & proxy_nodes(view))
+    old_ids = {
+        node.id for node in nodes if ROUTES_LEVEL <= node.feature_level < ROUTE_OPTIONS_LEVEL
+    }
+    has_old_proxy = bool(old_ids and old_ids & proxy_nodes(view))
     for entry in entries:
         is_affected = has_old_proxy and entry.route.needs_new_proxy
         yield replace(entry, problem=entry.problem or _OLD_NODES) if is_affected else entry
@@ -189,9 +196,9 @@ def _separate_cookies(entries: Iterable[Entry]) -> Iterator[Entry]:
     owners: dict[tuple[str, str], str] = {}
     for entry in entries:
         route = entry.route
-        own_id = entry.route.service_id
-        if route.cookie and owners.setdefault((route.host, route.cookie), own_id) != own_id:
-            yield replace(entry, route=replace(route, cookie=f"{route.cookie}-{own_id}"))
+        service_id = entry.route.service_id
+        if route.cookie and owners.setdefault((route.host, route.cookie), service_id) != service_id:
+            yield replace(entry, route=replace(route, cookie=f"{route.cookie}-{service_id}"))
         else:
             yield entry
 
@@ -214,23 +221,25 @@ def _link_auth_services(view: View, entries: Sequence[Entry]) -> list[Entry]:
         return replace(entry, route=replace(entry.route, forward_auth=replace(auth, route=key)))
 
     linked = list(map(link, entries))
-    asked = {entry.route.forward_auth.route for entry in linked if entry.route.forward_auth}
+    auth_route_keys = {
+        entry.route.forward_auth.route for entry in linked if entry.route.forward_auth
+    }
     return [
         replace(entry, route=replace(entry.route, is_auth_server=True))
-        if entry.route.key in asked and not entry.route.is_closed
+        if entry.route.key in auth_route_keys and not entry.route.is_closed
         else entry
         for entry in linked
     ]
 
 
-def _fit_to_limits(view: View, found: Routes) -> Routes:
+def _fit_to_limits(view: View, untrimmed: Routes) -> Routes:
     """Leave out the hosts that do not fit, and close the routes whose passwords load too slowly."""
     slow_hosts, slow_users = start_budget.find_excess(
-        [(entry.stack, entry.route) for entry in found.entries if entry.is_served]
+        [(entry.stack, entry.route) for entry in untrimmed.entries if entry.is_served]
     )
     checked = [
         _close(entry, _SLOW_PASSWORDS) if (entry.stack, entry.route.users) in slow_users else entry
-        for entry in found.entries
+        for entry in untrimmed.entries
     ]
     acme_sizes = {record.host: len(record.sealed) for record in view.certificates().values()}
     sizes: defaultdict[str, Counter[str]] = defaultdict(Counter)
@@ -238,23 +247,25 @@ def _fit_to_limits(view: View, found: Routes) -> Routes:
         hosts = sizes[entry.stack]
         host = entry.route.host
         if host not in hosts:
-            own = found.certificates.get(host)
-            issued = max(
+            own = untrimmed.certificates.get(host)
+            issued_bytes = max(
                 acme_sizes.get(host, 0), acme_sizes.get(wildcard_for(host), 0), _ISSUED_BYTES
             )
-            pem_bytes = len(own.facts.pem) if own else issued
-            hosts[host] = pem_bytes + 2 * len(host)  # its certificate and its challenge name it
+            pem_bytes = len(own.facts.pem) if own else issued_bytes
+            # The table also names the host twice: with its certificate, and with its challenge.
+            hosts[host] = pem_bytes + 2 * len(host)
         hosts[host] += len(pack(entry.route))
-    excluded = dict.fromkeys(slow_hosts, _SLOW_START) | dict.fromkeys(
-        room.left_out(sizes), _NO_ROOM
-    )
+    excluded = dict.fromkeys(slow_hosts, _SLOW_START)
+    excluded |= dict.fromkeys(room.left_out(sizes), _NO_ROOM)
     entries = (
         replace(entry, is_served=False, problem=excluded[entry.route.host])
         if entry.is_served and entry.route.host in excluded
         else entry
         for entry in checked
     )
-    certificates = {host: own for host, own in found.certificates.items() if host not in excluded}
+    certificates = {
+        host: own for host, own in untrimmed.certificates.items() if host not in excluded
+    }
     return Routes(tuple(entries), certificates, room.reserved(sizes, excluded))
 
 
@@ -276,11 +287,13 @@ def _has_traefik(view: View, spec: ServiceSpec) -> bool:
 
 def _collect_middlewares(view: View) -> dict[str, Defined]:
     """Return Traefik's middlewares by stack, because another stack must not decide who gets in."""
-    found: dict[str, list[Section]] = {}
+    sections_by_stack: dict[str, list[Section]] = {}
     if routes.reads_traefik(view.cluster):
         for spec in map(view.spec, view.services().values()):
-            found.setdefault(_get_stack(spec), []).append(traefik_labels(spec).middlewares)
-    return {stack: merged(sections) for stack, sections in found.items()}
+            sections_by_stack.setdefault(_get_stack(spec), []).append(
+                traefik_labels(spec).middlewares
+            )
+    return {stack: merged(sections) for stack, sections in sections_by_stack.items()}
 
 
 def _build_closed_entry(
@@ -327,38 +340,41 @@ def _apply_shadows(entry: Entry, shadows: _Shadows) -> Entry:
 def _build_entries(
     view: View, crypto: Crypto, service: Service, middlewares: Defined
 ) -> Iterator[tuple[Entry, OwnCertificate | None]]:
+    """Yield an entry for each of the service's routes, with the user's certificate for its host."""
     spec = view.spec(service)
     stack = _get_stack(spec)
-    problem = ""
-    fault = ""
+    certificate_problem = ""  # is only reported
+    closing_reason = ""  # closes all routes of the service
     certificate = None
     try:
         certificate = _read_certificate(view, crypto, spec, stack)
     except InvalidArgumentError as error:
-        problem = f"its certificate is not used: {error}"
+        certificate_problem = f"its certificate is not used: {error}"
     try:
         common = _read_options(view, crypto, service, stack)
     except InvalidArgumentError as error:
         common = ProxyRoute(service_id=service.id, host="", port=0)
-        fault = str(error)
-    found: list[tuple[ProxyRoute, Router | None, str]] = [
+        closing_reason = str(error)
+    candidates: list[tuple[ProxyRoute, Router | None, str]] = [
         (_build_own_route(common, route, routes.preview_of(spec.labels)), None, "")
         for route in routes_of(spec)
     ]
     if _has_traefik(view, spec):
-        found = list(traefik.translated(spec, common, middlewares))
+        candidates = list(traefik.translated(spec, common, middlewares))
         if not spec.reads_traefik:
-            fault = (
+            closing_reason = (
                 "it was rolled back to before --traefik-labels: run "
                 f"`swarmd service update --force {service.name}`. "
                 "That replaces its tasks, and the new ones get empty anonymous volumes"
             )
-    others = find_other_targets(view, service)
-    identity_headers = _list_identity_headers(route for route, _, _ in found)
+    other_targets = find_other_targets(view, service)
+    identity_headers = _list_identity_headers(route for route, _, _ in candidates)
     if len(identity_headers or ()) > MAX_HEADERS:
-        fault = f"its routers have too many authResponseHeaders: name at most {MAX_HEADERS} in all"
-    for route, router, why in found:
-        targets = tuple(sorted(others.get(route.key[1], {}).items()))
+        closing_reason = (
+            f"its routers have too many authResponseHeaders: name at most {MAX_HEADERS} in all"
+        )
+    for route, router, router_problem in candidates:
+        targets = tuple(sorted(other_targets.get(route.key[1], {}).items()))
         entry = Entry(
             service=service.name,
             stack=stack,
@@ -368,14 +384,15 @@ def _build_entries(
                 other_targets=targets,
                 identity_headers=identity_headers,
             ),
-            problem=problem,
+            problem=certificate_problem,
             router=router,
         )
-        entry = _close(entry, fault or why) if fault or why else entry
+        if closing_reason or router_problem:
+            entry = _close(entry, closing_reason or router_problem)
         host = route.host
         if certificate and not any(host_matches(name, host) for name in certificate.facts.names):
-            other = f"the certificate in {certificate.secrets} is not for {host}: add that name"
-            yield replace(entry, problem=entry.problem or other), None
+            mismatch = f"the certificate in {certificate.secrets} is not for {host}: add that name"
+            yield replace(entry, problem=entry.problem or mismatch), None
         else:
             yield entry, certificate
 
@@ -458,7 +475,9 @@ def _count_canary_slots(replicas: int, labels: Mapping[str, str]) -> int:
     """
     if settings.value(labels, settings.CANARY) is None:
         return 0
-    return min(1 << (3 * max(replicas, 5)).bit_length(), _MAX_CANARY_ROOM)
+    needed_slots = 3 * max(replicas, 5)
+    next_power_of_two = 1 << needed_slots.bit_length()
+    return min(next_power_of_two, _MAX_CANARY_ROOM)
 
 
 def trusted_proxies(view: View) -> tuple[str, ...]:

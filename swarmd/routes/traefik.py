@@ -48,7 +48,9 @@ class Shadow(NamedTuple):
             return f"{name} may be meant for its requests, and {self.problem}"
         if own is None or own is other:
             return ""
-        if path != self.path and other.priority > own.priority and other.is_secure >= own.is_secure:
+        # A router for plain HTTP cannot hide one for HTTPS.
+        is_harmless = own.is_secure and not other.is_secure
+        if path != self.path and other.priority > own.priority and not is_harmless:
             return f"{name} has a higher priority and hides it: raise its own, or remove it"
         return ""
 
@@ -147,9 +149,8 @@ def _serves_http(
             redirect = rules.find_redirect("http", bare.host)
         except InvalidArgumentError:
             return False
-        plain = replace(
-            plain, compressed_types=route.compressed_types
-        )  # Compression protects nothing.
+        # Ignore a difference in compression, which protects nothing.
+        plain = replace(plain, compressed_types=route.compressed_types)
         is_upgraded = redirect and redirect.follow("http", bare.host)[0] == "https"
         return plain == route and not (rules.redirects or is_upgraded)
     return False
@@ -162,9 +163,11 @@ def _apply_router(
 
     Raises InvalidArgumentError.  The service's own password and networks replace the router's.
     """
-    vague = (target.problem for target in router.targets if target[:2] == (bare.host, bare.path))
-    if problem := next(filter(None, vague), router.problem):
-        raise InvalidArgumentError(problem)
+    for target in router.targets:
+        if (target.host, target.path) == (bare.host, bare.path) and target.problem:
+            raise InvalidArgumentError(target.problem)
+    if router.problem:
+        raise InvalidArgumentError(router.problem)
     rules = read_rules(router.middlewares)
     if not router.is_secure and _redirects_to_https(rules, bare.host):
         raise InvalidArgumentError("it redirects to HTTPS, which has no such router: give it tls")
@@ -173,8 +176,11 @@ def _apply_router(
     protocol = router.choose_protocol(labels.get(routes.PROTOCOL, ""))
     auth = bare.forward_auth
     if rules.forward_auth:
-        auth = auth or ForwardAuth(*rules.forward_auth[0], rules.forward_auth[1])
+        address, response_headers = rules.forward_auth
+        auth = auth or ForwardAuth(*address, response_headers)
         auth = replace(auth, request_headers=rules.auth_request_headers)
+    compression_source = bare if labels.get(routes.COMPRESS) else rules
+    balance_source = bare if labels.get(routes.BALANCE) else router
     return replace(
         bare,
         strips_path=bare.strips_path or rules.strips(bare.path),
@@ -185,10 +191,8 @@ def _apply_router(
         allowed=bare.allowed if labels.get(routes.ALLOW) else _read_allowed(rules),
         max_body_bytes=bare.max_body_bytes or rules.max_body_bytes,
         response_headers=bare.response_headers or rules.response_headers,
-        compressed_types=(bare if labels.get(routes.COMPRESS) else rules).compressed_types,
-        uses_least_connections=(
-            bare if labels.get(routes.BALANCE) else router
-        ).uses_least_connections,
+        compressed_types=compression_source.compressed_types,
+        uses_least_connections=balance_source.uses_least_connections,
         rate=bare.rate or (RateLimit(*rules.rate) if rules.rate else None),
         forward_auth=auth,
         request_headers=rules.request_headers,

@@ -1,8 +1,9 @@
 """Which addresses count as trusted proxies on one node.
 
-A task reaches its own node from a network of containers, and other nodes with its node's address.
-So a trusted network counts without those.  To trust a proxy there, the operator names exactly its
-address, or exactly its network of containers.  A node's address then counts only on that node.
+A task must not pass for a trusted proxy.  Its requests reach its own node from a network of
+containers, and other nodes from its node's address.  So these addresses are subtracted from each
+trusted network.  To trust a proxy that has such an address, the operator names exactly that
+address, or exactly its network of containers.  A node's address is then trusted only on that node.
 """
 
 from collections.abc import Iterable, Iterator
@@ -41,9 +42,9 @@ def find_trusted(
 
 def has_new_sources(old: DataPlane, new: DataPlane) -> bool:
     """Whether a network or a node was added, which the proxy must learn at once."""
-    known = {network.id for network in old.networks}
+    old_ids = {network.id for network in old.networks}
     return len(new.nodes) > len(old.nodes) or any(
-        network.id not in known for network in new.networks
+        network.id not in old_ids for network in new.networks
     )
 
 
@@ -56,8 +57,9 @@ def _subtract_all(
 ) -> tuple[str, ...]:
     """Subtract the tasks' source addresses from the named networks.
 
-    The tasks of any stack send from `shared`.  The result is cached, because a node asks each
-    second.
+    `shared` are the addresses from which the tasks of any stack may send, `containers` the networks
+    of containers, and `local` this node's own addresses.  The result is cached, because a node asks
+    each second.
     """
     shared_holes = set(_parse_networks(shared))
     container_holes = set(_parse_networks(containers))
@@ -79,11 +81,13 @@ def _parse_networks(texts: Iterable[str]) -> Iterator[_Network]:
 
 
 def _subtract(network: _Network, holes: Iterable[_Network]) -> Iterator[_Network]:
+    """Yield the networks that cover `network` apart from the `holes`."""
     address_type = type(network[0])
     first = int(network[0])
     last = int(network[-1])
     overlapping = (hole for hole in holes if hole.overlaps(network))
     spans = sorted((int(hole[0]), int(hole[-1])) for hole in overlapping)
+    # The empty span at the end yields what follows the last hole.
     for start, end in (*spans, (last + 1, last)):
         if first < start:
             yield from summarize_address_range(address_type(first), address_type(start - 1))

@@ -1,9 +1,13 @@
 """Judges a canary, or another new version, by its figures and those of the old tasks.
 
-A canary is *worse* if it has more errors or slow answers by a margin, even when chance is assumed to
-have been against it and for the old tasks (Wilson's interval of a proportion).  It is
-*as good* if it is within that margin, and chance is unlikely to hide much more (Newcombe's interval
-of a difference).  Between the two it waits: the lack of a proof that it is worse promotes nothing.
+Rates of errors and of slow answers are compared with confidence intervals, so that chance decides
+nothing:
+
+- A canary is *worse* if the lower bound of its rate exceeds the upper bound of the old tasks' rate
+  by a margin (Wilson's interval of a proportion).
+- It is *as good* if its rate is within that margin, and the upper bound of the difference is not
+  much above it (Newcombe's interval of a difference).
+- Otherwise it waits.  A canary is not promoted merely because it has not been proved worse.
 """
 
 import math
@@ -63,10 +67,10 @@ def judge(
     figures = f"canaries: {_describe_figures(new)}; old tasks: {_describe_figures(old)}"
     may_promote = is_due and new.requests >= LEAST_REQUESTS
     if min(new.requests, old.requests) >= FEW_REQUESTS:
-        doubt = _Z_SCORE if may_promote else _EARLY_Z_SCORE
-        if fault := _find_fault(new, old, doubt, may_be_login=may_be_login):
+        z_score = _Z_SCORE if may_promote else _EARLY_Z_SCORE
+        if fault := _find_fault(new, old, z_score, may_be_login=may_be_login):
             return Verdict.ABORT, f"the canaries {fault} ({figures})"
-        if is_mostly_rejected(new, old, doubt):
+        if is_mostly_rejected(new, old, z_score):
             text = f"the canaries {_describe_4xx(new)}: if that is a new login, promote them"
             return Verdict.TOO_LITTLE_TRAFFIC if is_due else Verdict.OPEN, f"{text} ({figures})"
         if may_promote and (suspicion := _find_suspicion(new, old)):
@@ -94,12 +98,12 @@ def is_mostly_rejected(new: Figures, old: Figures, doubt: float = _Z_SCORE) -> b
     return new.is_mostly_4xx and _is_worse(new_4xx, old_4xx, _REJECTED_MARGIN, doubt)
 
 
-def _find_fault(new: Figures, old: Figures, doubt: float, *, may_be_login: bool) -> str:
-    if _is_worse((new.errors, new.requests), (old.errors, old.requests), _ERROR_MARGIN, doubt):
+def _find_fault(new: Figures, old: Figures, z_score: float, *, may_be_login: bool) -> str:
+    if _is_worse((new.errors, new.requests), (old.errors, old.requests), _ERROR_MARGIN, z_score):
         return "failed more often"
-    if not may_be_login and is_mostly_rejected(new, old, doubt):
+    if not may_be_login and is_mostly_rejected(new, old, z_score):
         return _describe_4xx(new)
-    if any(_is_worse(*sides, _SLOW_MARGIN, doubt) for sides in _count_slow(new, old)):
+    if any(_is_worse(*sides, _SLOW_MARGIN, z_score) for sides in _count_slow(new, old)):
         return "answered more slowly"
     return ""
 
@@ -134,37 +138,48 @@ def _count_slow(new: Figures, old: Figures) -> Iterator[tuple[tuple[int, int], t
     more.
     """
     for number in range(1, len(ANSWER_TIMES_MS)):
-        slow = sum(new.times[number + 1 :]), sum(new.times)
-        yield slow, (sum(old.times[number:]), sum(old.times))
+        new_slow = sum(new.times[number + 1 :])
+        old_slow = sum(old.times[number:])
+        yield (new_slow, sum(new.times)), (old_slow, sum(old.times))
 
 
 def _is_as_good(new: tuple[int, int], old: tuple[int, int], margin: float) -> bool:
     """Whether the new proportion is within the margin of the old.  Each side is (bad ones, all)."""
-    if not (new[0] and old[1]):
+    new_bad, new_count = new
+    old_bad, old_count = old
+    if not (new_bad and old_count):
         return True
-    new_rate = new[0] / new[1]
-    old_rate = old[0] / old[1]
+    new_rate = new_bad / new_count
+    old_rate = old_bad / old_count
     excess = new_rate - _FACTOR * old_rate - margin
-    chance = math.hypot(
+    uncertainty = math.hypot(
         _wilson_bound(*new, _Z_SCORE) - new_rate,
         _FACTOR * (old_rate - _wilson_bound(*old, -_Z_SCORE)),
     )
-    return excess <= 0 and excess + chance <= _UNCERTAINTY
+    return excess <= 0 and excess + uncertainty <= _UNCERTAINTY
 
 
 def _is_worse(
-    new: tuple[int, int], old: tuple[int, int], margin: float, doubt: float, factor: float = _FACTOR
+    new: tuple[int, int],
+    old: tuple[int, int],
+    margin: float,
+    z_score: float,
+    factor: float = _FACTOR,
 ) -> bool:
     """Whether the new proportion is significantly above the old.  Each side is (bad ones, all)."""
-    if new[0] < _MIN_BAD or not old[1]:
+    new_bad, new_count = new
+    old_bad, old_count = old
+    if new_bad < _MIN_BAD or not old_count:
         return False
-    return _wilson_bound(*new, -doubt) > _wilson_bound(*old, doubt) * factor + margin
+    lowest_new_rate = _wilson_bound(new_bad, new_count, -z_score)
+    highest_old_rate = _wilson_bound(old_bad, old_count, z_score)
+    return lowest_new_rate > highest_old_rate * factor + margin
 
 
-def _wilson_bound(bad: int, count: int, doubt: float) -> float:
-    """Return the highest likely proportion or, with a negative `doubt`, the lowest."""
-    spread = math.sqrt(bad * max(0, count - bad) / count + doubt**2 / 4)
-    return (bad + doubt**2 / 2 + doubt * spread) / (count + doubt**2)
+def _wilson_bound(bad: int, count: int, z_score: float) -> float:
+    """Return the highest likely proportion or, with a negative `z_score`, the lowest."""
+    spread = math.sqrt(bad * max(0, count - bad) / count + z_score**2 / 4)
+    return (bad + z_score**2 / 2 + z_score * spread) / (count + z_score**2)
 
 
 def _describe_figures(figures: Figures) -> str:

@@ -83,7 +83,7 @@ Report = Annotated[list[tuple[RouteKey, Summary]], msgspec.Meta(max_length=_MAX_
 def pop_report(summaries: dict[RouteKey, Summary]) -> Report:
     """Remove and return as many summaries as fit into a report.
 
-    The rest come first in the next.
+    The remaining summaries come first in the next report.
     """
     report = []
     size = _LIST_HEADER_BYTES
@@ -128,7 +128,8 @@ class Windows:
             steps = self._steps.setdefault(service_id, {}).setdefault(address, [])
             if not steps or steps[-1][0] != now:
                 steps.append((now, Summary()))
-            steps[-1][1].add(summary)
+            _, current = steps[-1]
+            current.add(summary)
 
     def list_steps(self, service_id: str, since: Timestamp = 0, address: str = "") -> list[Step]:
         """Return the steps after `since`, oldest first, of one route or of all the service's routes."""
@@ -157,8 +158,11 @@ def _merge_old_steps(steps: Sequence[Step], now: Timestamp) -> list[Step]:
     """
     kept: list[Step] = []
     for time, summary in steps:
-        if kept and time < now - RECENT and time // _MERGED_STEP == kept[-1][0] // _MERGED_STEP:
-            kept[-1][1].add(summary)
-        elif time > now - RETENTION:
+        if kept and time < now - RECENT:
+            last_time, last_summary = kept[-1]
+            if time // _MERGED_STEP == last_time // _MERGED_STEP:
+                last_summary.add(summary)
+                continue
+        if time > now - RETENTION:
             kept.append((time, summary))
     return kept

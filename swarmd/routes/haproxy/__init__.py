@@ -1,21 +1,29 @@
 """The Proxy port of production: the distribution's HAProxy, 2.4 or later.
 
-build    what the installed program can do (pure)
-config   its configuration files (pure)
-clients  how it finds a request's client behind other proxies (pure)
-limits   how it limits a client's rate, body and silence (pure)
-forward_auth  how it asks an auth service (pure)
-shares   how a backend shares its requests among old tasks and canaries (pure)
-passwords   how it checks passwords without holding up other routes (pure)
-unanswered  how it keeps clients from repeating a request that a task has dropped (pure)
-health   the health path for load balancers (pure)
-slots    which of its server slots leads to which task (pure)
-request_log  its log of failed requests and of a sample of the others (pure)
-traffic  reads that log and its counters
-rates    hands the clients' rates to a new process
-streams  which tasks have open requests
-program  finds it, and reads its errors
-process  starts it, and replaces it
-_generation  talks to one master and its worker
-watchdog tells a hung process from a busy one
+HAProxy calls each address of a backend a server.  Here a backend has spare servers, called *slots*,
+so that a command can point a slot to a new task without a reload.
+
+The configuration.  These modules do no I/O:
+
+    build         finds out from `haproxy -vv` what the installed program can do
+    config        generates the configuration files, with the rules of the modules below
+    clients       finds a request's client address behind other proxies
+    limits        limits a client's request rate, body size and idle time
+    forward_auth  asks an auth service whether a request may pass
+    shares        splits a backend's requests between old tasks and canaries
+    passwords     checks passwords without holding up other routes
+    unanswered    answers 502 if a task drops a request, so that the client does not repeat it
+    health        the health path for load balancers
+    request_log   logs failed requests and a sample of the others, and parses that log
+
+The running processes:
+
+    program      finds the executable, and parses its errors
+    process      starts HAProxy, and replaces it when the table changes
+    _generation  sends commands to one master process and its worker
+    slots        tracks which slot leads to which task, and builds the commands that change that
+    traffic      reads the request log and the counters
+    rates        copies the state of the rate limits to a new process
+    streams      finds the tasks that have open requests
+    watchdog     tells a hung process from a busy one
 """

@@ -28,9 +28,9 @@ MASTER_SOCKET = "master.sock"
 ANSWER_TIMEOUT_S: Seconds = 5.0
 RETRY_INTERVAL_S: Seconds = 0.02
 _CHECK_TIMEOUT_S: Seconds = 0.5
-#: Commands in one line, which must fit into HAProxy's buffer.
+#: The most commands that are sent in one line, which must fit into HAProxy's buffer.
 BATCH = 50
-_OPEN = re.compile(rf"(?m)^{config.FRONTEND},FRONTEND,.*,(OPEN|FULL),")
+_FRONTEND_IS_OPEN = re.compile(rf"(?m)^{config.FRONTEND},FRONTEND,.*,(OPEN|FULL),")
 #: What `set server` answers if it succeeds.
 _SUCCESS = re.compile(r"|(IP|port) changed from .*|no need to change .*|nothing changed.*")
 
@@ -106,18 +106,28 @@ class Generation:
                 info = dict(re.findall(r"(?m)^(\w+): (.*)$", answer))
                 if "Pid" in info:
                     self._silence = None
-                    if self._pid != info["Pid"]:  # a restart of its unit reads the old files
-                        self.traffic = TrafficReader(self.ask) if self._pid else self.traffic
-                        self._pid = info["Pid"]
-                        self.slots = None
-                        self.counts = {}
-                        self._is_draining = self._trusted = None
+                    if self._pid != info["Pid"]:
+                        self._adopt_worker(info["Pid"])
                     self.has_health_checks = health.has_checks(answer)
-                    if self.left_at is None and not _OPEN.search(answer):
+                    if self.left_at is None and not _FRONTEND_IS_OPEN.search(answer):
                         self.left_at = asyncio.get_running_loop().time()
                     self.is_ending = self.is_ending or info.get("Stopping") == "1"
                     return info
                 await asyncio.sleep(RETRY_INTERVAL_S)  # the master is starting, or ending
+
+    def _adopt_worker(self, pid: str) -> None:
+        """Forget what was known of the previous worker, if there was one.
+
+        If the systemd unit is restarted, the new worker reads the original files, and so lacks all
+        changes that commands have made since.
+        """
+        if self._pid:
+            self.traffic = TrafficReader(self.ask)
+        self._pid = pid
+        self.slots = None
+        self.counts = {}
+        self._is_draining = None
+        self._trusted = None
 
     async def kill_if_hung(self) -> bool:
         """As `Proxy.kill_if_hung`."""
@@ -197,7 +207,7 @@ class Generation:
     async def follow(self, servers: Servers, targets: Mapping[str, Targets]) -> bool:
         """As `Proxy.set_servers`."""
         slots = self.slots
-        self.slots = None
+        self.slots = None  # If a command fails, the next call reads the slots from the worker.
         may_be_new = slots is None
         if slots is None:
             state = await self.ask(["show servers state"])
@@ -212,10 +222,10 @@ class Generation:
 
     async def samples(self, services: Collection[str]) -> list[Sample]:
         """As `Proxy.samples`.  The list is empty while the slots change."""
-        found: list[Sample] = []
+        samples: list[Sample] = []
         if (slots := self.slots) is None:
-            return found
+            return samples
         for name in slots.timed(services):
             answer = await self.ask([f"show stat {name} 4 -1", f"show table {name}"])
-            found += slots.samples(name, answer)
-        return found
+            samples += slots.samples(name, answer)
+        return samples

@@ -33,8 +33,8 @@ def build_rules(table: ProxyTable, folder: str) -> Iterator[str]:
         yield f"http-request del-header {name} -m beg"
     yield "http-request del-header Forwarded"
     # A proxy in the task would drop the headers that the Connection header names.
-    names_ours = "{ req.hdr(connection) -m beg -i X-Forwarded- X-Real-IP }"
-    yield f"http-request deny deny_status 400 if {names_ours}"
+    names_our_headers = "{ req.hdr(connection) -m beg -i X-Forwarded- X-Real-IP }"
+    yield f"http-request deny deny_status 400 if {names_our_headers}"
     if table.trusted:
         yield "http-request add-header X-Real-IP %[var(txn.client)]"
         # A copy costs less than formatting the address again.
@@ -61,8 +61,8 @@ def build_allow_rules(file: str) -> Iterator[str]:
 def _build_proxy_rules(trusted_file: str, named_file: str) -> Iterator[str]:
     """Yield the rules that find the client behind trusted proxies.
 
-    The client is the last address that is not a trusted proxy's.  It may have forged the earlier
-    ones.
+    The client is the last address in X-Forwarded-For that is not a trusted proxy's.  The client may
+    have forged the addresses before its own.
     """
     yield f"acl is_proxy src -f {trusted_file}"
     condition = "is_proxy"
@@ -70,8 +70,10 @@ def _build_proxy_rules(trusted_file: str, named_file: str) -> Iterator[str]:
         address = f"req.hdr_ip(X-Forwarded-For,-{hop})"
         yield f"http-request set-var(txn.client) {address} if {condition}"
         condition += f" {{ {address} -f {trusted_file} }}"
-    # A proxy that runs on a node looks like a task, and so is named but not trusted.  Its clients
-    # must neither be admitted because of its address, nor be redirected for ever.  A task gains
+    # A proxy that runs on a node sends from the same addresses as tasks, so it is in the named
+    # networks but not in the trusted ones.  Two of its headers are still read.  The client that it
+    # claims must pass an allow-list too, or everybody behind it would be admitted by its address.
+    # And the scheme counts, or its clients would be redirected to HTTPS for ever.  A task gains
     # nothing by forging either header.
     yield f"acl is_named src -f {named_file}"
     yield "http-request set-var(txn.claimed_client) req.hdr_ip(X-Forwarded-For,-1) if is_named !is_proxy"

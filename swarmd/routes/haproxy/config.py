@@ -335,22 +335,27 @@ def _build_certificate_list(table: ProxyTable, folder: str) -> Iterator[str]:
     """
     if table.default_certificate:
         yield f"{folder}/default.pem !*"
-    own = [
+    hosts_with_own = [
         certificate.host
         for certificate in table.certificates
-        if certificate.is_own and certificate.host[0] != "*"
+        if certificate.is_own and not certificate.host.startswith("*")
     ]
     for number, certificate in enumerate(table.certificates):
-        # HAProxy would prefer a wildcard's ECDSA key to the host's RSA key.
-        below = own if certificate.host[0] == "*" else ()
-        others = (f" !{host}" for host in below if host.partition(".")[2] == certificate.host[2:])
-        yield f"{folder}/{number}.pem {certificate.host}{''.join(others)}"
+        exclusions = ""
+        if certificate.host.startswith("*"):
+            # Exclude the hosts that have their own certificate, because HAProxy would prefer a
+            # wildcard's ECDSA key to the host's RSA key.
+            domain = certificate.host[2:]
+            covered = (host for host in hosts_with_own if host.partition(".")[2] == domain)
+            exclusions = "".join(f" !{host}" for host in covered)
+        yield f"{folder}/{number}.pem {certificate.host}{exclusions}"
 
 
 def _build_challenge_rules(table: ProxyTable, folder: str) -> Iterator[str]:
     """Yield the rule that answers HTTP-01 challenges.
 
-    It answers any token, which helps only the owner of the account's key.
+    It answers any token.  That is safe, because the answer contains our account's thumbprint, and
+    so proves nothing for another account.
     """
     if table.challenged:
         yield (
@@ -392,8 +397,10 @@ def _build_backend(
         elif lua is not Lua.NONE:
             yield from _indented(unanswered.build_rules(route, has_only_safe=has_only_safe))
         yield from _indented(request_log.BACKEND_RULES)
-        yield from _indented(() if has_only_safe else request_log.UPLOAD_RULES)
-        yield from _indented(request_log.H2C_RULES if route.is_h2c or route.is_tls else ())
+        if not has_only_safe:
+            yield from _indented(request_log.UPLOAD_RULES)
+        if route.is_h2c or route.is_tls:
+            yield from _indented(request_log.H2C_RULES)
         yield from _indented(shares.rules(route, name, folder))
         yield from _indented(_build_servers(route, tasks))
 
@@ -464,20 +471,23 @@ def _assign_slots(route: ProxyRoute, tasks: Tasks) -> dict[str, tuple[str, int] 
     """
     kind = shares.kind_of(route)
     used = shares.weights_of(kind, tasks).items()
-    free = [None] * (max(_MIN_SLOTS, route.canary_room, 2 * len(used)) - len(used))
+    slot_count = max(_MIN_SLOTS, route.canary_room, 2 * len(used))
+    free = [None] * (slot_count - len(used))
     targets = (route.target, *(target for _, target in route.other_targets))
-    return {
-        f"{kind}{number}{suffix}": slot if suffix == slot_suffix(route.target) else None
-        for suffix in dict.fromkeys(map(slot_suffix, targets))
-        for number, slot in enumerate([*used, *free])
-    }
+    current_suffix = slot_suffix(route.target)
+    slots: dict[str, tuple[str, int] | None] = {}
+    for suffix in dict.fromkeys(map(slot_suffix, targets)):  # one set of slots for each protocol
+        for number, slot in enumerate([*used, *free]):
+            slots[f"{kind}{number}{suffix}"] = slot if suffix == current_suffix else None
+    return slots
 
 
 def _build_map_entries(route: ProxyRoute, tasks: Tasks) -> dict[str, str]:
     """Return a split route's map, with every key that may be needed later: `set map` adds none."""
     slots = _assign_slots(route, tasks)
     used = {slot[0]: name for name, slot in slots.items() if slot}
-    return dict.fromkeys(map(str, range(len(slots))), "-") | shares.map_entries(tasks, used)
+    placeholders = {str(number): "-" for number in range(len(slots))}
+    return placeholders | shares.map_entries(tasks, used)
 
 
 def _build_servers(route: ProxyRoute, tasks: Tasks) -> Iterator[str]:

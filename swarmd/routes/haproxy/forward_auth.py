@@ -170,10 +170,10 @@ def build_sections(routes: Iterable[ProxyRoute], root: str) -> Iterator[str]:
 
 def build_identity_rules(names: Iterable[str]) -> Iterator[str]:
     """Yield the rules that remove a client's identity headers: the usual ones and those in `names`."""
-    own = (
+    extra_names = (
         name for name in names if not (name.startswith(_IDENTITY_PREFIXES) or name in _CREDENTIALS)
     )
-    choices = "|".join((*_IDENTITY_PREFIXES, *(f"{name}$" for name in own)))
+    choices = "|".join((*_IDENTITY_PREFIXES, *(f"{name}$" for name in extra_names)))
     # CGI and WSGI take `_` for `-`, and PHP also `.`.
     pattern = f"'^({re.sub('[-_]', '[^a-z0-9]', choices)}|x[^a-z0-9-]forwarded)'"
     yield f"http-request del-header {pattern} -m reg"

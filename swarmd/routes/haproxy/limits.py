@@ -1,11 +1,13 @@
 """The rules that limit how often a client may ask, how much it may send, and how long it may stall."""
 
+import math
 from collections.abc import Collection, Iterable, Iterator
 
 from swarmd.ports.proxy import ProxyRoute, RateLimit
 from swarmd.routes.haproxy.request_log import build_sample_rules
 
-#: A short time-out is meant for the task, and not for a client with a bad connection.
+#: A client may always be silent for this long.  A route's shorter time-out applies only to its
+#: tasks, so that it does not cut off a client with a bad connection.
 MIN_CLIENT_TIMEOUT_S = 60
 TIMEOUTS_MAP = "timeouts.map"
 #: A stick table stores 32 bits, so time is counted in ticks, which are fractions of the limit's
@@ -67,27 +69,32 @@ def build_sections(routes: Iterable[ProxyRoute]) -> Iterator[str]:
 
 
 def build_rate_rules(route: ProxyRoute, rate: RateLimit) -> Iterator[str]:
-    """Yield the rules of a token bucket, implemented as GCRA.
+    """Yield the rules of a token bucket, implemented by the generic cell rate algorithm (GCRA).
 
-    The stick table holds the time at which a client's bucket is full again.
+    The stick table holds the time at which a client's bucket is full again.  The *debt* is how many
+    ticks that time lies in the future.  Each admitted request adds `_TICKS_PER_REQUEST` to the
+    debt, and a request that would take the debt above the bucket's capacity gets 429.
 
-    HAProxy's own rates have no burst, and admit only half of "one a second".
+    HAProxy's own rate counters allow no burst, and with a limit of one request a second they admit
+    only half as many.
     """
     jitter = (_JITTER_US - 1) * _TICKS_PER_REQUEST // rate.interval_us
     capacity = max(rate.burst * _TICKS_PER_REQUEST, _TICKS_PER_REQUEST + jitter)
     max_debt = capacity + _CLOCK_SKEW_US * _TICKS_PER_REQUEST // rate.interval_us + 1
+    retry_after_s = math.ceil(rate.interval_us / 10**6)
     now = f"date(0,us),mul({_TICKS_PER_REQUEST}),div({rate.interval_us})"
     yield f"http-request track-sc2 var(txn.client),ipmask(32,64) table {_name_table(route, rate)}"
     yield f"http-request set-var(txn.now) {now}"
     yield f"http-request set-var(txn.debt) sc2_get_gpt0,sub(txn.now),and({_TICK_MASK})"
-    # A new client has no time, and one in the past has wrapped around.
+    # The bucket is full for a new client, whose stored time is 0.  It is also full if the stored
+    # time has passed: the subtraction then wraps around, and gives an impossibly large debt.
     is_full = f"{{ sc2_get_gpt0 eq 0 }} || {{ var(txn.debt) -m int gt {max_debt} }}"
     yield f"http-request set-var(txn.debt) int(0) if {is_full}"
     yield f"acl is_over_rate var(txn.debt) -m int gt {capacity - _TICKS_PER_REQUEST}"
     yield from build_sample_rules("is_over_rate")
     yield (
         r'http-request return status 429 content-type text/plain string "429 Too Many Requests\n" '
-        f"hdr Retry-After {-(-rate.interval_us // 10**6)} if is_over_rate"
+        f"hdr Retry-After {retry_after_s} if is_over_rate"
     )
     full_at = f"var(txn.now),add(txn.debt),add({_TICKS_PER_REQUEST}),and({_TICK_MASK})"
     yield f"http-request sc-set-gpt0(2) {full_at}"

@@ -2,7 +2,7 @@
 
 A thread of HAProxy serves nobody else while it computes a hash.  So the proxy remembers a digest of
 each correct login, and all other checks of a stack take turns, with pauses between them.
-Without Lua a request cannot wait, so those beyond the same rate get 429.
+Without Lua a request cannot wait for its turn, so checks that exceed the same rate get 429.
 """
 
 from collections.abc import Iterable, Iterator
@@ -71,9 +71,9 @@ def build_rules(route: ProxyRoute, folder: str, *, has_lua: bool) -> Iterator[st
     """
     name = _digest(route.users)
     header = "req.fhdr(authorization,1)"
-    ask = f"http-request auth realm {route.host}"
+    ask_for_password = f"http-request auth realm {route.host}"
     yield f"http-request set-var(txn.turn_ms) http_auth_user,map_str_int({folder}/turns-{name}.map)"
-    yield f"{ask} unless {{ var(txn.turn_ms) -m int gt 0 }}"
+    yield f"{ask_for_password} unless {{ var(txn.turn_ms) -m int gt 0 }}"
     yield (
         f"http-request set-var(txn.turn_ms) var(txn.turn_ms),add({_LONG_EXTRA_MS}) "
         f"if {{ {header},length gt {_LONG_HEADER_BYTES} }}"
@@ -93,7 +93,7 @@ def build_rules(route: ProxyRoute, folder: str, *, has_lua: bool) -> Iterator[st
         r'string "429 Too many passwords to check: try again later\n" hdr Retry-After 10 '
         "unless { var(txn.has_turn) -m found } || is_known"
     )
-    yield f"{ask} unless is_known || {{ http_auth(users-{name}) }}"
+    yield f"{ask_for_password} unless is_known || {{ http_auth(users-{name}) }}"
     yield f"http-request track-sc1 var(txn.login) table logins-{name}"
 
 

@@ -74,7 +74,7 @@ class HAProxy:
         self._traffic: list[tuple[str, Traffic]] = []
         self._counting = asyncio.Lock()
         self._following = asyncio.Lock()
-        #: The newest servers that it was given.
+        #: The servers from the latest call of `start` or `set_servers`.
         self._servers: Servers = {}
         self._targets: Mapping[str, Targets] = {}
         self._is_draining: bool | None = None
@@ -93,15 +93,17 @@ class HAProxy:
 
     async def serving(self) -> Serving | None:
         """See `Proxy`."""
-        known = await self._load_generations()
+        generations = await self._load_generations()
         newest = None
-        for name, generation in reversed(list(known.items())):
+        for name, generation in reversed(list(generations.items())):
             info = await generation.about()
             now = asyncio.get_running_loop().time()
             self._has_health_checks |= generation.has_health_checks
+            is_oldest = name == next(iter(generations), None)
+            is_surplus = is_oldest and len(generations) > _MAX_GENERATIONS
             if info is None:
                 await generation.kill()
-                del known[name]
+                del generations[name]
                 await self._files.remove(name)
             elif generation.left_at is None and newest is None:
                 newest = generation
@@ -110,12 +112,13 @@ class HAProxy:
             elif (
                 newest is None  # its successor has crashed, and it still holds the ports
                 or now > generation.left_at + _DRAIN_TIMEOUT_S
-                or (len(known) > _MAX_GENERATIONS and name == next(iter(known)))
+                or is_surplus
             ):
                 generation.end(signal.SIGTERM)
             elif info.get("CurrConns") == "0":
                 generation.end(signal.SIGUSR1)
         if newest and await newest.is_outdated():
+            # No table has an empty digest, so the caller will start a new generation.
             return msgspec.structs.replace(newest.serving, digest="")
         return newest.serving if newest else None
 
@@ -144,8 +147,9 @@ class HAProxy:
         """See `Proxy`."""
         self._servers = servers
         command = await self._find_command()
-        known = await self._load_generations()
-        name = str(max(map(int, known), default=0) + 1)
+        generations = await self._load_generations()
+        last_number = max(map(int, generations), default=0)
+        name = str(last_number + 1)
         serving_file = MemoryFile(name=_SERVING_FILE, data=msgspec.json.encode(serving))
         folder = await self._write_files(
             name, table, servers, serving.ports, serving_file, source_address=serving.source_address
@@ -155,7 +159,7 @@ class HAProxy:
         if previous := self._find_newest():
             argv += ["-x", f"{previous.folder}/{config.WORKER_SOCKET}"]
         # From here on `serving` finds the new generation, even if this call is cancelled.
-        known[name] = new = Generation(folder, serving)
+        generations[name] = new = Generation(folder, serving)
         new.is_starting = True
         new.traffic.is_adopted = False
         try:
@@ -169,25 +173,25 @@ class HAProxy:
             await previous.leave()
         await self._release_ports(serving.ports)
 
-    async def _release_ports(self, kept: Collection[int]) -> None:
-        """End the generations that hold ports other than `kept`.
+    async def _release_ports(self, kept_ports: Collection[int]) -> None:
+        """End the generations that hold ports other than `kept_ports`.
 
         A generation that accepts no more connections still holds its sockets.
         """
         for generation in list((await self._load_generations()).values()):
-            has_others = not set(generation.serving.ports).issubset(kept)
-            if has_others and await generation.about():
+            has_other_ports = not set(generation.serving.ports).issubset(kept_ports)
+            if has_other_ports and await generation.about():
                 generation.end(signal.SIGUSR1)
 
     async def _launch(self, name: str, argv: Sequence[str]) -> None:
-        known = await self._load_generations()
-        new = known[name]
+        generations = await self._load_generations()
+        new = generations[name]
         try:
             settings = (*STOPS_LAST, f"TimeoutStartSec={_START_TIMEOUT_S:g}")
             unit = await apart(self._kernel, "Routes of the swarm", settings, "proxy")
             await self._kernel.launch(*unit, *argv, timeout_s=_START_TIMEOUT_S)
         except OSError as error:
-            del known[name]
+            del generations[name]
             await self._files.remove(name)
             raise ProgramError(f"HAProxy did not start: {parse_alert(str(error))}") from error
         for _ in range(round(ANSWER_TIMEOUT_S / RETRY_INTERVAL_S)):
@@ -282,27 +286,27 @@ class HAProxy:
             if names:
                 for generation in list((self._known or {}).values()):
                     with contextlib.suppress(ConnectionError):
-                        read = counts_in(
-                            await generation.ask(
-                                [f"show stat {name} 2 -1" for name in queried_names]
-                            )
-                        )
-                        for name, current in read.items():
-                            growth = current.plus(generation.counts.get(name, Counts()), -1)
-                            self._totals[name] = self._totals.get(name, Counts()).plus(growth)
-                        generation.counts |= read
+                        commands = [f"show stat {name} 2 -1" for name in queried_names]
+                        self._add_to_totals(generation, counts_in(await generation.ask(commands)))
         totals = dict.fromkeys(names.values(), Counts())
         for name, key in names.items():
             totals[key] = totals[key].plus(self._totals.get(name, Counts()))
         return totals
 
+    def _add_to_totals(self, generation: Generation, counts: Mapping[str, Counts]) -> None:
+        """Add what the generation's counters have gained since they were last read."""
+        for name, current in counts.items():
+            growth = current.plus(generation.counts.get(name, Counts()), -1)
+            self._totals[name] = self._totals.get(name, Counts()).plus(growth)
+        generation.counts.update(counts)
+
     async def samples(self, services: Collection[str]) -> Sequence[Sample]:
         """See `Proxy`."""
-        found: list[Sample] = []
+        samples: list[Sample] = []
         for generation in list((self._known or {}).values()):
             with contextlib.suppress(ConnectionError):
-                found += await generation.samples(services)
-        return found
+                samples += await generation.samples(services)
+        return samples
 
     async def pop_traffic(
         self, routes: Collection[ProxyRoute]
@@ -334,18 +338,18 @@ class HAProxy:
         await self._files.clear()
 
     def _find_newest(self) -> Generation | None:
-        known = reversed((self._known or {}).values())
-        return next((generation for generation in known if generation.left_at is None), None)
+        newest_first = reversed((self._known or {}).values())
+        return next((generation for generation in newest_first if generation.left_at is None), None)
 
     async def _load_generations(self) -> dict[str, Generation]:
         if self._known is None:
-            known = {}
+            generations = {}
             for name in sorted(filter(str.isdecimal, await self._files.list()), key=int):
                 if await self._files.has(name):
                     text = await self._files.read(name, _SERVING_FILE)
                     serving = msgspec.json.decode(text, type=Serving)
-                    known[name] = Generation(self._files.path(name), serving)
-            self._known = known
+                    generations[name] = Generation(self._files.path(name), serving)
+            self._known = generations
         return self._known
 
     async def _write_files(

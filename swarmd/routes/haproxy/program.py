@@ -9,10 +9,10 @@ from swarmd.lib.printable import one_line
 
 def find_program() -> str:
     """Return the path of HAProxy.  Raises ProgramError."""
-    found = shutil.which("haproxy") or shutil.which("haproxy", path="/usr/sbin")
-    if found is None:
+    path = shutil.which("haproxy") or shutil.which("haproxy", path="/usr/sbin")
+    if path is None:
         raise ProgramError("HAProxy is not installed: install the package haproxy")
-    return found
+    return path
 
 
 def parse_alert(errors: str) -> str:

@@ -18,7 +18,7 @@ _Ask = Callable[[Sequence[str]], Awaitable[str]]
 _TIMEOUT_S: Seconds = 0.5
 #: The most clients that are copied from one table.  Those who have used most come first.
 _MAX_CLIENTS = 1000
-#: Commands in one line, which must fit into HAProxy's buffer.
+#: The most commands that are sent in one line, which must fit into HAProxy's buffer.
 _BATCH_SIZE = 50
 _ENTRY = re.compile(r" key=([0-9a-f:.]+) .* gpt0=(\d+)")
 

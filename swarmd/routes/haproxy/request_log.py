@@ -145,9 +145,11 @@ class Ring:
 
         Each request's line has a unique number.
         """
-        new = text.rpartition(f"{self._last_line}\n")[2] if self._last_line else text
-        self.is_flooded = len(new) > _RING_BYTES // 2
-        lines = list(filter(None, new.split("\n")[:-1]))
+        new_text = text
+        if self._last_line:
+            _, _, new_text = text.rpartition(f"{self._last_line}\n")
+        self.is_flooded = len(new_text) > _RING_BYTES // 2
+        lines = list(filter(None, new_text.split("\n")[:-1]))
         self._last_line = next(filter(_LINE.match, reversed(lines)), self._last_line)
         return lines
 
@@ -160,9 +162,12 @@ def parse_lines(lines: Iterable[str]) -> list[tuple[str, LoggedRequest]]:
     requests: dict[str | int, tuple[str, LoggedRequest]] = {}
     for number, match in enumerate(filter(None, map(_LINE.match, lines))):
         key = number if match["note"] == "-" else match["note"]
-        # If Lua has answered, it knows better how the task has failed.
-        if key in requests and requests[key][1].status and not _has_client_given_up(match):
-            continue
+        if key in requests:
+            # This line follows a note.  If the note has a status, then Lua has answered, and knows
+            # better than HAProxy how the task has failed.
+            _, noted = requests[key]
+            if noted.status and not _has_client_given_up(match):
+                continue
         requests.pop(key, None)
         if ending := _find_ending(match):
             requests[key] = match["backend"], _build_request(match, ending)

@@ -49,10 +49,13 @@ def weights_of(kind: Kind, tasks: Tasks) -> dict[str, int]:
         return dict.fromkeys(tasks, 0) | dict.fromkeys(old or new, _FULL_WEIGHT)
     # A canary may run before the proxy has the table with its label.
     share = _find_canary_share(tasks)
-    parts = {address: share / len(new) for address in new}
-    parts |= {address: (_PERCENT - share) / len(old) for address in old if share < _PERCENT}
-    most = max(parts.values(), default=1)
-    return {address: max(1, round(_FULL_WEIGHT * part / most)) for address, part in parts.items()}
+    percentages = {address: share / len(new) for address in new}
+    percentages |= {address: (_PERCENT - share) / len(old) for address in old if share < _PERCENT}
+    largest = max(percentages.values(), default=1)
+    return {
+        address: max(1, round(_FULL_WEIGHT * percentage / largest))
+        for address, percentage in percentages.items()
+    }
 
 
 def _find_canary_share(tasks: Tasks) -> int:
@@ -87,8 +90,9 @@ def _render_split_rules(route: ProxyRoute, file: str, folder: str) -> Iterator[s
 
     Without a canary, they cost one lookup in the map.
     """
-    number = f"map_str({file}),add(0)"  # a map that `map_str_int` reads takes no other values
-    yield f"http-request set-var(txn.canaries) str(count),{number}"
+    # The map also holds the names of slots, so it cannot be read with `map_str_int`.
+    as_number = f"map_str({file}),add(0)"
+    yield f"http-request set-var(txn.canaries) str(count),{as_number}"
     yield "acl tried var(txn.canaries) -m int gt 0"
     yield f"http-request set-var(txn.lot) req.cook_val({COOKIE}) if tried"
     yield (
@@ -97,7 +101,7 @@ def _render_split_rules(route: ProxyRoute, file: str, folder: str) -> Iterator[s
     )
     yield "acl drawn var(txn.drawn) -m found"
     yield "http-request set-var(txn.lot) var(txn.drawn) if drawn"
-    yield f"http-request set-var(txn.share) str(share),{number} if tried"
+    yield f"http-request set-var(txn.share) str(share),{as_number} if tried"
     if route.canary_header:
         for word, share in (("always", _PERCENT), ("never", 0)):
             says = f"{{ req.hdr({route.canary_header}) -m str -i {word} }}"

@@ -96,7 +96,8 @@ class Slots:
             if (tasks, own_targets) != (backend.tasks, backend.targets):
                 backend.targets = own_targets
                 commands += _change_backend(name, backend, tasks, self._folder)
-            self.has_room = self.has_room and len(backend.used) == len(backend.wanted)
+            if len(backend.used) != len(backend.wanted):
+                self.has_room = False
         return commands
 
     def timed(self, services: Collection[str]) -> list[str]:
@@ -111,10 +112,10 @@ class Slots:
         classes = len(ANSWER_TIMES_MS) + 1
         for address, slot in self._backends[name].used.items():
             if row := rows.get(slot):
-                lost = sum(int(row.get(column) or 0) for column in _UNANSWERED)
+                unanswered = sum(int(row.get(column) or 0) for column in _UNANSWERED)
                 # An answer that broke off counts in both columns.  `eresp` also repeats some of
                 # `dresp`.
-                lost += min(int(row.get(column) or 0) for column in ("eresp", "srv_abrt"))
+                unanswered += min(int(row.get(column) or 0) for column in ("eresp", "srv_abrt"))
                 rejected = int(row["hrsp_4xx"] or 0)
                 # Scanners may be a preview's only clients, and they never reach the old tasks.
                 ignored = rejected if self._backends[name].kind is Kind.PREVIEW else 0
@@ -122,20 +123,22 @@ class Slots:
                     service_id=service_of(name),
                     slot=f"{self._folder.rpartition('/')[2]}/{name}/{slot}",
                     address=address,
-                    requests=_count_requests(row, lost) - ignored,
-                    errors=int(row["hrsp_5xx"] or 0) + lost,
+                    requests=_count_requests(row, unanswered) - ignored,
+                    errors=int(row["hrsp_5xx"] or 0) + unanswered,
                     times=tuple(int(times.get(f"{slot}.{n}", 0)) for n in range(classes)),
                     client_errors=rejected - ignored,
                 )
 
 
-def _count_requests(row: Mapping[str, str], lost: int) -> int:
+def _count_requests(row: Mapping[str, str], unanswered: int) -> int:
     """Count a server's finished requests.
 
     `hrsp_1xx` counts both 101, which ends a request, and the interim 100 and 103, which do not.
     """
-    ended = lost + sum(int(row[column] or 0) for column in FINAL_ANSWERS)
-    return ended + min(int(row["hrsp_1xx"] or 0), max(0, int(row.get("stot") or 0) - ended))
+    ended = unanswered + sum(int(row[column] or 0) for column in FINAL_ANSWERS)
+    not_ended = max(0, int(row.get("stot") or 0) - ended)
+    upgrades = min(int(row["hrsp_1xx"] or 0), not_ended)
+    return ended + upgrades
 
 
 def _change_backend(name: str, backend: _Backend, tasks: Tasks, folder: str) -> Iterator[str]:
@@ -144,29 +147,31 @@ def _change_backend(name: str, backend: _Backend, tasks: Tasks, folder: str) -> 
     New tasks are added before old ones are removed, so that no request finds the backend empty.
     """
     backend.tasks = tasks
-    wanted = weights_of(backend.kind, tasks)
-    before = backend.wanted
-    backend.wanted = wanted
+    weights = weights_of(backend.kind, tasks)
+    old_weights = backend.wanted
+    backend.wanted = weights
     yield from _retarget(name, backend)
     changed = [
         address
         for address in backend.used
-        if wanted.get(address, before[address]) != before[address]
+        if weights.get(address, old_weights[address]) != old_weights[address]
     ]
     weight_commands = {
-        address: f"set server {name}/{backend.used[address]} weight {wanted[address]}"
+        address: f"set server {name}/{backend.used[address]} weight {weights[address]}"
         for address in changed
     }
-    yield from (command for address, command in weight_commands.items() if wanted[address])
-    new = [address for address in wanted if address not in backend.used]
+    # A weight of 0 takes a task out of the balancing, so those commands come last.
+    yield from (command for address, command in weight_commands.items() if weights[address])
+    new = [address for address in weights if address not in backend.used]
     yield from _fill_slots(name, backend, new)
     yield from _update_map(name, backend, folder)
-    for address in sorted(backend.used.keys() - set(wanted)):
+    for address in sorted(backend.used.keys() - set(weights)):
         backend.free.append(backend.used.pop(address))
         yield f"set server {name}/{backend.free[-1]} state maint"
+    # New tasks that found no free slot above can now take the slots of the old ones.
     yield from _fill_slots(name, backend, new)
     yield from _update_map(name, backend, folder)
-    yield from (command for address, command in weight_commands.items() if not wanted[address])
+    yield from (command for address, command in weight_commands.items() if not weights[address])
 
 
 def _retarget(name: str, backend: _Backend) -> Iterator[str]:

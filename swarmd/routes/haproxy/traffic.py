@@ -19,7 +19,7 @@ _ABORTS = ("srv_abrt", "cli_abrt", "eresp", "dresp")
 _COLUMNS = ("stot", "scur", "req_tot", "hrsp_1xx", *FINAL_ANSWERS, *_CONNECT_FAILURES, *_ABORTS)
 _UNANSWERED = (Ending.DROPPED, Ending.TIMED_OUT, Ending.INVALID)
 _SAMPLED = (Ending.TRUNCATED, Ending.RATE_LIMITED)
-#: Commands in one line, which must fit into HAProxy's buffer.
+#: The most commands that are sent in one line, which must fit into HAProxy's buffer.
 _BATCH_SIZE = 50
 
 #: The address and counters of each row of `show stat`, keyed by its backend and server.
@@ -66,7 +66,7 @@ class TrafficReader:
             if slot == "BACKEND" and (count := min(growth["hrsp_5xx"], self._false_errors[name])):
                 growth["hrsp_5xx"] -= count
                 self._false_errors[name] -= count
-            growths[name].append((slot, address, +growth))
+            growths[name].append((slot, address, +growth))  # `+` drops the counters that are 0
         self._rows |= rows
         if self.is_adopted:
             self.is_adopted = False
@@ -89,10 +89,13 @@ class TrafficReader:
         for ring, text in ((self._failures, failures), (self._samples, samples)):
             for name, request in parse_lines(ring.find_new_lines(text)):
                 is_sample = request.ending in _SAMPLED or not request.has_failed
-                if is_sample != (ring is self._samples):  # the failures are in both
+                # A failure is in both rings, so take each request from only one of them.
+                source_ring = self._samples if is_sample else self._failures
+                if ring is not source_ring:
                     continue
                 if request.ending is Ending.CANCELLED:
-                    self._false_errors[name] += request.status >= HTTPStatus.INTERNAL_SERVER_ERROR
+                    if request.status >= HTTPStatus.INTERNAL_SERVER_ERROR:
+                        self._false_errors[name] += 1
                     logs[name].append(replace(request, status=0))
                 else:
                     logs[name].append(request)
@@ -127,29 +130,34 @@ def _count_answers(growth: Counter[str], failures: int) -> int:
     final = sum(growth[name] for name in FINAL_ANSWERS)
     if not (final or failures):
         return growth["hrsp_1xx"]
-    return final + min(growth["hrsp_1xx"], max(0, growth["stot"] - final - failures))
+    not_ended = max(0, growth["stot"] - final - failures)
+    return final + min(growth["hrsp_1xx"], not_ended)
 
 
 def _estimate_unanswered(growths: _Growths) -> Counter[str]:
     """Estimate each task's unanswered requests from the counters alone, by address.
 
-    The result is the higher of two estimates, both of which are too low.
+    This is for when the log has overflowed.  The result is the higher of two estimates, both of
+    which are too low:
 
-    The proxy's own errors are shared out by `eresp` and `dresp`, which count some requests twice.
-    No counter has a silent drop, so that is a new request which is neither open nor has ended.
-    An interim answer hides such a request, because it cannot be told from a WebSocket's.
+    - The 5xx that the proxy itself has sent are divided among the tasks in proportion to their
+      `eresp` and `dresp`.  Those two cannot be used directly, as they count some requests twice.
+    - No counter has the requests that a task dropped silently.  They show only as new requests that
+      are neither open nor have ended.  An interim answer hides such a request, because it cannot be
+      told from a WebSocket's answer.
     """
-    own_errors = 0
+    proxy_errors = 0
     failures = Counter[str]()
     missing = Counter[str]()
     for slot, address, growth in growths:
-        own_errors += growth["hrsp_5xx"] if slot == "BACKEND" else -growth["hrsp_5xx"]
+        proxy_errors += growth["hrsp_5xx"] if slot == "BACKEND" else -growth["hrsp_5xx"]
         if address and slot not in ("BACKEND", "asleep"):
             failures[address] += growth["eresp"] + growth["dresp"]
-            known = ("scur", "cli_abrt", "hrsp_1xx", *FINAL_ANSWERS, *_CONNECT_FAILURES)
-            missing[address] += growth["stot"] - sum(growth[name] for name in known)
-    total = max(1, own_errors, failures.total())
-    return missing | Counter({key: count * own_errors // total for key, count in failures.items()})
+            accounted_for = ("scur", "cli_abrt", "hrsp_1xx", *FINAL_ANSWERS, *_CONNECT_FAILURES)
+            missing[address] += growth["stot"] - sum(growth[name] for name in accounted_for)
+    total = max(1, proxy_errors, failures.total())
+    shares = Counter({key: count * proxy_errors // total for key, count in failures.items()})
+    return missing | shares  # the union of two Counters has the higher count of each key
 
 
 def _count_held(growths: _Growths) -> int:

@@ -35,7 +35,8 @@ class Silence:
     """The checks that a proxy has failed since its last answer."""
 
     def __init__(self) -> None:
-        self._checks = self._stalled_checks = 0
+        self._checks = 0
+        self._stalled_checks = 0
         self._last: Activity | None = None
 
     def record(self, activity: Activity) -> None:
@@ -68,9 +69,14 @@ def read_activity(config_path: str) -> Activity:
     for pid in parents:
         for thread in _read_threads(pid):
             states.add(thread["State"])
-            if pid not in parents.values():
+            if pid not in parents.values():  # a worker
                 switches += sum(int(thread[key]) for key in thread if key.endswith("ctxt_switches"))
-    return Activity(not states.isdisjoint("Tt"), not states.isdisjoint("RD"), switches)
+    # The letters are the states of proc(5): stopped, traced, running, and waiting for a disk.
+    return Activity(
+        is_stopped=bool(states & {"T", "t"}),
+        is_runnable=bool(states & {"R", "D"}),
+        context_switches=switches,
+    )
 
 
 def kill_processes(config_path: str) -> bool:
@@ -89,7 +95,7 @@ def find_processes(config_path: str) -> dict[int, int]:
     """
     arguments = f"\0-f\0{config_path}\0".encode()
     namespace = (_PROC / "self/ns/pid").readlink()
-    found: dict[int, dict[str, str]] = {}
+    statuses: dict[int, dict[str, str]] = {}
     for process in (path for path in _PROC.iterdir() if path.name.isdecimal()):
         with contextlib.suppress(FileNotFoundError, ProcessLookupError, PermissionError):
             if (
@@ -97,10 +103,10 @@ def find_processes(config_path: str) -> dict[int, int]:
                 and (process / "ns/pid").readlink() == namespace
                 and arguments in (process / "cmdline").read_bytes()
             ):
-                found[int(process.name)] = _read_status(process)
-    masters = {pid for pid, status in found.items() if int(status["Uid"]) == os.getuid()}
-    parents = {pid: int(status["PPid"]) for pid, status in found.items()}
-    return {pid: parent for pid, parent in parents.items() if {pid, parent} & masters}
+                statuses[int(process.name)] = _read_status(process)
+    masters = {pid for pid, status in statuses.items() if int(status["Uid"]) == os.getuid()}
+    parents = {pid: int(status["PPid"]) for pid, status in statuses.items()}
+    return {pid: parent for pid, parent in parents.items() if pid in masters or parent in masters}
 
 
 def _read_threads(pid: int) -> Iterator[dict[str, str]]:
