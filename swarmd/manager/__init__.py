@@ -9,7 +9,7 @@ On every manager:
 
     role_watcher  starts and stops the manager as the node's role changes
     manager       Raft, the store, and the calls that only managers answer
-    hooks         callbacks from each part to its owner
+    hooks         the callbacks that a node, its role watcher and its manager are given
     raft_join     the rules for becoming a Raft member
     ca_server     admits nodes and renews their certificates
     signer        signs certificates with the swarm's key or an external CA
@@ -17,19 +17,19 @@ On every manager:
     secret_keys   destroys the keys of removed secrets
     _lease_relay  passes requests for leases on to the leader
     timekeeper    compares the managers' clocks, so that one cannot move cluster time
-    _quorum_watch  tells the receivers that there is no leader, and that there is one again
+    _quorum_watch  sends notifications when the quorum is lost, and when it is back
     export        exports the manager's state for a backup, even without a leader
-    _unapplied    reads that state together with the entries that are not applied yet
-    recovery      the effect of a recovery or restore on nodes
+    _unapplied    reads the state together with the log entries that are not applied yet
+    recovery      how a recovery or restore changes each node's identity
 
 Only on the leader:
 
     leader_loops        lists and runs all of these loops, and those of other packages
     raft_membership     keeps Raft's members in sync with the node records
-    witness             hands the lead over if this manager is a witness
+    witness             transfers leadership if this manager is a witness, which should only vote
     root_rotation       completes a rotation of the root certificate
     gossip_keys         rotates the gossip key twice a day, and all keys after a removal
-    recovered_records   the first changes after a recovery or restore
+    recovered_records   records a recovery or restore, and demotes the other managers
     announce_leader     sends the leader's address to the nodes after a recovery
     lazy_loops          imports the loops of features that most swarms do not use
     following/          updates services whose tag has a new image
@@ -38,6 +38,6 @@ Only on the leader:
     atomic_deployments  watches atomic deployments, and rolls failed ones back
     branch_following    deploys the new commits of git branches
     stack_expiry        counts TTLs down, and removes expired stacks with their volumes
-    _handovers          carries out take-overs and hand-backs
+    _handovers          moves Compose projects into the swarm (take-over) and out (hand-back)
     stack_cleanup       deletes expired plans and the revisions of removed stacks
 """

@@ -1,5 +1,8 @@
 """The leader's loop that carries out take-overs and hand-backs.
 
+A take-over moves a Compose project into the swarm, and a hand-back moves it out again.  Both are
+called handovers.  Only the record of a take-over has an `order`.
+
 All progress is in their records, so the next leader can continue them.
 """
 
@@ -76,14 +79,15 @@ async def run_handovers(store: Store, ports: Ports, calls: TakeOverCalls, forwar
 def _forget_ended(view: View, now: Timestamp) -> list[Change]:
     """Delete the records of handovers that ended over an hour ago.
 
-    That of a returned project is kept for as long as the swarm has its revisions or volumes.
+    The record of a project that was handed back is kept for as long as the swarm has the project's
+    revisions or volumes.
     """
-    known = {*view.stacks(), *(volume.stack for volume in view.volumes().values())}
+    remaining_stacks = {*view.stacks(), *(volume.stack for volume in view.volumes().values())}
     return [
         Delete(kind=Kind.HANDOVER, id=stack)
         for stack, record in view.handovers().items()
         if record.stage.has_ended and now > record.since + HOUR
-        if not (record.is_returned and stack in known)
+        if not (record.is_returned and stack in remaining_stacks)
     ]
 
 
@@ -96,6 +100,7 @@ def _complete_stage(view: View, record: Handover, now: Timestamp) -> Sequence[Ch
 
 
 def _fail(error: str, view: View, record: Handover, now: Timestamp) -> Sequence[Change]:
+    """Return the changes after a failed step.  The handover is reverted unless it is too late."""
     error = error[:_MAX_ERROR_CHARS]
     if record.stage is Stage.REVERTING:
         return _complete_stage(view, replace(record, revert_error=error), now)
@@ -165,15 +170,15 @@ class _Driver:
                 "the swarm was restored or recovered meanwhile" if node else "its node was removed"
             )
             await self._commit(
-                record, lambda view, last, now: handovers.abandon(view, last, cause, now)
+                record, lambda view, stored, now: handovers.abandon(view, stored, cause, now)
             )
             return
         if record.order:
             step = await self._take_over(view, node, record)
         else:
             step = await self._hand_back(view, record)
-        is_due = self._ports.clock.monotonic() > self._reported_at + _PROGRESS_INTERVAL_S
-        if step.is_done or step.error or is_due:
+        is_report_due = self._ports.clock.monotonic() > self._reported_at + _PROGRESS_INTERVAL_S
+        if step.is_done or step.error or is_report_due:
             self._reported_at = self._ports.clock.monotonic()
             await self._commit(record, partial(_record_step, step))
         else:
@@ -217,9 +222,10 @@ class _Driver:
         """Apply the transition, unless a client has cancelled the handover meanwhile."""
 
         def decide(view: View, now: Timestamp) -> Sequence[Change]:
-            last = view.handovers().get(record.id)
-            is_same = last and (last.run, last.stage) == (record.run, record.stage)
-            return transition(view, last, now) if last and is_same else ()
+            stored = view.handovers().get(record.id)
+            if stored is None or (stored.run, stored.stage) != (record.run, record.stage):
+                return ()
+            return transition(view, stored, now)
 
         await self._store.write(
             Write(request_id=RequestID(""), principal=record.principal, decide=decide)

@@ -1,8 +1,9 @@
-"""Tells the receivers that there is no leader, and later that there is one again.
+"""Sends an alarm to each receiver when the swarm loses its leader, and later an all-clear.
 
 This runs on every manager.  Nothing can be committed without a leader, so the manager that has sent
-an alarm notes that on its own disk, and also sends the all-clear.  Managers that reach each other
-take turns, and ask the others before they send.
+an alarm notes that on its own disk, and later also sends the all-clear.  To avoid duplicates,
+managers that reach each other take turns in the order of their Raft ids, and each asks the others
+whom they have notified before it sends.
 """
 
 import asyncio
@@ -81,11 +82,11 @@ class QuorumWatch:
             raise NoLeaderError
         view = self._view or await read_latest(self._store, self._raft, self._ports.clock)
         self._view = view
-        own = next(
+        own_node_id = next(
             (manager.node_id for manager in managers_of(view) if manager.raft_id == status.id), ""
         )
         reached = {member.id for member in status.members if member.is_connected}
-        return find_lost_quorum(view, own, reached, self._since, self._store.now())
+        return find_lost_quorum(view, own_node_id, reached, self._since, self._store.now())
 
     async def run(self) -> None:
         """Run until cancelled."""
@@ -116,30 +117,30 @@ class QuorumWatch:
     async def _send_alarms(self) -> bool:
         """Send the alarms that no manager has sent yet.  Return False if a message has failed."""
         status = self._raft.status()
-        others = [
+        other_ids = [
             member.id for member in status.members if member.is_connected and member.id != status.id
         ]
-        turn = 1 + sum(other < status.id for other in others)
+        turn = 1 + sum(other < status.id for other in other_ids)
         if self._store.now() - self._since < turn * BRIEF:
             return True
         try:
-            found = await self.find_problems()
+            problems = await self.find_problems()
         except NoLeaderError:
             return True
         view = self._view or self._store.view()
         alarms = [
             alarm
-            for alarm in list_alarms(view, found, self._store.now())
+            for alarm in list_alarms(view, problems, self._store.now())
             if alarm.id not in self._open_incidents
         ]
-        answers = await self._ask_managers(view, others) if alarms else []
+        answers = await self._ask_managers(view, other_ids) if alarms else []
         if any(answer.hears_leader for answer in answers):
-            return True  # that leader reports this manager
-        told = {receiver_id for answer in answers for receiver_id in answer.told}
+            return True  # the swarm has a leader, which reports that this manager is cut off
+        notified_ids = {receiver_id for answer in answers for receiver_id in answer.told}
         results = [
             await self._send(alarm, alarm.outbox, alarm.incidents)
             for alarm in alarms
-            if alarm.id not in told
+            if alarm.id not in notified_ids
         ]
         return all(results)
 
@@ -153,11 +154,11 @@ class QuorumWatch:
                 if receiver is None:
                     await self._store_incidents(receiver_id, {})
                 elif now >= receiver.muted_until:
-                    ends = [
+                    all_clears = [
                         messages.all_clear(key, incident, self._since, "")
                         for key, incident in incidents.items()
                     ]
-                    results.append(await self._send(receiver, ends, {}))
+                    results.append(await self._send(receiver, all_clears, {}))
         return all(results)
 
     async def _ask_managers(self, view: View, raft_ids: Sequence[str]) -> list[_WatchStatus]:
@@ -166,14 +167,12 @@ class QuorumWatch:
         A manager before 0.5 does not answer, but it sends no alarms either.
         """
         answers = []
-        for manager_address in (
-            manager for manager in managers_of(view) if manager.raft_id in raft_ids
-        ):
+        for manager in managers_of(view):
+            if manager.raft_id not in raft_ids:
+                continue
             with contextlib.suppress(SwarmError, TimeoutError):
                 async with asyncio.timeout(_CALL_TIMEOUT_S):
-                    call = self._links.call(
-                        manager_address.address, methods.QUORUM, b"", timeout_s=None
-                    )
+                    call = self._links.call(manager.address, methods.QUORUM, b"", timeout_s=None)
                     answers.append(unpack(await call, _WatchStatus))
         return answers
 
@@ -197,10 +196,9 @@ class QuorumWatch:
         return True
 
     async def _store_incidents(self, receiver_id: str, incidents: Mapping[str, Incident]) -> None:
+        updated = {**self._open_incidents, receiver_id: incidents}
         self._open_incidents = {
-            key: told
-            for key, told in {**self._open_incidents, receiver_id: incidents}.items()
-            if told
+            key: still_open for key, still_open in updated.items() if still_open
         }
         disk = self._ports.disk
         data = pack(self._open_incidents) if self._open_incidents else b""

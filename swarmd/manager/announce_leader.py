@@ -2,8 +2,9 @@
 
 A worker knows only the old managers, which may be gone.  A former manager knows its former peers,
 and may be their leader.  So the leader calls each node until that node connects.  Managers that
-joined after a backup have no record, but the nodes that followed them report them.  If a leader of
-an earlier epoch announces itself to this one, it gets an announcement in return.
+joined after the backup was made have no record, but the leader learns of them from the replies of
+nodes that followed them.  If a leader of an earlier epoch announces itself to this leader, it gets
+an announcement in return.
 """
 
 import asyncio
@@ -53,14 +54,14 @@ class LeaderAnnouncer:
                 begun_at=view.cluster.begun_at, managers=managers_of(view)
             )
             nodes = view.nodes().values()
-            absent = {node.status.addr for node in nodes if not self._has_session(node.id)}
-            known = {node.status.addr for node in nodes}
+            absent_hosts = {node.status.addr for node in nodes if not self._has_session(node.id)}
+            known_hosts = {node.status.addr for node in nodes}
             async with asyncio.TaskGroup() as group:
-                for host in sorted((absent | self._unknown_hosts) - {""}):
-                    group.create_task(self._announce_to(host, announcement, known))
+                for host in sorted((absent_hosts | self._unknown_hosts) - {""}):
+                    group.create_task(self._announce_to(host, announcement, known_hosts))
 
     async def _announce_to(
-        self, host: str, announcement: LeaderAnnouncement, known: Collection[str]
+        self, host: str, announcement: LeaderAnnouncement, known_hosts: Collection[str]
     ) -> None:
         try:
             reply = await self._announce(host, announcement)
@@ -72,9 +73,9 @@ class LeaderAnnouncer:
             return
         self._unknown_hosts.discard(host)
         for manager in reply.managers:
-            other = ip_in(manager.address)
-            if other and other not in known:
-                self.hear_of(other)
+            manager_host = ip_in(manager.address)
+            if manager_host and manager_host not in known_hosts:
+                self.hear_of(manager_host)
 
     def hear_of(self, host: str) -> None:
         """Also announce to `host`, which is or was a leader in another epoch of the swarm."""

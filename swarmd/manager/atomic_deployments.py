@@ -53,8 +53,10 @@ class AtomicDeployments:
 
     def _on_change(self, touched: Sequence[Touched] | None) -> None:
         view = self._store.glance()
-        changed = (stack_in(change.id) for change in touched or () if change.kind is Kind.STACK)
-        stacks = view.stacks() if touched is None else changed
+        if touched is None:
+            stacks = list(view.stacks())
+        else:
+            stacks = [stack_in(change.id) for change in touched if change.kind is Kind.STACK]
         for stack in stacks:
             if open_deployment(view, stack):
                 self._stacks[stack] = None

@@ -79,9 +79,9 @@ class Autolock:
         before = self._identity()
         if lock.number <= before.lock.number:
             return
-        was_unencrypted = bool(lock.key) and not before.lock.key
+        is_newly_locked = bool(lock.key) and not before.lock.key
         changed = _replace(before, lock=lock)
-        if was_unencrypted:
+        if is_newly_locked:
             key = self._ports.random.token(RAFT_KEY_BYTES)
             changed = _replace(
                 changed, raft_key=key, former_raft_key=before.raft_key, is_key_to_change=True

@@ -39,7 +39,7 @@ _JUDGE_INTERVAL_S: Seconds = 1.0
 async def follow_branches(store: Store, ports: Ports) -> None:
     """Run a task for each branch that is not suspended, until cancelled."""
     bell = Bell()
-    slots = asyncio.Semaphore(_MAX_PROCESSES)
+    process_limit = asyncio.Semaphore(_MAX_PROCESSES)
     tasks: dict[str, asyncio.Task[None]] = {}
     with store.ringing(Kind.CLUSTER, bell.ring):
         async with asyncio.TaskGroup() as group:
@@ -48,7 +48,9 @@ async def follow_branches(store: Store, ports: Ports) -> None:
                 for digest in sorted(tasks.keys() - active.keys()):
                     tasks.pop(digest).cancel()
                 for digest in sorted(active.keys() - tasks.keys()):
-                    tasks[digest] = group.create_task(_Poller(store, ports, digest, slots).run())
+                    tasks[digest] = group.create_task(
+                        _Poller(store, ports, digest, process_limit).run()
+                    )
                 await bell.wait()
 
 
@@ -64,18 +66,20 @@ def _list_active(view: View) -> dict[str, FollowedBranch]:
 class _Poller:
     """Follows one branch."""
 
-    def __init__(self, store: Store, ports: Ports, digest: str, slots: asyncio.Semaphore) -> None:
+    def __init__(
+        self, store: Store, ports: Ports, digest: str, process_limit: asyncio.Semaphore
+    ) -> None:
         self._store = store
         self._ports = ports
         self._digest = digest
-        self._slots = slots
+        self._process_limit = process_limit
 
     async def run(self) -> None:
         now = asyncio.get_running_loop().time
         check_at = 0.0
         while branch := self._get_branch():
             try:
-                # Judge the commit, without any other change.
+                # Change nothing, so that `_update` only judges the commit that was sent.
                 await self._update(lambda _view, unchanged: unchanged)
                 if now() >= check_at:
                     await self._check(branch)
@@ -83,8 +87,10 @@ class _Poller:
             except UnavailableError as error:
                 log.info("could not record a commit, trying again", extra={"reason": str(error)})
             commit = (self._get_branch() or branch).commit
-            is_watched = commit and commit.state is CommitState.SENT
-            await asyncio.sleep(max(_JUDGE_INTERVAL_S, 0 if is_watched else check_at - now()))
+            if commit and commit.state is CommitState.SENT:  # its outcome is still open
+                await asyncio.sleep(_JUDGE_INTERVAL_S)
+            else:
+                await asyncio.sleep(max(_JUDGE_INTERVAL_S, check_at - now()))
 
     def _get_branch(self) -> FollowedBranch | None:
         return _list_active(self._store.glance()).get(self._digest)
@@ -115,7 +121,7 @@ class _Poller:
         )
         timeout_s = _DEPLOY_TIMEOUT_S if commit else _LOOKUP_TIMEOUT_S
         try:
-            async with self._slots, asyncio.timeout(timeout_s):
+            async with self._process_limit, asyncio.timeout(timeout_s):
                 return await self._ports.follower.run(job, self._digest)
         except TimeoutError:
             raise ProgramError(f"the follower did not finish in {timeout_s:g} seconds") from None
@@ -133,8 +139,10 @@ class _Poller:
         def decide(view: View, now: Timestamp) -> Sequence[Change]:
             assert view.cluster is not None
             for token, old in list_followed(view.cluster):
-                is_own = token.digest == self._digest and not old.suspension
-                if is_own and (new := judge_commit(view, change(view, old), now)) != old:
+                if token.digest != self._digest or old.suspension:
+                    continue
+                new = judge_commit(view, change(view, old), now)
+                if new != old:
                     used = replace(token, used_at=now)
                     return [PutCluster(record=with_branch(view.cluster, used, new))]
             return ()

@@ -107,9 +107,11 @@ class Authority:
         invited = find_invited(call.token, self._cluster(), self._store.view().nodes().values())
         role = invited.role if invited else role_of_token(call.token, self._cluster())
         node_id = invited.id if invited else NodeID(id_from("node", call.request))
-        # A node that was demoted since its first request stays a worker.  One that was promoted has
-        # to renew its certificate, because that proves its key, and a repeated request does not.
-        if (before := self._store.view().node(node_id)) is not None and before.role is Role.WORKER:
+        # A repeated request does not prove that the caller has the node's key, so it never raises
+        # the role.  A node that was promoted since its first request has to renew its certificate,
+        # and a node that was demoted stays a worker.
+        existing = self._store.view().node(node_id)
+        if existing is not None and existing.role is Role.WORKER:
             role = Role.WORKER
         now = self._store.now()
         certificate, serial, expires_at = await self._issue(call.request, node_id, role, now)
@@ -148,20 +150,20 @@ class Authority:
         certificate, serial, expires_at = await self._issue(call.request, node.id, node.role, now)
 
         def decide(view: View, decided_at: Timestamp) -> Sequence[Change]:
-            known = view.node(peer.node_id)
-            if known is None:
+            current = view.node(peer.node_id)
+            if current is None:
                 raise NotPermittedError(f"node {peer.node_id} {WAS_REMOVED}").with_code(
                     ErrorCode.NODE_REMOVED
                 )
             if peer.expires_at:  # another call may have used up the node's readmission
                 cluster = view.cluster or self._cluster()
                 policy = access_policy(methods.RULES, cluster)
-                standing = read_standing(known, cluster, decided_at)
+                standing = read_standing(current, cluster, decided_at)
                 authorize(methods.RENEW, peer, policy, self._signer.wall(), standing)
-            if known.role is not node.role:
+            if current.role is not node.role:
                 # The certificate that was just signed would outlive the role by months.
                 raise UnavailableError("the node's role has changed meanwhile: ask again")
-            return [PutNode(record=_with_certificate(known, serial, expires_at, decided_at))]
+            return [PutNode(record=_with_certificate(current, serial, expires_at, decided_at))]
 
         await self._store.write(
             Write(request_id=RequestID(""), principal=peer.node_id, decide=decide)
@@ -171,7 +173,8 @@ class Authority:
     async def _wait_for_issue_time(self, node: Node) -> Timestamp:
         """Wait until a later second than the node's last demotion, and return cluster time.
 
-        Certificates are dated to the second, so one from the same second would count as a worker's.
+        Certificates are dated to the second, so one from the second of the demotion would count as
+        issued before it, and thus as a worker's.
         """
         while node.role is Role.MANAGER:
             now = to_logical_time(self._cluster(), self._store.now())
@@ -183,6 +186,7 @@ class Authority:
     async def _issue(
         self, request: str, node_id: NodeID, role: Role, now: Timestamp
     ) -> tuple[str, str, Timestamp]:
+        """Return a signed certificate, its serial number, and when it expires."""
         cluster = self._cluster()
         facts = facts_of_node(node_id, role, cluster, now, self._signer.wall())
         certificate = await self._signer.issue(request, facts, cluster)
@@ -225,7 +229,7 @@ def _with_certificate(node: Node, serial: str, expires_at: Timestamp, now: Times
 
     An earlier certificate may expire later, if the operator has shortened their lifetime.
     """
-    last = max(last_end(node, now), expires_at)
+    latest_expiry = max(last_end(node, now), expires_at)
     return msgspec.structs.replace(
-        node, certificate_serial=serial, certificate_expires_at=last, readmitted_until=0
+        node, certificate_serial=serial, certificate_expires_at=latest_expiry, readmitted_until=0
     )

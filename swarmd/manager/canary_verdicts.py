@@ -64,8 +64,12 @@ class CanaryVerdicts:
 
     def _on_change(self, touched: Sequence[Touched] | None) -> None:
         view = self._store.glance()
-        changed = (ServiceID(change.id) for change in touched or () if change.kind is Kind.SERVICE)
-        service_ids = view.services() if touched is None else changed
+        if touched is None:
+            service_ids = list(view.services())
+        else:
+            service_ids = [
+                ServiceID(change.id) for change in touched if change.kind is Kind.SERVICE
+            ]
         for service_id in service_ids:
             if (service := view.service(service_id)) and is_on_trial(view, service):
                 self._services[service_id] = None

@@ -69,6 +69,7 @@ class GossipKeys:
             if cluster is None or now < due_at(cluster):
                 return ()
             keys = rotated(cluster.gossip_keys, new_key)
+            # However late this rotation is, catching up takes at most one rotation for each key.
             due = max(due_at(cluster), now - GOSSIP_KEY_LIFE + PERIOD)
             return [
                 PutCluster(

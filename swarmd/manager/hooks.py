@@ -1,4 +1,4 @@
-"""Callbacks from each part of a node to its owner."""
+"""The callbacks through which a node, its role watcher and its manager call their owners."""
 
 from collections.abc import Awaitable, Callable, Sequence
 
@@ -26,7 +26,7 @@ class ApiHooks(msgspec.Struct, frozen=True, kw_only=True):
     on_store: Callable[[Store], None]
     #: answers a request that another manager forwards
     forward: Handler
-    #: answers a question of another node's socket for tasks
+    #: answers a request that another node passes on from its Docker socket for tasks
     discover: Handler
 
 

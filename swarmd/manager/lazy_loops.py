@@ -88,7 +88,7 @@ def make_lazy_loops(
 def list_needed_loops(view: View, touched: Sequence[Touched] | None) -> Iterator[str]:
     """Yield the names of the loops that have work after these changes.
 
-    None stands for all records.
+    If `touched` is None, all records count as changed.
     """
     if touches(touched, Kind.CLUSTER):
         if any(list_followed(view.cluster)):

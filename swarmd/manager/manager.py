@@ -129,8 +129,8 @@ class Manager:
         self._known_leader: RaftID | None = None
         #: the term in which this manager was leading at that time, if it was
         self._known_term: int | None = None
-        #: whether Raft connections are refused, because no former manager may speak for a member
-        #: before the records show its demotion
+        #: True until a recovery is recorded.  Raft connections are refused meanwhile, because a
+        #: former manager could speak for a member until the records show its demotion.
         self._is_recovering = identity.is_beginning_anew
         #: the calls that only managers answer
         self.handlers = self._build_handlers()
@@ -159,9 +159,9 @@ class Manager:
                 # Apply all that earlier leaders have acknowledged before deciding anything.
                 if not await self._catch_up(term):
                     continue
-                node = self._hooks.node
+                node_hooks = self._hooks.node
                 resets = self.store.resets
-                leading = LeaderLoops(self.store, self.raft, self._ports, term, node)
+                leading = LeaderLoops(self.store, self.raft, self._ports, term, node_hooks)
                 await self._record_recovery()
                 self.leading = leading
                 self._hooks.node.on_change()
@@ -228,14 +228,14 @@ class Manager:
         Its host may have lost power, so the calls to it are given up in favour of the new leader.
         """
         term = self.raft.leading_term()
-        if term is None or term != self._known_term:  # so a leader's commits wake nobody
+        if term is None or term != self._known_term:  # a leader's own commits wake nobody
             self._known_term = term
             self._changed.set()
         leader = self.raft.leader
         if leader is not None and leader != self._known_leader:
-            old = self._find_manager(self._known_leader) if self._known_leader else None
-            if old is not None:
-                self._links.drop(old.address)
+            former_leader = self._find_manager(self._known_leader) if self._known_leader else None
+            if former_leader is not None:
+                self._links.drop(former_leader.address)
             self._known_leader = leader
         self._hooks.node.on_change()
 
@@ -476,11 +476,13 @@ class Manager:
         try:
             return unpack(await self.call_leader(methods.PRE_PULL_NODES, request), list[str])
         except NotPermittedError:  # an older leader does not have this call
-            return list(await planned_nodes(view, view.services()[key[0]], self.store.now()))
+            service_id, _ = key
+            return list(await planned_nodes(view, view.services()[service_id], self.store.now()))
 
     async def _enlist(self, peer: Peer, payload: bytes) -> bytes:
         if self.leading is None:
-            raise NoLeaderError  # the leader wants to see the node's own certificate
+            # The call is not forwarded, because the leader must see the node's own certificate.
+            raise NoLeaderError
         await self.enlist(peer.node_id, unpack(payload, EnlistCall))
         return b""
 

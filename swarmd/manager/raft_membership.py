@@ -182,7 +182,7 @@ def remembering(view: View, changes: Sequence[Change], now: Timestamp) -> Sequen
         before = view.node(change.record.id)
         if before is None:
             continue
-        if (before.role, change.record.role) == (Role.MANAGER, Role.WORKER):
+        if before.role is Role.MANAGER and change.record.role is Role.WORKER:
             cluster = with_demoted(cluster, before, now)
     if cluster is None or cluster is view.cluster:
         return changes

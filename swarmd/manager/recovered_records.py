@@ -27,12 +27,11 @@ def first_changes(view: View, identity: Identity, now: Timestamp) -> Sequence[Ch
     # not be back yet.
     cluster = suspend_all(cluster, "the swarm was restored or recovered")
     expires_at = facts_of_node(identity.node_id, Role.MANAGER, cluster, now).not_after
-    own = view.node(identity.node_id) or _make_own_node(identity, now)
-    changes: list[Change] = [PutNode(record=_as_manager(own, identity, expires_at))]
+    own_node = view.node(identity.node_id) or _make_own_node(identity, now)
+    changes: list[Change] = [PutNode(record=_as_manager(own_node, identity, expires_at))]
     for node in view.nodes().values():
-        if node.id != own.id and (
-            Role.MANAGER in (node.role, node.spec.role) or node.member is not None
-        ):
+        is_manager = Role.MANAGER in (node.role, node.spec.role) or node.member is not None
+        if node.id != own_node.id and is_manager:
             former = _as_worker(node, expires_at)
             cluster = with_demoted(cluster, former, now)
             changes.append(PutNode(record=former))
@@ -64,7 +63,8 @@ def _as_manager(node: Node, identity: Identity, certificate_expires_at: Timestam
 def _as_worker(node: Node, certificates_expire_at: Timestamp) -> Node:
     """Return a former manager as a worker.
 
-    Its record may be outdated, because it may have got newer certificates since.
+    The node may have got certificates that these records lack.  So its serial is cleared, and its
+    certificates are assumed to last as long as one that is issued now.
     """
     return replace(
         node,

@@ -53,9 +53,10 @@ def alone(identity: Identity, now: Timestamp) -> Identity:
 
 
 def _mark_outdated(lock: Lock) -> Lock:
-    """Return the lock numbered below any in the new epoch's records, so that those win.
+    """Return the lock with a number below all others, so that the new epoch's lock replaces it.
 
-    The records may have missed some changes, so the numbers cannot be compared.
+    The new epoch's records may have missed changes of the lock, so their number may be lower than
+    this lock's real one.
     """
     return _replace(lock, number=-1)
 

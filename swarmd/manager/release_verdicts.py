@@ -64,8 +64,12 @@ class ReleaseVerdicts:
 
     def _on_change(self, touched: Sequence[Touched] | None) -> None:
         view = self._store.glance()
-        changed = (ServiceID(item.id) for item in touched or () if item.kind is Kind.SERVICE)
-        service_ids = view.services() if touched is None else changed
+        if touched is None:
+            service_ids = list(view.services())
+        else:
+            service_ids = [
+                ServiceID(change.id) for change in touched if change.kind is Kind.SERVICE
+            ]
         for service_id in service_ids:
             if (service := view.service(service_id)) and is_watched(view, service):
                 self._services.setdefault(service_id)
@@ -93,12 +97,17 @@ class ReleaseVerdicts:
         The watch is a new one if a user has changed or resumed the service, or the last write has
         failed.
         """
-        known = self._services[service.id]
-        stored = view.current(service).answers
-        is_same = known is not None and known.version == service.spec_version
-        if known and is_same and stored and stored.state is known.watch.check.state:
-            return known
-        if (check := stored or begin_check(view, service, self._windows)) is None:
+        existing = self._services[service.id]
+        stored_check = view.current(service).answers
+        is_same_version = existing is not None and existing.version == service.spec_version
+        if (
+            existing
+            and is_same_version
+            and stored_check
+            and stored_check.state is existing.watch.check.state
+        ):
+            return existing
+        if (check := stored_check or begin_check(view, service, self._windows)) is None:
             return None
         monitor = update_config(view.spec(service), is_rollback=False).monitor or 0
         watch = ReleaseWatch(check, monitor, list_old_readings(view, service, self._windows))
@@ -109,8 +118,8 @@ class ReleaseVerdicts:
             service = view.service(seen.id)
             if service is None or service.spec_version != seen.spec_version:
                 return ()
-            is_same = is_watched(view, service) and view.current(service).answers == before
-            return record_check(view, service, check, now) if is_same else ()
+            is_unchanged = is_watched(view, service) and view.current(service).answers == before
+            return record_check(view, service, check, now) if is_unchanged else ()
 
         if decide(self._store.view(), self._store.now()):
             try:

@@ -176,10 +176,10 @@ class RoleWatcher:
         node has an id, but has lost the files that belong to it.
         """
         ports = self._ports
-        retired = await ports.disk.run(lambda: raft_identity.retired_id(ports.disk))
-        if identity.raft_id and identity.raft_id != retired:
-            found = await ports.disk.run(lambda: raft_identity.read_id(ports.disk))
-            if found != identity.raft_id:
+        retired_id = await ports.disk.run(lambda: raft_identity.retired_id(ports.disk))
+        if identity.raft_id and identity.raft_id != retired_id:
+            id_on_disk = await ports.disk.run(lambda: raft_identity.read_id(ports.disk))
+            if id_on_disk != identity.raft_id:
                 raise CorruptError(f"the files of raft member {identity.raft_id} are not here")
             if identity.is_beginning_anew:
                 await go_on_alone(identity, ports, self._config)

@@ -88,10 +88,10 @@ class Signer:
                 f"the external CA's certificates do not suit nodes: {problem} in its default "
                 "signing profile"
             )
-        found = self._crypto.facts(certificate)
-        if _summarize(found) != _summarize(facts):
+        actual = self._crypto.facts(certificate)
+        if _summarize(actual) != _summarize(facts):
             raise UnavailableError(
-                f"the certificate says {_summarize(found)}, but should say {_summarize(facts)}"
+                f"the certificate says {_summarize(actual)}, but should say {_summarize(facts)}"
             )
 
 

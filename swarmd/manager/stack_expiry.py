@@ -75,8 +75,8 @@ class ExpiryLoop:
                 await self._sweep(expired)
 
     async def _sweep(self, expired: Sequence[Expiry]) -> None:
-        # Collect these before the volumes, because the last snapshot of an ended mirror becomes a
-        # volume.
+        # Collect the mirrors' snapshots before the volumes, because the last snapshot of an ended
+        # mirror becomes a volume, and could otherwise be missed by both.
         slots = await self._volumes.collect_snapshot_slots(self._store.view())
         listed, _ = await self._volumes.collect(self._store.view(), with_sizes=False)
         inventory = {node_id: volumes for node_id, volumes in listed.items() if node_id in slots}

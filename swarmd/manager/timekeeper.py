@@ -76,7 +76,8 @@ class Timekeeper:
         if self._store.time.is_synchronized:
             return
         peers = self._list_peers()
-        for attempt in range(_MAX_START_ATTEMPTS if self._can_all_answer() else 1):
+        max_attempts = _MAX_START_ATTEMPTS if self._can_all_answer() else 1
+        for attempt in range(max_attempts):
             if attempt:
                 await asyncio.sleep(_RETRY_INTERVAL_S)
             await self._poll(peers, until=self._is_time_known)
@@ -84,9 +85,8 @@ class Timekeeper:
                 break
         if not self._store.time.is_synchronized:
             cluster_times = self._list_cluster_times()
-            self._adopt(
-                choose_start(cluster_times or self._list_walls(), self._store.glance().time)
-            )
+            candidates = cluster_times or self._list_wall_times()
+            self._adopt(choose_start(candidates, self._store.glance().time))
             self._store.time.cold_start_at = 0 if cluster_times else self._store.now()
 
     def read_reference(self) -> Timestamp:
@@ -119,7 +119,8 @@ class Timekeeper:
     def _adopt(self, time: Timestamp) -> None:
         store = self._store
         time = max(time, store.glance().time)
-        if abs(step_s := (time - store.now()) / SECOND) > _CALL_TIMEOUT_S:
+        step_s = (time - store.now()) / SECOND
+        if abs(step_s) > _CALL_TIMEOUT_S:
             log.info("taking the time of the other managers", extra={"step_s": step_s})
             store.time.set(time, self._clock.monotonic())
         store.time.is_synchronized = True
@@ -152,6 +153,7 @@ class Timekeeper:
         return None
 
     def _can_all_answer(self) -> bool:
+        """Whether all managers are new enough to know the call for their clocks."""
         return level_of(self._store.glance().cluster) >= CLOCKS_LEVEL
 
     def _list_peers(self) -> list[str]:
@@ -178,7 +180,7 @@ class Timekeeper:
             if reading.cluster_time is not None and reading.resets == self._store.resets
         ]
 
-    def _list_walls(self) -> list[Timestamp]:
+    def _list_wall_times(self) -> list[Timestamp]:
         others = (
             reading.wall + self._measure_age(taken_at) for reading, taken_at in self._readings
         )
@@ -186,7 +188,7 @@ class Timekeeper:
 
     def _list_offsets(self) -> list[int]:
         now = self._store.now()
-        return [wall - now for wall in self._list_walls()]
+        return [wall - now for wall in self._list_wall_times()]
 
     def _measure_age(self, taken_at: Seconds) -> int:
         return int((self._clock.monotonic() - taken_at) * SECOND)

@@ -24,10 +24,11 @@ def choose_successor(view: View, status: Status) -> RaftID | None:
     The result is None if there is no such voter, or if the swarm has no witness.
     """
     witnesses = _list_witnesses(view)
-    members = status.members if witnesses else ()
+    if not witnesses:
+        return None
     others = (
         member
-        for member in members
+        for member in status.members
         if member.is_voter and member.is_connected and member.id not in (status.id, *witnesses)
     )
     best = max(others, key=lambda member: member.match_index, default=None)

@@ -5,10 +5,10 @@ record lists the digests that it has run, and a return to an earlier one rejects
 (`checks.track_spec`).  All decisions are pure functions of the records, so a new leader continues
 an update where the last one stopped.
 
-checks     when a registry is asked, and what its answer changes (pure)
-manifests  whether two digests are the same image for a service's nodes (pure)
-releases   which services are updated together, and what keeps them from it (pure)
-updates    the backup, the update, and the rollback of a failed one (pure)
-pulls      has nodes pull a new image first, and name its volumes
+checks     decides when to ask a registry, and records its answer (pure)
+manifests  decides whether two digests give a service's nodes the same image (pure)
+releases   decides which services are updated together, and what prevents their update (pure)
+updates    decides the next step: the backup, the update, or the rollback of a failed one (pure)
+pulls      makes nodes pull a new image before the update, and asks which volumes it declares
 loop       asks the registries, and writes the decisions
 """

@@ -52,7 +52,8 @@ def put_state(service: Service, state: Following | None, news: str = "") -> list
 
 def append_digests(digests: tuple[str, ...], *added: str) -> tuple[str, ...]:
     """Put digests at the end of a bounded list."""
-    return (*(digest for digest in digests if digest not in added), *added)[-_MAX_DIGESTS:]
+    others = [digest for digest in digests if digest not in added]
+    return (*others, *added)[-_MAX_DIGESTS:]
 
 
 def track_spec(view: View, service: Service, now: Timestamp) -> list[Change]:
@@ -71,14 +72,20 @@ def track_spec(view: View, service: Service, now: Timestamp) -> list[Change]:
     state = service.following or fresh
     digest = current.image_digest
     if state.epoch != epoch:
+        # After a restore or recovery the records may lack a rollback, so hold updates back.
         state = replace(state.without_offer(), epoch=epoch, latest="", is_held=True)
     if (state.tag, state.schedule) != (tag, schedule):
-        kept = replace(fresh, deployed=state.deployed, rejected=state.rejected)
         state = replace(
-            kept, is_watched=state.is_watched, is_held=state.is_held, manifests=state.manifests
+            fresh,
+            deployed=state.deployed,
+            rejected=state.rejected,
+            is_watched=state.is_watched,
+            is_held=state.is_held,
+            manifests=state.manifests,
         )
     is_resolved = digest or not current.is_untried
-    if state.deployed[-1:] == (digest,) or not is_resolved:
+    is_recorded = state.deployed[-1:] == (digest,)
+    if is_recorded or not is_resolved:
         return put_state(service, state)
     position = state.deployed.index(digest) if digest in state.deployed else len(state.deployed)
     undone = tuple(filter(None, state.deployed[position + 1 :]))
@@ -111,7 +118,8 @@ def is_due(view: View, service: Service, checked_at: Timestamp, now: Timestamp) 
     state = service.following
     if state is None or not state.tag or service.is_stopped or now < state.retry_at:
         return False
-    if state.retry_at or not (state.latest or state.problem):
+    was_never_checked = not (state.latest or state.problem)
+    if state.retry_at or was_never_checked:
         return True
     if state.problem and now - checked_at >= _RETRY_INTERVAL:
         return True
@@ -124,18 +132,19 @@ def record_digest(
     """Store the digest that the tag points to.  Within a window, a new image becomes an update."""
     old = service.following
     assert old is not None
-    known = add_manifests(view, service, old, digest, indexes or {})
-    comparison = Comparison(view, service, known)
+    with_manifests = add_manifests(view, service, old, digest, indexes or {})
+    comparison = Comparison(view, service, with_manifests)
     state = replace(
-        drop_unused(known, digest), latest=digest, problem="", retry_at=0, is_held=False
+        drop_unused(with_manifests, digest), latest=digest, problem="", retry_at=0, is_held=False
     )
     news = f"{old.tag} can be checked again" if old.problem else ""
     if comparison.is_same(digest, view.current(service).image_digest) or digest in old.rejected:
         return put_state(service, state.without_offer(), news)
     has_moved = not comparison.is_same(digest, old.latest)
-    # If the tag has not moved, then a user has gone back from its image to an older one.
-    was_left = not (has_moved or old.is_offered) and comparison.is_among(digest, old.deployed)
-    if was_left or comparison.is_among(digest, old.rejected):
+    # If the tag has not moved, and its image was deployed but does not run now, then a user has
+    # gone back to an older image.
+    was_abandoned = not (has_moved or old.is_offered) and comparison.is_among(digest, old.deployed)
+    if was_abandoned or comparison.is_among(digest, old.rejected):
         state = replace(state.without_offer(), rejected=append_digests(old.rejected, digest))
         return put_state(service, state, _describe_rejection(digest))
     if has_moved:
@@ -161,7 +170,8 @@ def record_error(service: Service, error: RegistryError, now: Timestamp) -> list
     retry_at = 0
     assert old is not None
     if error.retry_after_s is not None:
-        retry_at = now + min(max(int(error.retry_after_s * SECOND), _MIN_PAUSE), _MAX_PAUSE)
+        requested_pause = int(error.retry_after_s * SECOND)
+        retry_at = now + min(max(requested_pause, _MIN_PAUSE), _MAX_PAUSE)
     news = "" if old.problem else f"{old.tag} could not be checked: {error}"
     return put_state(
         service, replace(old, problem=str(error) or "no answer", retry_at=retry_at), news

@@ -74,8 +74,8 @@ class ImageFollower:
         self._contact = contact
         self._puller = puller
         self._checked_at: dict[ServiceID, Timestamp] = {}
-        #: the sources with a request in progress; each gets one at a time, and a slow one delays no
-        #: other
+        #: The sources with a request in progress.  Each source gets one request at a time, and a
+        #: slow source does not delay the others.
         self._busy_sources: set[_Source] = set()
 
     async def run(self) -> None:
@@ -105,9 +105,9 @@ class ImageFollower:
             state = service.following
             if service.id in waiting and state and not state.is_watched:
                 continue
-            before = self._store.glance().index
+            index_before = self._store.glance().index
             await self._write(service.id, self._advance)
-            if state and state.pending_since and self._store.glance().index == before:
+            if state and state.pending_since and self._store.glance().index == index_before:
                 members = Release(self._store.glance(), service, state).members
                 waiting.update(member.id for member in members)
             await asyncio.sleep(0)
@@ -158,7 +158,7 @@ class ImageFollower:
         return _Source(registry_of(image), tuple(filter(None, logins)) or ("",))
 
     def _find_rate_limit(self, source: _Source) -> Following | None:
-        """Return the state of a service for which this source has asked for a pause that lasts."""
+        """Return the state of a service for which this source's rate limit still applies."""
         for service in self._list_services():
             state = service.following
             if (
@@ -212,6 +212,7 @@ class ImageFollower:
     async def _look_up(
         self, source: _Source, fetch: Callable[[str, str], Awaitable[_T]], image: str
     ) -> _T | RegistryError:
+        """Try each of the source's logins, and return the first result or else the last error."""
         for login in source.logins:
             try:
                 async with asyncio.timeout(_LOOKUP_TIMEOUT_S):
@@ -246,7 +247,7 @@ class ImageFollower:
 
 
 def _record_answer(
-    asked: Service,
+    service_at_lookup: Service,
     answer: _Answer | RegistryError | Following,
     view: View,
     service: Service,
@@ -257,7 +258,7 @@ def _record_answer(
     The answer is dropped if the service has another image by now, because that may be newer than
     the answer.
     """
-    before = asked.following
+    before = service_at_lookup.following
     state = service.following
     if not (before and state) or (before.tag, before.deployed) != (state.tag, state.deployed):
         return ()

@@ -80,7 +80,7 @@ def drop_unused(state: Following, latest: str) -> Following:
     used = {latest, *state.deployed, *state.rejected}
     return replace(
         state,
-        manifests={digest: found for digest, found in state.manifests.items() if digest in used},
+        manifests={digest: hashes for digest, hashes in state.manifests.items() if digest in used},
     )
 
 
@@ -105,6 +105,7 @@ class Comparison:
         self._state = state
         self._current = view.current(service).image_digest
         supported = state.manifests.get(self._current, {})
+        # Ignore the architectures for which the current image is known to have no manifest.
         self._architectures = [
             architecture
             for architecture in _list_architectures(view, service)
@@ -138,4 +139,5 @@ class Comparison:
         return ""
 
     def _identify_image(self, digest: str, architecture: str) -> str:
+        """Return the hash of the image's manifests, "" if it has none, or the digest if unknown."""
         return self._state.manifests.get(digest, {}).get(architecture, digest)

@@ -6,6 +6,7 @@ The results are not stored.  A new leader asks again, and the nodes have the ima
 import asyncio
 import logging
 from collections.abc import Sequence
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
@@ -38,9 +39,15 @@ _MAX_PARALLEL_PULLS = 16
 _TIMEOUT_S: Seconds = 1800.0
 _MAX_ERROR_CHARS = 400
 
-#: Identifies an attempt by the service's id and version, the digest, and the time since which the
-#: update is being prepared.
-_Attempt = tuple[ServiceID, int, str, Timestamp]
+
+class _Attempt(NamedTuple):
+    """Identifies one attempt to pull.  If any field changes, the pull starts again."""
+
+    service_id: ServiceID
+    spec_version: int
+    digest: str
+    #: Since when the update is being prepared.
+    pending_since: Timestamp
 
 
 class Puller:
@@ -55,10 +62,10 @@ class Puller:
 
     def reconcile(self, group: asyncio.TaskGroup, services: Sequence[Service]) -> None:
         """Pull for those of the services whose update is being prepared, and for no others."""
-        wanted = {key: service for service in services if (key := _identify_attempt(service))}
-        for key in [key for key in self._attempts if key not in wanted]:
+        pending = {key: service for service in services if (key := _identify_attempt(service))}
+        for key in [key for key in self._attempts if key not in pending]:
             self._attempts.pop(key).cancel()
-        for key, service in wanted.items():
+        for key, service in pending.items():
             if key not in self._attempts:
                 self._attempts[key] = group.create_task(self._attempt(self._store.view(), service))
 
@@ -68,7 +75,7 @@ class Puller:
         for key, task in self._attempts.items():
             if not task.done():
                 continue
-            service = view.service(key[0])
+            service = view.service(key.service_id)
             if service and _identify_attempt(service) == key:
                 results[str(service.id)] = task.result()
         return results
@@ -87,10 +94,12 @@ class Puller:
         current = view.current(service)
         after = forked(view, decide_image(view, service, now), now)
         updated = after.services()[service.id]
-        used = await planned_nodes(after, updated, now)
-        used.update(task.node_id for task in view.tasks_of(service.id).values() if task.is_active)
+        used_node_ids = await planned_nodes(after, updated, now)
+        used_node_ids.update(
+            task.node_id for task in view.tasks_of(service.id).values() if task.is_active
+        )
         ready = [node for node in list_nodes(view, service) if node.is_ready]
-        nodes = [node for node in ready if node.id in used] or ready[:1]
+        nodes = [node for node in ready if node.id in used_node_ids] or ready[:1]
         image = after.spec(updated).image
         auth = header(self._crypto, login_of(view, image), credentials(view, service))
         # Nodes copy only the images of stored specs, so they cannot share this one yet.
@@ -99,8 +108,10 @@ class Puller:
         if errors and (len(errors) == len(nodes) or not shares_image(current.spec.labels)):
             return PullResult(f"the image could not be pulled on {min(errors)}")
         # Nodes of 0.3 report no volumes of images, so `up` does not keep any there either.
-        is_old = bool(nodes) and all(node.feature_level < IMAGE_VOLUMES_LEVEL for node in nodes)
-        if is_old or not is_compose(current.spec):
+        are_all_old = bool(nodes) and all(
+            node.feature_level < IMAGE_VOLUMES_LEVEL for node in nodes
+        )
+        if are_all_old or not is_compose(current.spec):
             return PullResult()
         lookup = replace(pull, policy=PullPolicy.NEVER)
         volumes = await self._read_volumes(nodes, lookup)
@@ -108,8 +119,10 @@ class Puller:
             return PullResult(
                 f"no node of {service.name} could name the image's volumes: see `swarmd node ls`"
             )
-        former = await self._read_volumes(ready, replace(lookup, image=next(references(current))))
-        return PullResult(volumes=volumes, former_volumes=former or ())
+        former_volumes = await self._read_volumes(
+            ready, replace(lookup, image=next(references(current)))
+        )
+        return PullResult(volumes=volumes, former_volumes=former_volumes or ())
 
     async def _pull_on_all(self, nodes: Sequence[Node], pull: Pull) -> list[str]:
         """Return the errors.  As in a pre-pull, a node that the leader cannot reach is skipped."""
@@ -142,4 +155,4 @@ def _identify_attempt(service: Service) -> _Attempt | None:
     state = service.following
     if not (state and state.pending_since):
         return None
-    return service.id, service.spec_version, state.latest, state.pending_since
+    return _Attempt(service.id, service.spec_version, state.latest, state.pending_since)

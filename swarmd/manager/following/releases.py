@@ -62,6 +62,7 @@ class Release:
         self._digest = state.latest
         self.stack = view.spec(service).labels.get(NAMESPACE_LABEL, "")
         others = self._list_others(service, expand_tag(state.tag))
+        #: The names of the jobs that must complete before a service that follows the tag starts.
         self._migrations = {
             name.lower()
             for dependent in (service, *others)

@@ -54,8 +54,8 @@ def advance(
     tracked = track_spec(view, service, now)
     if tracked or state is None:
         return tracked
-    if state.is_watched and (verdict := _judge_update(view, service, state, now)):
-        return verdict
+    if state.is_watched and (changes := _judge_update(view, service, state, now)):
+        return changes
     if not state.pending_since:
         return ()
     if not updates_image(view.spec(service).labels):
@@ -100,14 +100,14 @@ def _pursue_update(
     """
     members = release.members
     release.check()
-    waits = (
+    reasons_to_wait = (
         release.describe_straggler(),
         *(_describe_activity(view, member) for member in members),
     )
-    if wait := next(filter(None, waits), ""):
+    if reason := next(filter(None, reasons_to_wait), ""):
         if now - state.pending_since < WINDOW:
             return ()
-        raise PreconditionError(wait)
+        raise PreconditionError(reason)
     if pulls is not None:
         if any(member.id not in pulls for member in members):
             return ()
@@ -116,22 +116,23 @@ def _pursue_update(
     for member in members:
         if (backups := _back_up(view, member, since, now)) is not None:
             return backups
-    starting = next(
-        filter(None, (_describe_unready_service(view, member, now) for member in members)), ""
-    )
-    if now - max(since, *(_find_last_backup_end(view, member) for member in members)) >= WINDOW:
-        raise PreconditionError(starting or "it could not begin within an hour of its time")
-    return () if starting else _update(view, release, state, now)
+    descriptions = (_describe_unready_service(view, member, now) for member in members)
+    unready = next(filter(None, descriptions), "")
+    # The time for the backups does not count against the window.
+    last_backup_end = max(_find_last_backup_end(view, member) for member in members)
+    if now - max(since, last_backup_end) >= WINDOW:
+        raise PreconditionError(unready or "it could not begin within an hour of its time")
+    return () if unready else _update(view, release, state, now)
 
 
 def _describe_activity(view: View, service: Service) -> str:
     """Describe what an update has to wait for, or return "" if there is nothing."""
     status = service.update_status
-    owner = _get_home_owner(view, service).name
+    owner_name = _get_home_owner(view, service).name
     if service.order or (status and status.state.is_under_way) or _is_deploying(view, service):
         return "another update was under way"
     for operation in view.open_operations().values():
-        if operation.service == owner and operation.action not in _BACKUP_ACTIONS:
+        if operation.service == owner_name and operation.action not in _BACKUP_ACTIONS:
             return f"the {operation.title} was under way"
     can_be_proven = service.job is None and view.scaled_spec(service).slots != 0
     if can_be_proven and view.current(service).is_untried:
@@ -158,7 +159,7 @@ def _is_deploying(view: View, service: Service) -> bool:
 
 
 def _get_home_owner(view: View, service: Service) -> Service:
-    """Return the service whose backups have this one's data."""
+    """Return the service whose backups hold this service's data.  It may be the same service."""
     name = view.spec(service).labels.get(SHARED_HOME)
     return (view.service_named(name) if name else None) or service
 
@@ -246,19 +247,19 @@ def _update_one(view: View, service: Service, now: Timestamp) -> list[Change]:
 def _judge_update(view: View, service: Service, state: Following, now: Timestamp) -> list[Change]:
     """Roll a failed update back, even if it is set to pause, because nobody is watching it."""
     current = view.current(service)
-    target = way_back(view, service)
+    rollback_target = way_back(view, service)
     action = update_config(current.spec, is_rollback=False).failure_action
     is_declined = action is FailureAction.CONTINUE or current.spec.labels.get(AUTO_ROLLBACK) == "no"
     unwatched = replace(state, is_watched=False)
-    if not current.is_untried or is_declined or target is None:
+    if not current.is_untried or is_declined or rollback_target is None:
         return put_state(service, unwatched)
     progress = Judge(view, now, excused=AllExcept({service.id})).of(service)
     if not progress.has_failed or _is_deploying(view, service):
         return []
     if progress.has_bad_answers and not is_check_enforced(view, service):
         return put_state(service, unwatched)
-    if verdict := _judge_release(view, service, state, progress.cause, now):
-        return verdict
+    if changes := _judge_release(view, service, state, progress.cause, now):
+        return changes
     if risk := judge_rollback(view, service, is_guarded=True).objection:
         return put_state(service, unwatched, f"the new image is not taken back, because {risk}")
     failure = Failure(
@@ -277,9 +278,8 @@ def _find_release(view: View, service: Service) -> StackRevision | None:
     for revision in revisions(view, stack):
         if revision.deployment and PRINCIPAL in revision.principals:
             written = filter(None, (member.service for member in changed_in(view, revision)))
-            if (service.id, service.spec_version) in (
-                (stored.service_id, stored.version) for stored in written
-            ):
+            versions = {(stored.service_id, stored.version) for stored in written}
+            if (service.id, service.spec_version) in versions:
                 return revision
     return None
 
