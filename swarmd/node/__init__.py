@@ -14,7 +14,7 @@ _addresses           finds the address of another node's port
 address_watch        notices that its address has changed
 identity_writer      keeps its identity on the disk
 certificate_renewal  renews its certificate
-gossip_setup         sets up its gossip
+gossip_setup         creates its gossip from its identity
 gossip_verdicts      verifies repeated reports that a node is dead
 liveness_probe       checks whether another node is alive
 manager_addresses    verifies reports that a manager has another address

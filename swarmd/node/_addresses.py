@@ -20,6 +20,7 @@ def locate_plane_node(own: Identity, node: PlaneNode) -> str:
     """Return the address of a data plane node's port, preferring a manager's advertised one."""
     host = node.addresses[0]
     address = join_address(host, node.port) if node.port else locate_port(own, host, None)
-    return next(
-        (manager.address for manager in own.managers if manager.node_id == node.id), address
-    )
+    for manager in own.managers:
+        if manager.node_id == node.id:
+            return manager.address
+    return address

@@ -71,7 +71,7 @@ class CertificateRenewal:
         #: readmitted
         self.has_expired = False
         #: the swarm's epoch (`Identity.begun_at`) when this process last renewed the certificate
-        self._renewed_in: Timestamp = 0
+        self._renewed_in_epoch: Timestamp = 0
         #: when it did so, by the wall clock
         self._renewed_at: Timestamp = 0
         #: no scheduled renewal starts before this time on the monotonic clock
@@ -123,7 +123,7 @@ class CertificateRenewal:
             certificate = msgspec.structs.replace(certificate, not_before=self._renewed_at)
         due_at = renew_at(certificate, self._ports.random.uniform)
         own = self._identity()
-        if own.begun_at > self._renewed_in and is_of_former_life(own, certificate):
+        if own.begun_at > self._renewed_in_epoch and is_of_former_life(own, certificate):
             return min(due_at, own.begun_at + SETTLED)
         return due_at
 
@@ -136,7 +136,7 @@ class CertificateRenewal:
         request, key = self._ports.crypto.new_request()
         issued = unpack(await self._ask(RenewCall(request=request)), Issued)
         log.info("certificate renewed", extra={"role": issued.role.value})
-        self._renewed_in = self._identity().begun_at
+        self._renewed_in_epoch = self._identity().begun_at
         self._renewed_at = self._ports.clock.wall()
         self._quiet_until = self._ports.clock.monotonic() + LEAST_S
         raft_key = self._ports.random.token(RAFT_KEY_BYTES)
@@ -148,8 +148,8 @@ class CertificateRenewal:
         if manager is not None and manager.is_leader():
             # Call the authority directly.  A lone manager that slept until its certificate expired
             # would refuse its own connection.
-            own = Peer(node_id=self._identity().node_id, role=Role.MANAGER.value)
-            return await manager.authority.renew(own, pack(call))
+            own_peer = Peer(node_id=self._identity().node_id, role=Role.MANAGER.value)
+            return await manager.authority.renew(own_peer, pack(call))
         leader = await self._find_leader() if self.has_expired else self._leader()
         if not leader:
             raise UnavailableError("no leader is known")

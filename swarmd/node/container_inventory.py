@@ -80,10 +80,10 @@ class InventorySource:
         return await self._list()
 
     async def _list(self) -> bytes:
-        found = await self._engine.list_names(TASK_ID_LABEL)
+        ids_by_name = await self._engine.list_names(TASK_ID_LABEL)
         fitting = (
             (name, container_id)
-            for name, container_id in found.items()
+            for name, container_id in ids_by_name.items()
             if len(name) <= _MAX_NAME_LENGTH
         )
         return pack(_Listing(dict(islice(fitting, MAX_CONTAINERS))))
@@ -107,7 +107,7 @@ class InventoryCache:
         self._peers = peers
         self._lists: dict[NodeID, Mapping[str, str]] = {}
         #: set by the first lookup, which starts the polls
-        self._wanted = asyncio.Event()
+        self._has_had_lookup = asyncio.Event()
         #: set once every node has been tried, or the first lookups have waited long enough
         self._warm = asyncio.Event()
         self._untried: set[NodeID] = set()
@@ -115,7 +115,7 @@ class InventoryCache:
 
     async def current(self, view: View) -> Inventory:
         """Return what the nodes have reported.  Only the first lookups wait."""
-        self._wanted.set()
+        self._has_had_lookup.set()
         if not self._warm.is_set():
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(WARM_UP_S):
@@ -126,7 +126,7 @@ class InventoryCache:
     async def run(self) -> None:
         """Poll the nodes from the first lookup until this node is demoted, and then start over."""
         while True:
-            await self._wanted.wait()
+            await self._has_had_lookup.wait()
             async with asyncio.TaskGroup() as group:
                 polls: dict[NodeID, asyncio.Task[None]] = {}
                 while (view := self._view()) is not None:
@@ -135,7 +135,7 @@ class InventoryCache:
                 for poll in polls.values():
                     poll.cancel()
             self._lists.clear()
-            self._wanted.clear()
+            self._has_had_lookup.clear()
             self._warm.clear()
 
     def _follow_nodes(
@@ -162,22 +162,22 @@ class InventoryCache:
         } - {self._identity().node_id}
 
     async def _poll(self, node_id: NodeID) -> None:
-        known = b""
+        digest = b""
         pause_s = PAUSE_S
         while True:
             try:
-                known = await self._ask(node_id, known)
+                digest = await self._ask(node_id, digest)
                 pause_s = PAUSE_S
             except (SwarmError, TimeoutError) as error:
                 log.debug("no list of containers", extra={"node": node_id, "reason": str(error)})
-                known = b""
+                digest = b""
                 pause_s = min(2 * pause_s, _MAX_RETRY_S)
             self._untried.discard(node_id)
             if not self._untried:
                 self._warm.set()
             await asyncio.sleep(pause_s)
 
-    async def _ask(self, node_id: NodeID, known: bytes) -> bytes:
+    async def _ask(self, node_id: NodeID, known_digest: bytes) -> bytes:
         """Store the node's next list, and return its digest."""
         view = self._view()
         node = None if view is None else view.node(node_id)
@@ -185,9 +185,9 @@ class InventoryCache:
             return b""
         # Only nodes without a known list wait for the semaphore, so that unreachable nodes do not
         # hold up those that have just answered.
-        async with contextlib.nullcontext() if known else self._dialling:
+        async with contextlib.nullcontext() if known_digest else self._dialling:
             link = await self._peers.to_node(node, self._identity().advertise_address)
         async with asyncio.timeout(2 * HOLD_S):
-            listing = await link.call(methods.INVENTORY, known, timeout_s=None)
+            listing = await link.call(methods.INVENTORY, known_digest, timeout_s=None)
         self._lists[node_id] = unpack(listing, _Listing).ids
         return _digest(listing)

@@ -95,12 +95,12 @@ class NodeFaults:
                 space = await measure_engine_disk(self._ports.meters, info)
                 percent = 100 * space.used_bytes // (space.total_bytes or 1)
                 self._is_disk_filling = _is_filling(space, was_filling=self._is_disk_filling)
-                is_known = (
+                is_unchanged = (
                     self._disk_fault is not None and abs(self._disk_fault.count - percent) <= 1
                 )
                 if percent < _MEASURE_FROM_PERCENT:
                     self._disk_fault = None
-                elif not is_known or clock.monotonic() - measured_at > _MAX_USAGE_AGE_S:
+                elif not is_unchanged or clock.monotonic() - measured_at > _MAX_USAGE_AGE_S:
                     self._disk_fault = await self._measure_disk(space.used_bytes, percent)
                     self._unrecorded_images_fault = await self._find_unrecorded()
                     measured_at = clock.monotonic()
@@ -114,9 +114,16 @@ class NodeFaults:
             detail = f"The engine could not measure them: {error.message}"
             return Fault(kind=FaultKind.DISK, detail=detail, count=percent)
         sizes["other files"] = max(used_bytes - sum(sizes.values()), 0)
-        names = sorted(sizes, key=lambda name: -sizes[name])
-        parts = ", ".join(f"{size_text(sizes[name])} of {name}" for name in names if sizes[name])
-        return Fault(kind=FaultKind.DISK, subject=names[0], detail=f"It has {parts}", count=percent)
+        largest_first = sorted(sizes, key=lambda name: -sizes[name])
+        breakdown = ", ".join(
+            f"{size_text(sizes[name])} of {name}" for name in largest_first if sizes[name]
+        )
+        return Fault(
+            kind=FaultKind.DISK,
+            subject=largest_first[0],
+            detail=f"It has {breakdown}",
+            count=percent,
+        )
 
     async def _find_unrecorded(self) -> Fault | None:
         with contextlib.suppress(SwarmError, TimeoutError):
@@ -148,7 +155,7 @@ class NodeFaults:
 def list_socket_faults(tasks: Iterable[Local], held: HeldSocket | None) -> Iterator[Fault]:
     """Yield a fault for each container that should have the socket `held`, but has another.
 
-    That is either the engine's own socket or a dead one.
+    The other socket is either the engine's own, or one on which nothing listens any more.
     """
     held_inode = str(held.inode) if held else None
     for local in tasks:

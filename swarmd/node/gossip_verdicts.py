@@ -1,4 +1,4 @@
-"""Passes gossip's verdicts on, and verifies those about a node that keeps refuting them.
+"""Passes on gossip's reports that a node is alive or dead, and verifies repeated deaths.
 
 All nodes share gossip's keys, so any of them can report another one dead.  The victim refutes that
 within a second, but a repeated lie would keep traffic and agents away from it.

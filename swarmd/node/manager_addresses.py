@@ -58,15 +58,11 @@ class Relocations:
 
         Returns "" if that address is already known, or the node is not a manager.
         """
-        known = self._managers()
-        return next(
-            (
-                manager.address
-                for manager in elsewhere(known, node_id, reported)
-                if manager not in known
-            ),
-            "",
-        )
+        known_managers = self._managers()
+        for manager in elsewhere(known_managers, node_id, reported):
+            if manager not in known_managers:
+                return manager.address
+        return ""
 
     async def _verify(self, node_id: NodeID, reported: Address) -> None:
         address = self._new_address(node_id, reported)

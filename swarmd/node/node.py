@@ -90,23 +90,23 @@ class Node:
         self._ports = ports
         self._settings = settings
         self._hooks = hooks
-        own = self._own
+        get_identity = self._own
 
         def credentials() -> Credentials:
             return self.identity.credentials
 
-        self._writer = IdentityWriter(identity, own, ports, self._describe_anew)
+        self._writer = IdentityWriter(identity, get_identity, ports, self._describe_anew)
         # Each part is created after the parts that it calls.  It reports back through methods of
         # the node.
-        self.trust = Trust(own, self._records, ports.clock, ports.crypto)
+        self.trust = Trust(get_identity, self._records, ports.clock, ports.crypto)
         #: the connections to managers
         self.links = ConnectionPool(ports.network, credentials, self.trust.judge_manager)
         #: the connections to nodes of any role
         self.peers = ConnectionPool(ports.network, credentials, self.trust.judge_node)
         self._listener = PeerListener(ports, credentials, self._serve, self.trust.is_over)
-        self.manager_picker = ManagerPicker(self.links, own, self._manager, self._learn)
+        self.manager_picker = ManagerPicker(self.links, get_identity, self._manager, self._learn)
         self.renewal = CertificateRenewal(
-            own, self.keep, ports, self.links, self._leader, self._manager
+            get_identity, self.keep, ports, self.links, self._leader, self._manager
         )
         self.gossip = new_gossip(self.identity, ports, self._gossip_changed, settings)
         self.gossip.on_suspicion = self._on_suspicion
@@ -123,12 +123,14 @@ class Node:
             call_host=self._call_host,
         )
         self.sampler = Sampler(ports, *self.planes.counters, lambda: self.agent.oom_kills.totals)
-        self.collector = Collector(own, self.peers, self.sampler)
-        self.images = Images(ports, own, self.links, self.peers, self._ask_leader)
-        self._artifacts = Artifacts(ports, own, self.links, self.peers, self.images, self._records)
+        self.collector = Collector(get_identity, self.peers, self.sampler)
+        self.images = Images(ports, get_identity, self.links, self.peers, self._ask_leader)
+        self._artifacts = Artifacts(
+            ports, get_identity, self.links, self.peers, self.images, self._records
+        )
         self._runner = Runner(
             ports,
-            own().node_id,
+            get_identity().node_id,
             self.peers,
             self._ask_leader,
             self._export,
@@ -141,14 +143,14 @@ class Node:
         self.stamps = self._runner.stamps
         self.volumes = VolumeReports(
             ports.engine,
-            own,
+            get_identity,
             self.peers,
             ports.volume_files,
             self.stamps.remove,
             self._mirrors.list_slots,
         )
         self.take_overs = TakeOverCalls(
-            ports, own, self.peers, self.stamps.remove, self._runner.transfers
+            ports, get_identity, self.peers, self.stamps.remove, self._runner.transfers
         )
         self._faults = NodeFaults(
             ports,
@@ -158,14 +160,14 @@ class Node:
             self._mirrors.list_faults,
             self.images.list_unrecorded,
         )
-        self._listing = InventorySource(ports.engine)
-        self.inventory = InventoryCache(own, self._records, self.peers)
+        self._inventory_source = InventorySource(ports.engine)
+        self.inventory = InventoryCache(get_identity, self._records, self.peers)
         self.checker = Checker(
-            ports, own, self.peers, self.gossip.alive, self.planes, settings.state_dir
+            ports, get_identity, self.peers, self.gossip.alive, self.planes, settings.state_dir
         )
         self.keeper = Keeper(ports, settings.kept_logs, identity.cluster_id, self._tasks)
         self.images.manage_logs(self.keeper)
-        self.log_search = Gatherer(ports, own, self.peers, self.keeper)
+        self.log_search = Gatherer(ports, get_identity, self.peers, self.keeper)
         self.agent = self._new_agent()
         self._role_watcher = self._new_role_watcher()
 
@@ -318,14 +320,14 @@ class Node:
         self.planes.resync()
         self._mirrors.on_engine()
         self.images.built.on_engine()
-        self._listing.on_change()
+        self._inventory_source.on_change()
 
     def _on_standalone(self) -> None:
         self.planes.on_standalone()
         self.stamps.on_containers_changed()
         self.images.held.on_containers_changed()
         self.take_overs.own.on_containers_changed()
-        self._listing.on_change()
+        self._inventory_source.on_change()
 
     def _on_manager(self, manager: "Manager | None") -> None:
         self.manager = manager
@@ -402,8 +404,8 @@ class Node:
             await serve(connection, self._find_handler, self.trust.permit)
         elif purpose == methods.RAFT and self.manager is not None:
             self.trust.permit(methods.STEP, connection.peer)
-            claimed = (await connection.receive()).decode("ascii", "replace")
-            await self.manager.attach(connection, claimed)
+            claimed_raft_id = (await connection.receive()).decode("ascii", "replace")
+            await self.manager.attach(connection, claimed_raft_id)
         elif purpose == methods.API:
             await api_tunnel.admit(connection, self._settings.api_socket, self.trust.permit)
         elif purpose in self._runner.streams:
@@ -424,7 +426,7 @@ class Node:
             **self.volumes.answers(),
             **self.take_overs.handlers,
             **self._runner.handlers,
-            methods.INVENTORY: self._listing.answer,
+            methods.INVENTORY: self._inventory_source.answer,
             **self.images.handlers,
             **self._artifacts.handlers,
             methods.SUMMON: self._on_announcement,
