@@ -50,7 +50,7 @@ Counted = Callable[[], contextlib.AbstractContextManager[None]]
 
 
 class Gatherer:
-    """Starts searches from this node."""
+    """Starts searches of all nodes from this manager, and limits how many run at a time."""
 
     def __init__(
         self, ports: Ports, identity: Callable[[], Identity], peers: ConnectionPool, keeper: Keeper
@@ -159,19 +159,19 @@ class Gathering:
             streams = [self._ask(node, self._query) for node in nodes]
             for stream in streams:
                 stack.push_async_callback(stream.aclose)
-            asked = list(zip(nodes, streams, strict=True))
+            node_streams = list(zip(nodes, streams, strict=True))
             async with asyncio.TaskGroup() as group:
-                for node, stream in asked:
+                for node, stream in node_streams:
                     group.create_task(self._open(node, stream, connect_limit))
             sources = [
                 Source(self._read_node(view, node, stream))
-                for node, stream in asked
+                for node, stream in node_streams
                 if node.id not in self.silent
             ]
             merged = rounds(sources, _stamp)
             stack.push_async_callback(merged.aclose)
-            async for taken in merged:
-                yield sorted((line for _, own in taken for line in own), key=_stamp)
+            async for round_ in merged:
+                yield sorted((line for _, node_lines in round_ for line in node_lines), key=_stamp)
 
     async def _open(
         self, node: Node, stream: AsyncGenerator[Batch, None], connect_limit: asyncio.Semaphore
@@ -197,7 +197,7 @@ class Gathering:
         problems: list[str] = []
         unreadable: list[str] = []
         now = asyncio.get_running_loop().time
-        left_s = ALL_S
+        remaining_s = ALL_S
         try:
             while True:
                 began = now()
@@ -207,9 +207,9 @@ class Gathering:
                     break
                 problems = [*problems, *batch.problems][:_MAX_PROBLEMS]
                 unreadable = [*unreadable, *batch.unreadable][:_MAX_PROBLEMS]
-                left_s -= now() - began
+                remaining_s -= now() - began
                 yield self._validate(view, node, batch)
-                if left_s < 0:
+                if remaining_s < 0:
                     problems.append(
                         f"it has not finished in {ALL_S / 60:g} minutes: search a shorter time"
                     )
@@ -246,4 +246,5 @@ def _is_plausible_origin(view: View, node: Node, origin: Origin) -> bool:
 
 
 def _stamp(found: Found) -> bytes:
-    return found[2][lines.STAMP]
+    _, _, line = found
+    return line[lines.STAMP]

@@ -63,10 +63,10 @@ class Keeper:
         self.tasks = tasks
         #: The parts by task and number.  None until the disk has been read.
         self._parts: dict[TaskID, dict[int, Part]] | None = None
-        #: The agent's tasks whose log it has tried to copy.
-        self._tried: set[TaskID] = set()
+        #: The agent's tasks for which a copy of the log was attempted.
+        self._attempted_ids: set[TaskID] = set()
         #: The agent's tasks with nothing left to copy.
-        self._done: set[TaskID] = set()
+        self._finished_ids: set[TaskID] = set()
         self._copying: dict[TaskID, asyncio.Lock] = {}
         self._copy_limit = asyncio.Semaphore(_MAX_PARALLEL_COPIES)
         #: held while files are listed, written or deleted
@@ -84,25 +84,27 @@ class Keeper:
         async with asyncio.TaskGroup() as group:
             group.create_task(self._keep_tidy())
             while self._config.size_bytes:
-                here = {local.task.id: local for local in self.tasks()}
-                self._tried &= here.keys()
-                self._done &= here.keys()
-                self._copying = {key: lock for key, lock in self._copying.items() if key in here}
-                for task_id, local in here.items():
+                local_tasks = {local.task.id: local for local in self.tasks()}
+                self._attempted_ids &= local_tasks.keys()
+                self._finished_ids &= local_tasks.keys()
+                self._copying = {
+                    key: lock for key, lock in self._copying.items() if key in local_tasks
+                }
+                for task_id, local in local_tasks.items():
                     has_ended = local.container and local.container.status in _ENDED
-                    if has_ended and task_id not in self._tried:
-                        self._tried.add(task_id)
+                    if has_ended and task_id not in self._attempted_ids:
+                        self._attempted_ids.add(task_id)
                         await self._keep(local)
                 await self._bell.wait()
 
     async def before_removal(self, container_id: str) -> None:
         """Kill the container, as its removal would, and keep its log.  Failures are only logged."""
-        found = (
+        matching = (
             local
             for local in self.tasks()
             if local.container and local.container.id == container_id
         )
-        local = next(found, None)
+        local = next(matching, None)
         if not (self._config.size_bytes and local and local.container):
             return
         if local.container.status == "created":
@@ -118,30 +120,37 @@ class Keeper:
             "copying a task's log takes too long: skipping to its last lines",
             extra={"task": local.task.id},
         )
-        self._done.add(local.task.id)
+        self._finished_ids.add(local.task.id)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(LAST_S):
                 await self._try_copy(local, LAST_LINES)
 
     async def parts(self) -> Mapping[TaskID, Sequence[Part]]:
         """Return the parts of each task, in their order.  Raises OSError."""
-        known = await self._load_parts()
-        return {task_id: [own[number] for number in sorted(own)] for task_id, own in known.items()}
+        parts_by_task = await self._load_parts()
+        return {
+            task_id: [task_parts[number] for number in sorted(task_parts)]
+            for task_id, task_parts in parts_by_task.items()
+        }
 
     async def drop_oldest(self, disk: DiskSpace) -> bool:
         """Drop the oldest logs on this disk, for an image.  Returns whether there were any.
 
-        Those of the last day stay: the image may be one that can never fit.  Raises OSError.
+        The logs of the last day stay, because the image may never fit however much is dropped.
+        Raises OSError.
         """
-        known = await self._load_parts()
-        if not known or (await self._ports.log_files.space()).total_bytes != disk.total_bytes:
+        parts_by_task = await self._load_parts()
+        if not parts_by_task:
+            return False
+        log_disk = await self._ports.log_files.space()
+        if log_disk.total_bytes != disk.total_bytes:  # the logs are on another disk
             return False
         async with self._changing:
             now = self._ports.clock.wall()
-            parts = (part for own in known.values() for part in own.values())
+            parts = (part for task_parts in parts_by_task.values() for part in task_parts.values())
             old = [part for part in parts if part.last < now - _SPARED_FOR_IMAGES]
             dropped = to_drop(old, self._config, now, PART_BYTES)
-            await self._delete(known, dropped)
+            await self._delete(parts_by_task, dropped)
         if dropped:
             log.warning(
                 "dropped kept logs to make room for an image", extra={"files": len(dropped)}
@@ -180,10 +189,10 @@ class Keeper:
     async def _keep(self, local: Local) -> None:
         task_id = local.task.id
         async with self._copying.setdefault(task_id, asyncio.Lock()):
-            if task_id not in self._done:
+            if task_id not in self._finished_ids:
                 async with self._copy_limit:
                     if await self._try_copy(local, MOST_LINES):
-                        self._done.add(task_id)
+                        self._finished_ids.add(task_id)
 
     async def _try_copy(self, local: Local, tail: int) -> bool:
         """Copy the log.  Return False if another attempt might keep more."""
@@ -201,15 +210,15 @@ class Keeper:
         assert local.container is not None
         origin = origin_of(local.task, local.spec)
         ports = self._ports
-        kept = (await self._load_parts()).get(origin.task_id, {}).values()
+        copied_parts = (await self._load_parts()).get(origin.task_id, {}).values()
         oldest = oldest_kept(self._config, ports.clock.wall())
-        since = max([oldest, *(part.last + 1 for part in kept)])
+        since = max([oldest, *(part.last + 1 for part in copied_parts)])
         pieces = lines.from_engine(ports.engine, local.container.id, tail=tail, since=since)
         draft = _Draft()
         async with contextlib.aclosing(pieces):
             try:
                 async for piece in pieces:
-                    if tail != LAST_LINES and origin.task_id in self._done:
+                    if tail != LAST_LINES and origin.task_id in self._finished_ids:
                         return  # a removal has skipped to the end
                     draft.add(piece)
                     if draft.text_bytes >= PART_BYTES:
@@ -223,13 +232,13 @@ class Keeper:
     async def _write(self, origin: Origin, draft: "_Draft") -> None:
         if not draft.lines:
             return
-        known = await self._load_parts()
+        parts_by_task = await self._load_parts()
         data = draft.finish()
         async with self._changing:
             name = Part(
                 cluster_id=self._cluster_id,
                 origin=origin,
-                number=max(known.get(origin.task_id, ()), default=0) + 1,
+                number=max(parts_by_task.get(origin.task_id, ()), default=0) + 1,
                 first=lines.time_of(draft.first),
                 last=lines.time_of(draft.last),
                 lines=draft.lines,
@@ -239,24 +248,29 @@ class Keeper:
             # folder.
             if (part := part_named(name, len(data))) is None:
                 raise OSError(f"{name!r} is no name for a file")
-            if await self._make_room(known, part):
+            if await self._make_room(parts_by_task, part):
                 # Record the part before the write, because a cancelled write still creates the
                 # file.
-                known.setdefault(origin.task_id, {})[part.number] = part
+                parts_by_task.setdefault(origin.task_id, {})[part.number] = part
                 try:
                     await self._ports.log_files.write(name, data)
                 except OSError:
-                    _forget(known, part)
+                    _forget(parts_by_task, part)
                     raise
 
-    async def _make_room(self, known: dict[TaskID, dict[int, Part]], new: Part | None) -> bool:
-        """Drop the parts that must go, and return False if `new` is one.
+    async def _make_room(
+        self, parts_by_task: dict[TaskID, dict[int, Part]], new: Part | None
+    ) -> bool:
+        """Drop the parts that must go, and return False if there is no room for `new`.
 
         Call with `_changing` held.
         """
         files = self._ports.log_files
-        parts = [*(part for own in known.values() for part in own.values()), *filter(None, [new])]
-        lacking = lacking_bytes(await files.space()) + (new.size_bytes if new else 0)
+        parts = [part for task_parts in parts_by_task.values() for part in task_parts.values()]
+        lacking = lacking_bytes(await files.space())
+        if new:
+            parts.append(new)
+            lacking += new.size_bytes
         dropped = to_drop(parts, self._config, self._ports.clock.wall(), lacking)
         if lacking > 0:
             log.warning(
@@ -264,26 +278,30 @@ class Keeper:
                 extra={"files": len(dropped)},
             )
         old = [part for part in dropped if part is not new]
-        await self._delete(known, old)
+        await self._delete(parts_by_task, old)
         return len(old) == len(dropped)
 
-    async def _delete(self, known: dict[TaskID, dict[int, Part]], parts: list[Part]) -> None:
+    async def _delete(
+        self, parts_by_task: dict[TaskID, dict[int, Part]], parts: list[Part]
+    ) -> None:
         if parts:
             await self._ports.log_files.delete([part.name for part in parts])
         for part in parts:
-            _forget(known, part)
+            _forget(parts_by_task, part)
 
     async def _keep_tidy(self) -> None:
         has_failed = False
         for count in itertools.count():
             try:
-                known = await self._load_parts()
-                is_full = bool(known) and lacking_bytes(await self._ports.log_files.space()) > 0
+                parts_by_task = await self._load_parts()
+                is_full = (
+                    bool(parts_by_task) and lacking_bytes(await self._ports.log_files.space()) > 0
+                )
                 if is_full and self.free_images:
                     await self.free_images()
-                if is_full or (known and count % _REVIEW_INTERVALS == 0):
+                if is_full or (parts_by_task and count % _REVIEW_INTERVALS == 0):
                     async with self._changing:
-                        await self._make_room(known, None)
+                        await self._make_room(parts_by_task, None)
                 has_failed = False
             except OSError as error:
                 if not has_failed:
@@ -292,11 +310,11 @@ class Keeper:
             await asyncio.sleep(TIDY_S)
 
 
-def _forget(known: dict[TaskID, dict[int, Part]], part: Part) -> None:
-    own = known[part.origin.task_id]
-    del own[part.number]
-    if not own:
-        del known[part.origin.task_id]
+def _forget(parts_by_task: dict[TaskID, dict[int, Part]], part: Part) -> None:
+    task_parts = parts_by_task[part.origin.task_id]
+    del task_parts[part.number]
+    if not task_parts:
+        del parts_by_task[part.origin.task_id]
 
 
 class _Draft:

@@ -15,6 +15,7 @@ from swarmd.model.spec import SECOND
 from swarmd.ports import Engine, LogChunk, Seconds, Timestamp
 from swarmd.wire.times import parse_rfc3339, rfc3339_fixed
 
+#: Where a line has its time, its stream and its text.
 STAMP = slice(30)
 STREAM = slice(31, 37)
 TEXT = slice(40, None)
@@ -60,6 +61,7 @@ def encoded(chunk: LogChunk) -> Iterator[bytes]:
     texts = chunk.data.split(b"\n")
     for number, text in enumerate(texts, 1):
         has_newline = number < len(texts)
+        # The start of the last piece.  All pieces before it have the full length.
         cut = max(0, len(text) - 1) // _LINE_BYTES * _LINE_BYTES
         for start in range(0, cut, _LINE_BYTES):
             yield b"%bP %b" % (head, text[start : start + _LINE_BYTES])

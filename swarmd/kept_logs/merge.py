@@ -1,4 +1,4 @@
-"""Puts several sources in the order of time, with one piece of each in memory.
+"""Merges several sources by time, with only one piece (a list of lines) of each in memory.
 
 It compares the ends of pieces, not their lines, because most lines of a search match nothing.
 """
@@ -41,7 +41,11 @@ async def rounds(
     waiting = deque(sorted(sources, key=lambda source: source.begins))
     active: list[Source[T]] = []
     try:
-        while (active := [source for source in active if await source.fill()]) or waiting:
+        while True:
+            active = [source for source in active if await source.fill()]
+            if not (active or waiting):
+                break
+            # No active source has an unread item before this time, so the round ends there.
             end = min((stamp_of(source.held[-1]) for source in active), default=None)
             if end is None or (waiting and waiting[0].begins <= end):
                 active.append(waiting.popleft())
@@ -49,8 +53,10 @@ async def rounds(
             taken = []
             for source in active:
                 held = source.held
-                is_due = stamp_of(held[-1]) <= end
-                count = len(held) if is_due else bisect.bisect_right(held, end, key=stamp_of)
+                if stamp_of(held[-1]) <= end:
+                    count = len(held)
+                else:
+                    count = bisect.bisect_right(held, end, key=stamp_of)
                 if count:
                     taken.append((source, held[:count]))
                     source.held = held[count:]

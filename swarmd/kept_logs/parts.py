@@ -98,8 +98,10 @@ def oldest_kept(config: KeptLogsConfig, now: Timestamp) -> Timestamp:
 
 
 def lacking_bytes(space: DiskSpace) -> int:
-    """Return how much the disk lacks of its reserve, which is negative if it has more."""
-    return min(space.total_bytes // 20, _RESERVE_BYTES) - (space.total_bytes - space.used_bytes)
+    """Return how many bytes must be freed to restore the disk's reserve, or less than 0 if none."""
+    reserve_bytes = min(space.total_bytes // 20, _RESERVE_BYTES)
+    free_bytes = space.total_bytes - space.used_bytes
+    return reserve_bytes - free_bytes
 
 
 def to_drop(
@@ -144,12 +146,16 @@ def _list_surplus_tasks(oldest_first: Sequence[Part]) -> set[TaskID]:
 
 
 def _largest_first(parts: Sequence[Part], group_of: Callable[[Origin], Hashable]) -> list[Part]:
-    """Order the parts so that each is from the group with most left.  A group keeps its order."""
-    left: dict[Hashable, int] = {}
+    """Order the parts for deletion, so that each comes from the group that is then the largest.
+
+    The parts of one group keep their order.
+    """
+    group_bytes: dict[Hashable, int] = {}
     ranked = []
     for part in reversed(parts):
         group = group_of(part.origin)
-        left[group] = share = left.get(group, 0) + part.cost_bytes
-        ranked.append((share, part))
+        # This is the group's size at the moment when this part is its next to go.
+        group_bytes[group] = group_bytes.get(group, 0) + part.cost_bytes
+        ranked.append((group_bytes[group], part))
     ranked.sort(key=lambda pair: (-pair[0], pair[1].last))
     return [part for _, part in ranked]

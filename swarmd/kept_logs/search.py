@@ -81,8 +81,9 @@ class _Block:
     def add(self, taken: _Round) -> None:
         self.rounds.append(taken)
         for _, source_lines in taken:
-            self.texts += b"\n".join([line[TEXT] for line in source_lines]), b"\n"
-            self.size_bytes += len(self.texts[-2]) + len(source_lines) * TEXT.start
+            text = b"\n".join([line[TEXT] for line in source_lines])
+            self.texts += [text, b"\n"]
+            self.size_bytes += len(text) + len(source_lines) * TEXT.start
 
 
 class _Search:
@@ -119,9 +120,9 @@ class _Search:
         """
         query = self._query
         try:
-            kept = dict(await keeper.parts())
+            kept_parts = dict(await keeper.parts())
         except OSError as error:
-            kept = {}
+            kept_parts = {}
             self._problems[f"its kept logs cannot be read: {error}"] = None
         for local in keeper.tasks():
             origin = origin_of(local.task, local.spec)
@@ -130,12 +131,13 @@ class _Search:
                 if query.overlaps(first, last):
                     pieces = self._read_container(keeper, origin, local.memory.container_id)
                     self._origins[Source(pieces, lines.stamp(first))] = origin
-                    kept.pop(origin.task_id, None)
-        for parts in kept.values():
+                    kept_parts.pop(origin.task_id, None)
+        for parts in kept_parts.values():
             first = min(part.first for part in parts)
             last = max(part.last for part in parts)
-            if query.selects(parts[0].origin) and query.overlaps(first, last):
-                self._origins[Source(self._read_parts(parts), lines.stamp(first))] = parts[0].origin
+            origin = parts[0].origin
+            if query.selects(origin) and query.overlaps(first, last):
+                self._origins[Source(self._read_parts(parts), lines.stamp(first))] = origin
 
     async def _read_container(
         self, keeper: Keeper, origin: Origin, container_id: str
@@ -153,6 +155,7 @@ class _Search:
                     if piece[0][STAMP] > self._until:
                         break
         except EngineError as error:
+            # Fall back on the kept log, unless that would repeat lines.
             parts: Sequence[Part] = ()
             with contextlib.suppress(OSError):  # `_choose_sources` has reported that.
                 parts = () if has_lines else (await keeper.parts()).get(origin.task_id, ())
@@ -165,10 +168,10 @@ class _Search:
 
     async def _read_parts(self, parts: Sequence[Part]) -> AsyncGenerator[list[bytes], None]:
         tail = self._query.tail
-        unwanted = 0 if tail is None else sum(part.lines for part in parts) - tail
+        lines_before_tail = 0 if tail is None else sum(part.lines for part in parts) - tail
         for part in parts:
-            skip = max(0, unwanted)
-            unwanted -= part.lines
+            skip = max(0, lines_before_tail)
+            lines_before_tail -= part.lines
             if skip >= part.lines or not self._query.overlaps(part.first, part.last):
                 continue
             try:
@@ -220,16 +223,18 @@ class _Search:
                 try:
                     async with asyncio.TaskGroup() as group:
                         matching = group.create_task(self._match_block(block))
-                        following = await anext(blocks, None)
+                        next_block = await anext(blocks, None)
                 except ExceptionGroup as errors:
                     raise leaves(errors)[0] from None
                 yield block, matching.result()
-                block = following
+                block = next_block
 
     async def _match_block(self, block: _Block) -> Sequence[int]:
         query = self._query
         if not query.pattern:
-            return range(sum(len(own) for taken in block.rounds for _, own in taken))
+            return range(
+                sum(len(source_lines) for taken in block.rounds for _, source_lines in taken)
+            )
         text = b"".join(block.texts)
         block.texts.clear()
         try:
@@ -241,23 +246,24 @@ class _Search:
 
     def _build_batches(self, block: _Block, numbers: Sequence[int]) -> Iterator[Batch]:
         """Yield the block's lines with these indexes as batches, in the order of time."""
-        start = 0
-        position = 0
+        start = 0  # the index in the block of the current source's first line
+        position = 0  # how many of `numbers` have been used
         for taken in block.rounds:
-            found: list[tuple[int, bytes]] = []
+            matches: list[tuple[int, bytes]] = []
             for index, (_, source_lines) in enumerate(taken):
                 stop = bisect.bisect_left(numbers, start + len(source_lines), position)
                 matching = (source_lines[number - start] for number in numbers[position:stop])
-                found += ((index, line) for line in matching if self._is_wanted(line))
+                matches += ((index, line) for line in matching if self._is_wanted(line))
                 start += len(source_lines)
                 position = stop
-            found.sort(key=lambda pair: pair[1][STAMP])
+            matches.sort(key=lambda pair: pair[1][STAMP])
             origins = tuple(self._origins[source] for source, _ in taken)
-            size = first = 0
-            for count, (_, line) in enumerate(found, 1):
+            size = 0
+            first = 0
+            for count, (_, line) in enumerate(matches, 1):
                 size += len(line)
-                if size >= PIECE_BYTES or count == len(found):
-                    yield Batch(origins=origins, lines=tuple(found[first:count]))
+                if size >= PIECE_BYTES or count == len(matches):
+                    yield Batch(origins=origins, lines=tuple(matches[first:count]))
                     size = 0
                     first = count
 
