@@ -169,19 +169,21 @@ class Collector:
         now = asyncio.get_running_loop().time
         async with self._collecting:
             if now() >= self._fresh_until:
-                found: dict[NodeID, Current] = {}
+                usage_by_node: dict[NodeID, Current] = {}
 
                 def keep(node_id: NodeID, reported: Current) -> None:
                     # A faulty node could fill the cache with services that do not exist.
-                    known = {
+                    existing_services = {
                         service_id: load
                         for service_id, load in reported.services.items()
                         if view.service(service_id)
                     }
-                    found[node_id] = msgspec.structs.replace(reported, services=known)
+                    usage_by_node[node_id] = msgspec.structs.replace(
+                        reported, services=existing_services
+                    )
 
                 await self._collect(view, b"", Current, keep)
-                self._current = found
+                self._current = usage_by_node
                 self._fresh_until = now() + SAMPLE_S / 2
         return self._current
 

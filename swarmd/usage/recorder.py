@@ -72,10 +72,11 @@ class _Track:
         self._count += 1
         values = (load.cores, load.memory_bytes, load.connections, load.requests)
         for column, value in zip(self.columns, values, strict=True):
-            column[-1] += (value - column[-1]) / self._count
+            column[-1] += (value - column[-1]) / self._count  # a running mean
 
     def add_counts(self, counts: Sequence[int]) -> None:
-        self.counts += (array("f") for _ in counts[len(self.counts) :])
+        while len(self.counts) < len(counts):
+            self.counts.append(array("f"))
         for column, count in zip(self.counts, counts, strict=False):
             if column:
                 column[-1] += count
@@ -108,7 +109,8 @@ class Recorder:
         active = dict.fromkeys((*loads, *counts))
         for service_id in active:
             self._tracks[service_id] = self._tracks.pop(service_id, _Track())
-        for service_id in list(self._tracks)[: -len(active) - MOST_IDLE]:
+        max_tracks = len(active) + MOST_IDLE
+        for service_id in list(self._tracks)[:-max_tracks]:
             del self._tracks[service_id]
         for service_id, track in self._tracks.items():
             track.add(loads.get(service_id) or Load())
@@ -118,11 +120,13 @@ class Recorder:
         """Return a service's load since it first used this node, for at most a day."""
         track = self._tracks.get(service_id)
         is_counted = self.sample is not None and service_id in self.sample.requests
+        # A routed service without traffic reports a 0, and any other service an empty series.
         no_answers = [0.0] if self.sample and service_id in self.sample.answers else ()
         if track is None:
             return Series(requests=[0] if is_counted else (), answers=no_answers)
         cores, memory, connections, requests = (column.tolist() for column in track.columns)
-        kills, answers, errors, *times = [column.tolist() for column in track.counts] or [[]] * 3
+        counts = [column.tolist() for column in track.counts]
+        kills, answers, errors, *times = counts or [[], [], []]
         return Series(
             cores=cores,
             memory_bytes=memory,
@@ -159,7 +163,8 @@ def _count_growth(before: Sample, after: Sample) -> dict[ServiceID, list[int]]:
 def _compute_rates(before: Sample, after: Sample) -> Current:
     def rate(old: int, new: int) -> float:
         # A counter that went down has started again from zero.
-        return (new - old if new >= old else new) / (after.at - before.at)
+        growth = new - old if new >= old else new
+        return growth / (after.at - before.at)
 
     def rates(old: Mapping[ServiceID, int], new: Mapping[ServiceID, int]) -> dict[ServiceID, float]:
         return {
