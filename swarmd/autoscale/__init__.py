@@ -5,7 +5,7 @@ service grows only to its lower end, and shrinks only to its upper end.  Only th
 it stores the decision with the service.  `model.scheduling.autoscale` reads the policy.
 
 demand  computes how many tasks each metric asks for (pure)
-scaler  smooths that over time, and makes the change, also from zero (pure)
+scaler  smooths the demand over time, and decides the number of replicas (pure)
 loop    the leader's loop: reads the metrics and the reports of `wake`, and stores the decisions
 wake    each node's loop: reports connections to services that have scaled to zero
 """

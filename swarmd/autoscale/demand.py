@@ -18,7 +18,8 @@ from swarmd.model.service import Service
 from swarmd.model.usage import Load, Usage
 from swarmd.store.view import View
 
-#: A demand below this does not keep the last task running: an idle process uses some of both.
+#: A demand below this does not keep the last task running, because even an idle process uses some
+#: CPU and memory.
 _IDLE_DEMAND = {"cpu": 0.1, "memory": 1.0}
 #: How many nodes a message names.
 _NAMED_NODES = 3
@@ -69,7 +70,8 @@ def _measure_connections(view: View, policy: Policy, loads: Mapping[NodeID, Load
     problem = _describe_missing_nodes(view, ready, loads) if is_server else ""
     text = f"{rate:.1f} connections arrived per second" if rate else "no connections arrived"
     if target is None:  # any traffic needs one task
-        return Demand(int(rate > 0), int(rate > 0 or bool(problem)), text, problem)
+        low = 1 if rate > 0 else 0
+        return Demand(low, 1 if problem else low, text, problem)
     high = math.inf if problem else rate / target
     return Demand(rate / target, high, f"{text} (target: {target:g} per task)", problem)
 
@@ -88,10 +90,10 @@ def _measure_resource(
     tasks = [
         task for task in view.tasks_of(service.id).values() if task.is_wanted and task.has_process
     ]
-    expected = Counter(task.node_id for task in tasks)
-    problem = _describe_missing_nodes(view, expected, loads)
-    count = sum(load.tasks for load in loads.values())
-    if not count:
+    expected_tasks = Counter(task.node_id for task in tasks)
+    problem = _describe_missing_nodes(view, expected_tasks, loads)
+    reported_tasks = sum(load.tasks for load in loads.values())
+    if not reported_tasks:
         hint = f"no task reports its {metric} usage: see `swarmd service ps {service.name}`"
         return Demand(problem=problem or hint)
     used = {
@@ -100,19 +102,19 @@ def _measure_resource(
     }
     total = sum(used.values())
     # Neither the work of starting up nor extra tasks during an update may cause more tasks.
-    starting = {task.node_id for task in tasks if not task.is_running}
+    starting_nodes = {task.node_id for task in tasks if not task.is_running}
     # A node without a task of the service can neither cause growth nor prevent it.
-    hosts = [node_id for node_id in loads if node_id in expected]
-    low = sum(used[node_id] for node_id in hosts if node_id not in starting) / target
+    hosts = [node_id for node_id in loads if node_id in expected_tasks]
+    low = sum(used[node_id] for node_id in hosts if node_id not in starting_nodes) / target
     measured_tasks = sum(loads[node_id].tasks for node_id in hosts)
     low *= min(1, view.scaled_spec(service).replicas / max(1, measured_tasks))
     unmeasured = sum(
         max(0, expected_count - loads.get(node_id, _NO_LOAD).tasks)
-        for node_id, expected_count in expected.items()
+        for node_id, expected_count in expected_tasks.items()
     )
     high = math.inf if problem else total / target + unmeasured
     show = "{:.3g} cores".format if metric == "cpu" else size_text
-    text = f"a task used {show(total / count)} on average (target: {show(target)})"
+    text = f"a task used {show(total / reported_tasks)} on average (target: {show(target)})"
     return Demand(0, 0, text) if high < _IDLE_DEMAND[metric] else Demand(low, high, text, problem)
 
 

@@ -33,9 +33,9 @@ class Scaler:
 
     def __init__(self) -> None:
         #: When each number of replicas was last recommended.
-        self._recommended: dict[int, Timestamp] = {}
+        self._last_recommended_at: dict[int, Timestamp] = {}
         #: When the service last had each number of replicas.
-        self._had: dict[int, Timestamp] = {}
+        self._last_had_at: dict[int, Timestamp] = {}
         self._decided: int | None = None
         self._problem_since: Timestamp | None = None
 
@@ -56,9 +56,8 @@ class Scaler:
             demands = [*demands, Demand(problem=problem)]
         if demands:
             highest = max(demands, key=lambda demand: _recommend(policy, current_replicas, demand))
-            replicas = self._stabilize(
-                policy, current_replicas, _recommend(policy, current_replicas, highest), now
-            )
+            recommended = _recommend(policy, current_replicas, highest)
+            replicas = self._stabilize(policy, current_replicas, recommended, now)
             why = highest.text
         scheduled = policy.scheduled(now)
         if scheduled > replicas or not demands:
@@ -76,19 +75,26 @@ class Scaler:
             bound=bound,
         )
 
-    def _stabilize(self, policy: Policy, current_replicas: int, wanted: int, now: Timestamp) -> int:
+    def _stabilize(
+        self, policy: Policy, current_replicas: int, recommended: int, now: Timestamp
+    ) -> int:
+        """Record a recommendation, and return the number of replicas that the windows allow."""
         if current_replicas != self._decided:  # the first decision, or the service was woken
-            self._recommended[current_replicas] = now - 1
-        self._recommended[wanted] = self._had[current_replicas] = now
+            self._last_recommended_at[current_replicas] = now - 1
+        self._last_recommended_at[recommended] = now
+        self._last_had_at[current_replicas] = now
         lowest = min(
-            count for count, at in self._recommended.items() if at >= now - policy.up_window
+            count for count, at in self._last_recommended_at.items() if at >= now - policy.up_window
         )
         highest = max(
-            count for count, at in self._recommended.items() if at >= now - policy.down_window
+            count
+            for count, at in self._last_recommended_at.items()
+            if at >= now - policy.down_window
         )
-        base = min(count for count, at in self._had.items() if at > now - GROWTH_PERIOD)
-        grown = min(lowest, max(2 * base, base + GROWTH_TASKS))
-        return min(max(current_replicas, grown), highest)
+        base = min(count for count, at in self._last_had_at.items() if at > now - GROWTH_PERIOD)
+        growth_limit = max(2 * base, base + GROWTH_TASKS)
+        scaled_up = max(current_replicas, min(lowest, growth_limit))
+        return min(scaled_up, highest)
 
     def _debounce_problem(self, recorded: str, demands: Sequence[Demand], now: Timestamp) -> str:
         problem = "; ".join(dict.fromkeys(demand.problem for demand in demands if demand.problem))

@@ -40,15 +40,17 @@ class Waker:
 
     def follow(self, plane: DataPlane) -> None:
         """Take the leader's newest data plane."""
-        before, after = map(_find_services_at_zero, changed_services(self._plane, plane))
+        old_services, new_services = changed_services(self._plane, plane)
+        before = _find_services_at_zero(old_services)
+        after = _find_services_at_zero(new_services)
         self._plane = plane
         if before != after:
-            kept = {
+            still_at_zero = {
                 service_id: count
                 for service_id, count in self._reported.items()
                 if service_id in after or service_id not in before
             }
-            self._reported = {**after, **kept}
+            self._reported = {**after, **still_at_zero}
             self._bell.ring()
 
     async def run(self) -> None:
@@ -81,5 +83,5 @@ def _find_services_at_zero(plane: DataPlane) -> dict[ServiceID, None]:
             any(port.wakes for port in service.ports)
             or any(network.wakes for network in service.networks)
         )
-        and not any(part.backends for part in service.networks)
+        and not any(network.backends for network in service.networks)
     }
