@@ -127,7 +127,7 @@ class Artifacts:
         self._listing = None
         return SavedArtifacts(
             tags=tuple(need.artifact.needs_tag for need in needs),
-            error=_describe_error([failure for failure in failures if failure[0].services]),
+            error=_describe_error([(need, reason) for need, reason in failures if need.services]),
             warnings=tuple(
                 f"a rollback may need {need.artifact.title}, which is not saved: {reason}"
                 for need, reason in failures
@@ -143,7 +143,11 @@ class Artifacts:
         slow_homes: set[str],
         marks: Sequence[str],
     ) -> None:
-        """Save one artifact. A home that times out joins `slow_homes`, and is not asked again."""
+        """Save one artifact.
+
+        A folder is read from a home, which is a node that holds its service's volumes. A home that
+        times out is added to `slow_homes`, and is not asked again.
+        """
         artifact = need.artifact
 
         async def write(chunks: AsyncIterator[bytes], omitted: int = 0) -> None:
@@ -162,7 +166,8 @@ class Artifacts:
                     asyncio.timeout(_FOLDER_TIMEOUT_S),
                     contextlib.aclosing(self._receive_folder(artifact, home)) as items,
                 ):
-                    return await write(items, omitted=unpack(await anext(items, b""), int))
+                    omitted = unpack(await anext(items, b""), int)
+                    return await write(items, omitted)
             except TimeoutError:
                 slow_homes.add(home.id)
         raise PreconditionError(f"{name_of(home)} has stopped sending, or took over an hour")
@@ -201,8 +206,8 @@ class Artifacts:
             return None
         repository = repository_of(self._view(), self._crypto, "")
         async with self._listing_lock:
-            listed, expires_at, index = self._listing or (None, 0.0, {})
-            if listed != repository or self._clock.monotonic() >= expires_at:
+            listed_repository, expires_at, index = self._listing or (None, 0.0, {})
+            if listed_repository != repository or self._clock.monotonic() >= expires_at:
                 index = await self._list_saved(repository)
                 self._listing = repository, self._clock.monotonic() + LISTING_TTL_S, index
         return (repository, index[artifact]) if artifact in index else None
@@ -246,9 +251,11 @@ class Artifacts:
         if not is_needed_on(self._view(), peer.node_id, artifact):
             raise NotPermittedError("the node has no task with these files")
         if found := await self._find(artifact):
-            yield pack(found[1].size_bytes)
+            repository, snapshot = found
+            yield pack(snapshot.size_bytes)
             turn = self._node_locks.setdefault(peer.node_id, asyncio.Lock())
-            async with contextlib.aclosing(_relay(self._read(*found), turn)) as chunks:
+            source = self._read(repository, snapshot)
+            async with contextlib.aclosing(_relay(source, turn)) as chunks:
                 async for chunk in chunks:
                     yield chunk
 
@@ -306,7 +313,8 @@ async def _relay(
         finally:
             queue.put_nowait(None)
 
-    # A timeout around a `yield` would cancel the caller, wherever that is then.
+    # Read in a separate task, because a timeout around a `yield` would cancel the caller in
+    # whatever it is doing at that moment.
     reading = asyncio.ensure_future(read())  # noqa: TID251 - awaited below
     try:
         while (chunk := await queue.get()) is not None:
@@ -329,7 +337,8 @@ def _select_home(need: Need) -> Node:
     """Return a home of the folder that is available. Raises PreconditionError if none is."""
     if not need.homes:
         raise PreconditionError("its service has no home")
-    home = min(need.homes, key=lambda node: bool(absence(node)))
+    available = (node for node in need.homes if not absence(node))
+    home = next(available, need.homes[0])
     if why := absence(home):
         raise PreconditionError(f"{name_of(home)} {why}")
     return home

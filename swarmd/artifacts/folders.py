@@ -34,7 +34,8 @@ class _Packer:
         stored = set(store.list_names())
         if version is None:
             raise PreconditionError("its store lacks that version")
-        files = [item for item in sorted(version.entries.items()) if item[1].kind is EntryKind.FILE]
+        entries = sorted(version.entries.items())
+        files = [(path, entry) for path, entry in entries if entry.kind is EntryKind.FILE]
         # A file that the volume had before its first version was never sent to the store.
         sources = {
             entry.content: (path, entry)
@@ -44,12 +45,12 @@ class _Packer:
         #: the number of files whose only copy the application has changed
         self.omitted = sum(entry.content not in sources for _, entry in files)
         self._pending = deque(sources.values())
-        data = version.encode()[1]
-        self._end = memoryview(
-            _make_header(VERSION_PREFIX + version_id, len(data))
-            + data
-            + bytes(-len(data) % TAR_BLOCK_BYTES + 2 * TAR_BLOCK_BYTES)
-        )
+        _, listing = version.encode()
+        header = _make_header(VERSION_PREFIX + version_id, len(listing))
+        padding = bytes(-len(listing) % TAR_BLOCK_BYTES)
+        end_marker = bytes(2 * TAR_BLOCK_BYTES)
+        #: What follows the files' contents, as far as it is not packed yet.
+        self._end = memoryview(header + listing + padding + end_marker)
         #: How many bytes of the first pending file are packed.
         self._offset = 0
         #: Whether that file is read from the store, and not from the volume.
@@ -59,7 +60,8 @@ class _Packer:
         """Return the next part of the archive, or b"" at the end."""
         batch = bytearray()
         while self._pending and len(batch) < _BATCH_BYTES:
-            batch += b"".join(self._pack_piece(volume, store, *self._pending[0]))
+            path, entry = self._pending[0]
+            batch += b"".join(self._pack_piece(volume, store, path, entry))
         if not batch:
             batch = bytearray(self._end[:_BATCH_BYTES])
             self._end = self._end[_BATCH_BYTES:]
@@ -79,16 +81,17 @@ class _Packer:
         yield piece
         self._offset += size
         if self._offset == entry.size:
-            yield bytes(-entry.size % TAR_BLOCK_BYTES)
+            yield bytes(-entry.size % TAR_BLOCK_BYTES)  # padding to a whole block
             self._pending.popleft()
             self._offset = 0
 
 
-def _has_content(found: Entry | None, wanted: Entry) -> bool:
-    return found is not None and (found.kind, found.content, found.size) == (
-        wanted.kind,
-        wanted.content,
-        wanted.size,
+def _has_content(actual: Entry | None, expected: Entry) -> bool:
+    return (
+        actual is not None
+        and actual.kind == expected.kind
+        and actual.content == expected.content
+        and actual.size == expected.size
     )
 
 
@@ -104,7 +107,8 @@ def _add_version(version_id: str, volume: Tree, store: Tree, incoming: Tree) -> 
         # The version leaves alone the files that the original volume already had, as after a
         # take-over. This volume is new and has none of them.
         name = VERSION_PREFIX + version_id
-        incoming.stage(name, msgspec.structs.replace(version, kept=version.declined).encode()[1])
+        _, listing = msgspec.structs.replace(version, kept=version.declined).encode()
+        incoming.stage(name, listing)
         incoming.put(name, Entry(EntryKind.FILE, mode=0o600))
         incoming.sync()
     add_to_store(incoming, store)

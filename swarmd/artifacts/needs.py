@@ -120,7 +120,10 @@ def is_needed_on(view: View, node_id: str, artifact: Artifact) -> bool:
 
 def make_tags(artifact: Artifact, omitted: int) -> list[str]:
     """Return the tags for an artifact's snapshot. `omitted` is the number of files that it lacks."""
-    return [artifact.name_tag, *([f"{_OMITS_TAG}{omitted}"] if omitted else [])]
+    tags = [artifact.name_tag]
+    if omitted:
+        tags.append(f"{_OMITS_TAG}{omitted}")
+    return tags
 
 
 def count_omitted(snapshot: Snapshot) -> int:
