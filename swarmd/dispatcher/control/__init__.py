@@ -25,19 +25,19 @@ drain            moves tasks off a draining node
 rebalance        moves tasks to nodes that have less than their share
 preempt          stops tasks of lower priority to make room
 homes            binds the slots of sticky services to nodes
-kept_volumes     makes those homes follow the records of volumes; gives tasks their stamps
-slot_volumes     records where the other slots have their volumes, and what they have left behind
+kept_volumes     moves a sticky slot to the node with its data; says which copy a task must find
+slot_volumes     records which nodes have the volumes of slots that are not sticky
 restart          replaces tasks that ended
 spared           keeps the tasks of a node that is down, while nothing can replace them
 stopping         stops, starts and restarts a service on a user's order
 update           rolling updates, and their failure actions
-canary           starts and stops the tasks that run beside the old version
+canary           starts and stops canaries: new tasks that run beside the old version
 outdated         finds the slots that an update has yet to replace
-monitor          judges the tasks of an update
+monitor          decides whether the new tasks of an update have failed or worked
 prove            records that a version has worked
 versions         the last good version, and what a new one inherits
 rollback         decides every automatic rollback; makes the change back to an earlier version
-kept_settings    what a rollback keeps: a service's home, and its project's protection
+kept_settings    the settings that a rollback does not undo, such as where the data lives
 migrations       finds the data that a new image may have migrated
 logins           the newest credentials for each registry
 revisions        updates services when their secrets and configs change

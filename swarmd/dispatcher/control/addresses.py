@@ -14,8 +14,9 @@ import msgspec
 from swarmd.model.network import VNIS, IPAMConfig, Network
 
 DYNAMIC_PORTS = range(30_000, 32_768)
-#: Docker's swarm counts its VNIs from 4096, and leaves interfaces with them in the kernel.  So ours
-#: are higher by this much.  Networks from Docker, or from an earlier version, keep their low ones.
+#: Docker's swarm counts its VNIs from 4096, and leaves interfaces with those VNIs in the kernel.  To
+#: avoid them, our VNIs start higher by this much.  A network that was made by Docker, or by an
+#: earlier version of swarmd, keeps its low VNI.
 _VNI_OFFSET = 1 << 20
 _OWN_VNIS = VNIS[_VNI_OFFSET:]
 
@@ -25,11 +26,11 @@ def free_addresses(network: Network, taken: Mapping[str, str]) -> Iterator[str]:
 
     The gateway of the network's spec (its first address) is never allocated.
     """
-    # An IPv6 address is derived from the IPv4 address.
-    used = network.used
-    spans = [range(first, last + 1) for first, last in map(_allocatable_range, used)]
+    # Only these subnets are allocated from: an IPv6 address is derived from the IPv4 address.
+    subnets = network.used
+    spans = [range(first, last + 1) for first, last in map(_allocatable_range, subnets)]
     reserved = {
-        address for config in used for address in (config.gateway, *config.auxiliary.values())
+        address for config in subnets for address in (config.gateway, *config.auxiliary.values())
     }
     cursor = int(ipaddress.ip_address(network.last_address or 0))
     for index, span in enumerate(spans):
@@ -46,8 +47,8 @@ def free_addresses(network: Network, taken: Mapping[str, str]) -> Iterator[str]:
 def count_addresses(network: Network, config: IPAMConfig, taken: Iterable[str]) -> tuple[int, int]:
     """Return how many addresses of an IPv4 subnet are used or reserved, and how many are free."""
     subnet = ipaddress.IPv4Network(config.subnet)
-    named = filter(None, (*taken, config.gateway, *config.auxiliary.values()))
-    in_use = {int(address) for address in map(ipaddress.ip_address, named) if address in subnet}
+    addresses = filter(None, (*taken, config.gateway, *config.auxiliary.values()))
+    in_use = {int(address) for address in map(ipaddress.ip_address, addresses) if address in subnet}
     in_use |= {int(subnet.network_address), int(subnet.broadcast_address)}
     if config not in network.used:
         return len(in_use), 0
@@ -90,9 +91,11 @@ def free_subnet(
             if other.version == pool.version
         )
         for low, high in ((start, end), (first, start)):
-            found = _find_gap(low, high, size, spans)
-            if found is not None:
-                return _make_config(ipaddress.ip_network(f"{ipaddress.ip_address(found)}/{length}"))
+            gap_start = _find_gap(low, high, size, spans)
+            if gap_start is not None:
+                return _make_config(
+                    ipaddress.ip_network(f"{ipaddress.ip_address(gap_start)}/{length}")
+                )
     return None
 
 
@@ -101,15 +104,16 @@ def _find_gap(low: int, high: int, size: int, spans: Iterable[tuple[int, int]]) 
 
     `spans` are the ranges in use, half-open and sorted.
     """
-    found = low
+    gap_start = low
     for begin, end in spans:
-        if begin < found + size and end > found:
-            found = _align_up(end, size)
-    return found if found + size <= high else None
+        if begin < gap_start + size and end > gap_start:
+            gap_start = _align_up(end, size)
+    return gap_start if gap_start + size <= high else None
 
 
 def _align_up(number: int, size: int) -> int:
-    return -(-number // size) * size
+    """Round a number up to a multiple of `size`."""
+    return (number + size - 1) // size * size
 
 
 def subnet_config(config: IPAMConfig) -> IPAMConfig:
@@ -154,7 +158,8 @@ def next_vni(networks: Iterable[Network], after: int = 0) -> int:
 
 def vni_position(vni: int) -> int:
     """Return how many VNIs precede this one.  A VNI of an older version counts from 4096."""
-    return max(0, vni - (_OWN_VNIS if vni in _OWN_VNIS else VNIS).start)
+    first_vni = _OWN_VNIS.start if vni in _OWN_VNIS else VNIS.start
+    return max(0, vni - first_vni)
 
 
 def free_port(taken: Container[int]) -> int | None:

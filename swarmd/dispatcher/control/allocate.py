@@ -52,15 +52,18 @@ def allocate_networks(view: View) -> list[Change]:
     networks = dict(view.networks())
     changed_ids: list[NetworkID] = []
     ingress = next((network for network in networks.values() if network.is_ingress), None)
-    vni, subnet = (ingress.last_vni, ingress.last_subnet) if ingress else (0, "")
+    # The ingress network's record stores the VNI and the subnet that were allocated last.
+    vni = ingress.last_vni if ingress else 0
+    subnet = ingress.last_subnet if ingress else ""
     for network in view.networks().values():
         if network.vni or network.spec.is_node_local:
             continue
         subnets = _choose_subnets(view, network, networks.values(), subnet, vni)
         if not subnets:
             continue  # the pool is exhausted: the tasks that use the network report it
-        vnis = list(network.vnis[: 1 + len(network.more_vnis)])
-        while len(vnis) <= len(network.more_vnis):
+        vni_count = 1 + len(network.more_vnis)
+        vnis = list(network.vnis[:vni_count])
+        while len(vnis) < vni_count:
             vni = next_vni(networks.values(), vni)
             vnis.append(vni)
         if not _requested_subnets(network, ipv6=False):
@@ -96,19 +99,19 @@ def _choose_subnets(
         for config in other.subnets or other.spec.ipam_configs
         if config.subnet
     ]
-    hosts = [node.host_subnets() for node in view.nodes().values()]
+    host_ranges = [node.host_subnets() for node in view.nodes().values()]
     pools, pools6 = by_family(view.cluster.default_addr_pool)
     subnets6 = [subnet_config(config) for config in _requested_subnets(network, ipv6=True)]
     if network.spec.enable_ipv6 and not subnets6:
         serial = vni_position(last_vni)
-        found = ipv6_subnet(hosts, pools6, taken, serial) if pools6 else own_subnet6(network)
-        if found is None:
+        chosen = ipv6_subnet(host_ranges, pools6, taken, serial) if pools6 else own_subnet6(network)
+        if chosen is None:
             return ()
-        subnets6 = [found]
+        subnets6 = [chosen]
     if requested := _requested_subnets(network, ipv6=False):
         return (*map(subnet_config, requested), *subnets6)
-    found = subnet_beside(hosts, pools, view.cluster.subnet_size, taken, after)
-    return (found, *subnets6) if found else ()
+    chosen = subnet_beside(host_ranges, pools, view.cluster.subnet_size, taken, after)
+    return (chosen, *subnets6) if chosen else ()
 
 
 def allocate_service(view: View, service: Service, now: Timestamp) -> list[Change]:
@@ -159,7 +162,7 @@ class _AddressAllocator:
         self._view = view
         self._free: dict[NetworkID, Iterator[str]] = {}
         #: the addresses that were drawn from `_free`, and are not allocated yet
-        self._found: dict[NetworkID, deque[str]] = {}
+        self._drawn: dict[NetworkID, deque[str]] = {}
         self._last: dict[NetworkID, str] = {}
 
     def has_free(self, network_id: NetworkID, count: int) -> bool:
@@ -170,15 +173,15 @@ class _AddressAllocator:
             if network is not None and network.spec.is_node_local:
                 holders = {**_host_addresses(self._view), **holders}
             self._free[network_id] = free_addresses(network, holders) if network else iter(())
-            self._found[network_id] = deque()
-        found = self._found[network_id]
-        if len(found) < count:
-            found.extend(itertools.islice(self._free[network_id], count - len(found)))
-        return len(found) >= count
+            self._drawn[network_id] = deque()
+        drawn = self._drawn[network_id]
+        if len(drawn) < count:
+            drawn.extend(itertools.islice(self._free[network_id], count - len(drawn)))
+        return len(drawn) >= count
 
     def take(self, network_id: NetworkID) -> str:
         """Allocate an address that `has_free` has found."""
-        self._last[network_id] = self._found[network_id].popleft()
+        self._last[network_id] = self._drawn[network_id].popleft()
         return self._last[network_id]
 
     def next(self, network_id: NetworkID) -> str | None:
@@ -246,15 +249,15 @@ class _Allocation:
             spec = self._view.spec_of(task)
             overlays = _overlay_ids(self._view, spec)
             shared = _shared_subnet_ids(self._view, spec)
-            full = self._find_full_network(overlays, shared, unplaced)
-            if full is None:
+            full_network_id = self._find_full_network(overlays, shared, unplaced)
+            if full_network_id is None:
                 yield self._make_pending(task, overlays, shared)
                 unplaced += 1
                 has_allocated = True
             elif not has_allocated:
                 # If this round has allocated a task, wait with the report: the next round knows how
                 # many addresses the nodes really needed.
-                yield from self._report_full(task, full)
+                yield from self._report_full(task, full_network_id)
 
     def _find_full_network(
         self, overlays: Sequence[NetworkID], shared: Sequence[NetworkID], unplaced: int
@@ -266,8 +269,9 @@ class _Allocation:
         one already.
         """
         for network_id in overlays:
-            outside = self._view.count_nodes_outside(network_id) if unplaced else 0
-            if not self._addresses.has_free(network_id, 1 + min(unplaced + 1, outside)):
+            nodes_without_address = self._view.count_nodes_outside(network_id) if unplaced else 0
+            reserved_for_nodes = min(unplaced + 1, nodes_without_address)
+            if not self._addresses.has_free(network_id, 1 + reserved_for_nodes):
                 return network_id
         for network_id in shared:
             if not self._addresses.has_free(network_id, 1):
@@ -377,11 +381,12 @@ def allocate_nodes(view: View) -> list[Change]:
     addresses = _AddressAllocator(view)
     ingress = [network.id for network in view.networks().values() if network.is_ingress]
     changes: list[Change] = []
-    portions = (
-        itertools.islice(nodes, CHANGE_TASKS)
-        for nodes in (*map(view.nodes_outside, ingress), view.nodes_in_removed_networks())
-    )
-    for node in {node.id: node for node in itertools.chain(*portions)}.values():
+    nodes: list[Node] = []
+    for network_id in ingress:
+        nodes.extend(itertools.islice(view.nodes_outside(network_id), CHANGE_TASKS))
+    nodes.extend(itertools.islice(view.nodes_in_removed_networks(), CHANGE_TASKS))
+    distinct_nodes = {node.id: node for node in nodes}
+    for node in distinct_nodes.values():
         changes.extend(_allocate_node_addresses(view, node, ingress, addresses))
     return [*changes, *addresses.cursor_changes()]
 
@@ -414,18 +419,18 @@ def allocate_node(view: View, node_id: NodeID, also: Sequence[NetworkID] = ()) -
 
 
 def _allocate_node_addresses(
-    view: View, node: Node, needed: list[NetworkID], addresses: _AddressAllocator
+    view: View, node: Node, network_ids: list[NetworkID], addresses: _AddressAllocator
 ) -> Iterator[Change]:
     """Add the node's missing addresses in `needed`, and drop those in removed networks."""
-    kept = [entry for entry in node.addresses if view.network(entry.network_id) is not None]
-    attached = {entry.network_id for entry in kept}
-    for network_id in dict.fromkeys(needed):
+    entries = [entry for entry in node.addresses if view.network(entry.network_id) is not None]
+    attached = {entry.network_id for entry in entries}
+    for network_id in dict.fromkeys(network_ids):
         if network_id in attached:
             continue
         address = addresses.next(network_id)
         if address is not None:
-            kept.append(NodeAddress(network_id=network_id, address=address))
-    if tuple(kept) != node.addresses:
+            entries.append(NodeAddress(network_id=network_id, address=address))
+    if tuple(entries) != node.addresses:
         yield PutNode(
-            record=msgspec.structs.replace(node, addresses=tuple(kept)), reason=_ALLOCATION
+            record=msgspec.structs.replace(node, addresses=tuple(entries)), reason=_ALLOCATION
         )

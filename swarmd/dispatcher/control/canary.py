@@ -30,18 +30,18 @@ def start_canaries(view: View, service: Service, share: int, work: Work, now: Ti
     """Start all missing canaries at once, since they displace no task."""
     cleanliness = Cleanliness(view, service)
     service_roster = roster(view, service)
-    wanted = chain(
+    wanted_tasks = chain(
         service_roster.quiet_tasks(), *(slot.wanted for slot in service_roster.slots.values())
     )
-    started_slots = {task.slot for task in wanted if cleanliness.is_clean(task)}
-    missing = canary_count(share, view.scaled_spec(service).replicas) - len(started_slots)
-    free = [
+    started_slots = {task.slot for task in wanted_tasks if cleanliness.is_clean(task)}
+    missing_count = canary_count(share, view.scaled_spec(service).replicas) - len(started_slots)
+    free_slots = [
         slot.number
         for slot in chain(map(alone, work.quiet), work.slots)
         if len(slot.wanted) == 1 and not is_lost(view, slot.wanted[0])
     ]
     portion = Portion()
-    for number in free[: max(0, missing)]:
+    for number in free_slots[: max(0, missing_count)]:
         task = new_task(view, service, now, slot=number)
         if not portion.takes([PutTask(record=task)], Reason(Cause.CANARY)):
             break
@@ -49,22 +49,23 @@ def start_canaries(view: View, service: Service, share: int, work: Work, now: Ti
 
 
 def awaiting(view: View, service: Service, status: UpdateStatus, share: int) -> UpdateStatus:
-    """Return the status of an update whose canaries work: it awaits a verdict or a promotion.
+    """Return the status of an update whose canaries work, which says what the update awaits next.
 
-    If the verdict is overdue, the status asks a user to decide.
+    If the service has asked for an automatic verdict on the canaries' traffic, the update awaits
+    that verdict.  Otherwise, or if the verdict is overdue, a user has to promote or abort them.
     """
-    period = value(view.spec(service).labels, CANARY_VERDICT)
+    verdict_period = value(view.spec(service).labels, CANARY_VERDICT)
     awaits = Awaited.PROMOTION
     commands = f"`swarmd service promote {service.name}` or `abort`"
     message = f"canary gets {share}% of connections until {commands}"
-    if period and status.trial and status.trial.is_overdue:
+    if verdict_period and status.trial and status.trial.is_overdue:
         message = (
             f"canary has too little traffic or evidence for a verdict, and gets {share}% until it "
             f"has enough, or until {commands}"
         )
-    elif period:
+    elif verdict_period:
         awaits = Awaited.VERDICT
-        message = f"canary gets {share}% of requests for {duration_text(period)}, until its verdict"
+        message = f"canary gets {share}% of requests for {duration_text(verdict_period)}, until its verdict"
     return replace(status, awaits=awaits, message=message, is_held=False)
 
 
@@ -85,8 +86,8 @@ def _find_canaries_to_stop(view: View, service: Service) -> Iterator[tuple[Task,
     cleanliness = Cleanliness(view, service)
     status = service.update_status
     for slot in roster(view, service).slots.values():
-        old = [task for task in slot.wanted if task.spec_version not in shares]
-        if not old:
+        old_tasks = [task for task in slot.wanted if task.spec_version not in shares]
+        if not old_tasks:
             continue
         for task in slot.wanted:
             if task.spec_version not in shares:
@@ -95,6 +96,6 @@ def _find_canaries_to_stop(view: View, service: Service) -> Iterator[tuple[Task,
                 yield task, "another version took its place"
             elif status and status.state.is_paused:
                 yield task, "its update failed"
-            elif any(old_task.is_running and is_lost(view, old_task) for old_task in old):
+            elif any(old_task.is_running and is_lost(view, old_task) for old_task in old_tasks):
                 # `drain` moves a task without a gap only if its slot has one version.
                 yield task, "the old task of its slot had to move"

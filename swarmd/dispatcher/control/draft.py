@@ -73,9 +73,9 @@ class Draft:
                 self._record_reason(row.kind, object_id, change)
 
     def _record_reason(self, kind: Kind, object_id: str, change: Change) -> None:
-        first = self._reasons.get((kind, object_id))
+        earlier_reason = self._reasons.get((kind, object_id))
         # An allocation only prepares the placement, whose reason is more informative.
-        if first is None or first.cause is Cause.ALLOCATION:
+        if earlier_reason is None or earlier_reason.cause is Cause.ALLOCATION:
             self._reasons[kind, object_id] = reason_of(change)
 
     def changes(self) -> list[Change]:

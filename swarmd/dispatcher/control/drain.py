@@ -58,24 +58,26 @@ def drain(view: View, service: Service, now: Timestamp) -> Step:
     minimum = _get_min_running(spec, service_roster)
     order = update_config(spec, is_rollback=False).order
     starts_first = order is UpdateOrder.START_FIRST or 0 < spec.replicas <= minimum.count
-    running = running_count(service_roster)
+    running_slots = running_count(service_roster)
     portion = Portion()
     for slot in sorted(slots, key=in_order):
         old = slot.wanted[-1]
         reason = node_reason(view, old.node_id)
-        if old.is_running and not is_lost(view, old):
+        if old.is_running and not is_lost(view, old):  # its node is fine, as in a rebalancing
             changes, reason = _finish_optional_move(view, slot)
         elif len(slot.wanted) > 1:
             changes = _finish_forced_move(slot, minimum)
         else:
-            new = replacement(view, service, slot.wanted[0], now, is_first=starts_first)
-            if new and not starts_first and running <= minimum.count:
+            new_task_changes = replacement(
+                view, service, slot.wanted[0], now, is_first=starts_first
+            )
+            if new_task_changes and not starts_first and running_slots <= minimum.count:
                 continue
-            if new and starts_first:
-                changes = new
+            if new_task_changes and starts_first:
+                changes = new_task_changes
             else:
-                running -= 1
-                changes = [*_stop(slot), *new]
+                running_slots -= 1
+                changes = [*_stop(slot), *new_task_changes]
         if not portion.takes(changes, reason):
             break
     return portion.step()
@@ -90,8 +92,8 @@ def _get_min_running(spec: ServiceSpec, service_roster: Roster) -> _MinRunning:
     configured = min_running(spec.labels, spec.replicas)
     if configured is not None:
         return _MinRunning(configured, is_explicit=True)
-    wanted = (task for slot in service_roster.slots.values() for task in slot.wanted)
-    has_unschedulable = any(map(_is_unschedulable, wanted))
+    wanted_tasks = (task for slot in service_roster.slots.values() for task in slot.wanted)
+    has_unschedulable = any(map(_is_unschedulable, wanted_tasks))
     return _MinRunning(0 if has_unschedulable or spec.replicas < 2 else 1, is_explicit=False)
 
 

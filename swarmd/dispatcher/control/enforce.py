@@ -52,25 +52,24 @@ def enforce(view: View, service: Service, now: Timestamp) -> Step:
     tasks = view.tasks_of(service.id).values()
     nodes = filter(None, map(view.node, dict.fromkeys(task.node_id for task in tasks)))
     active_nodes = (node for node in nodes if node.spec.availability is Availability.ACTIVE)
-    suspects = {
+    suspect_nodes = {
         node.id: node
         for node in active_nodes
         if not matches(placement.constraints, node)
         or _is_overcommitted(node, view.usage(node.id), reserved)
         or _find_invalid_claims(view, node, reserved)
     }
-    if not suspects:
+    if not suspect_nodes:
         return NOTHING
     portion = Portion()
     remaining_usage: dict[NodeID, NodeUsage] = {}
-    for task in [task for task in tasks if task.node_id in suspects]:
-        node = suspects[task.node_id]
+    for task in [task for task in tasks if task.node_id in suspect_nodes]:
+        node = suspect_nodes[task.node_id]
         usage = remaining_usage.get(node.id) or view.usage(node.id)
         if not _is_enforceable(task):
             continue
-        if not (
-            matches(placement.constraints, node) or _meets_original_constraints(view, task, node)
-        ):
+        meets_constraints = matches(placement.constraints, node)
+        if not (meets_constraints or _meets_original_constraints(view, task, node)):
             cause = Cause.CONSTRAINT_UNMET
             err = "assigned node no longer meets constraints"
         elif _is_overcommitted(node, usage, reserved) or (
@@ -161,9 +160,9 @@ def orphan(view: View, tasks: Collection[Task], now: Timestamp) -> Step:
     portion = Portion()
     wake: Wake = None
     node_ids = dict.fromkeys(task.node_id for task in tasks)
-    away = {node_id: view.node(node_id) for node_id in node_ids if is_away(view, node_id)}
-    for task in [task for task in tasks if task.node_id in away]:
-        node = away[task.node_id]
+    absent_nodes = {node_id: view.node(node_id) for node_id in node_ids if is_away(view, node_id)}
+    for task in [task for task in tasks if task.node_id in absent_nodes]:
+        node = absent_nodes[task.node_id]
         if task.is_terminal or is_serving_unattended(view, task):
             continue
         orphan_at, message = given_up(node, now)

@@ -63,8 +63,8 @@ def _bind(view: View, node: Node, label: str, reason: Reason, now: Timestamp) ->
     """Make the node the home of the slot with this label."""
     for change in record_new_home(view, node, label):
         yield msgspec.structs.replace(change, reason=reason)
-    # If a slot is found on a node, it has returned there since its copy was marked as old, so the
-    # mark goes.
+    # If the slot was found on this node, it must have returned there after the node's copy was
+    # marked as old.  So that copy is in use again, and its mark is removed.
     if reason.cause is Cause.HOME_FOUND and (slot := find_sticky_slot(view, label)):
         node = unmark_old(node, list_old_volumes(view, *slot, node))
     yield PutNode(record=add_homes(view, node, [label], now), reason=reason)
@@ -98,7 +98,7 @@ def _correct_homes(view: View, service: Service, now: Timestamp) -> Iterator[Cha
     for slot in sorted({task.slot for task in tasks if task.is_wanted and not task.node_id}):
         label = label_of(view, service, slot)
         location = whereabouts(view, label)
-        if location.heir:
+        if location.heir:  # the node that should be the home instead
             yield from because(reason, request_home(view, label, location.heir))
             yield from _bind(view, location.heir, label, reason, now)
         if location.heir or location.outdated != location.homes:
@@ -128,8 +128,8 @@ def evict_slots(
     if not labels:
         return
     for service in view.services().values():
-        wanted = [task for task in view.tasks_of(service.id).values() if task.is_wanted]
-        for task in wanted:
+        wanted_tasks = [task for task in view.tasks_of(service.id).values() if task.is_wanted]
+        for task in wanted_tasks:
             is_here = task.is_active and task.node_id == node.id
             if is_here and label_of(view, service, task.slot) in labels:
                 yield from replace_task(view, service, task, now)
@@ -137,12 +137,12 @@ def evict_slots(
 
 def replace_task(view: View, service: Service, task: Task, now: Timestamp) -> Iterator[Change]:
     """Stop a task to protect its slot's data, and create a successor that waits for that stop."""
-    wanted = [other for other in view.tasks_of(service.id).values() if other.is_wanted]
+    wanted_tasks = [other for other in view.tasks_of(service.id).values() if other.is_wanted]
     yield PatchTask(id=task.id, desired_state=TaskState.SHUTDOWN)
-    if not (is_one_off(view.spec(service).labels) or find_successor(wanted, task)):
+    if not (is_one_off(view.spec(service).labels) or find_successor(wanted_tasks, task)):
         new = successor(view, service, task, now)
-        held = msgspec.structs.replace(new, desired_state=TaskState.READY, replaces=task.id)
-        yield PutTask(record=held)
+        held_task = msgspec.structs.replace(new, desired_state=TaskState.READY, replaces=task.id)
+        yield PutTask(record=held_task)
 
 
 def successor(view: View, service: Service, old: Task, now: Timestamp) -> Task:
@@ -152,7 +152,7 @@ def successor(view: View, service: Service, old: Task, now: Timestamp) -> Task:
 
 
 def dismiss_claims(view: View, now: Timestamp) -> list[Change]:
-    """Record for each node which of the slots that it remembers have a newer home."""
+    """Record which claims of each node to be a slot's home are overruled by a newer home."""
     return [PutNode(record=node, reason=Reason(Cause.HOME_KEPT)) for node in overruled(view, now)]
 
 
@@ -169,12 +169,13 @@ def lease_of(view: View, service: Service) -> Lease | None:
 
 
 def make_lease(view: View, patience: int, grace: int) -> Lease:
-    """Return the lease of a slot that may move after `patience`.
+    """Return the lease of a slot that may move once its node has been down for `patience` ns.
 
     The lease leaves time for the `grace` period only: no `pre_stop` hook runs when it ends.
     """
-    period = view.cluster.spec.dispatcher.heartbeat_period if view.cluster else 0
-    stop_after = max(patience - LEASE_MARGIN - grace, _MIN_LEASE_PERIODS * max(period, 5 * SECOND))
+    heartbeat_period = view.cluster.spec.dispatcher.heartbeat_period if view.cluster else 0
+    shortest_lease = _MIN_LEASE_PERIODS * max(heartbeat_period, 5 * SECOND)
+    stop_after = max(patience - LEASE_MARGIN - grace, shortest_lease)
     return Lease(stop_after=stop_after, kill_after=stop_after + grace)
 
 
@@ -213,12 +214,12 @@ def release_homes(view: View, service: Service, now: Timestamp) -> Step:
     if lease is None:
         return NOTHING
     move_delay = lease.kill_after + LEASE_MARGIN
-    changed: dict[NodeID, Node] = {}
+    changed_nodes: dict[NodeID, Node] = {}
     losses: list[Change] = []
     wake: Wake = None
     restored_at = view.cluster.restored_at if view.cluster else 0
     for task in view.tasks_of(service.id).values():
-        if not (task.is_wanted and not task.node_id):
+        if not task.is_wanted or task.node_id:
             continue
         for node in homes(view, task):
             if node.status.state is not NodeState.DOWN:
@@ -231,11 +232,14 @@ def release_homes(view: View, service: Service, now: Timestamp) -> Step:
                 wake = earliest(wake, release_at)
             else:
                 label = home_label(service.name, task.slot)
-                changed[node.id] = remove_homes(view, changed.get(node.id, node), [label], now)
-                if not any(label in changed.get(home.id, home).homes for home in homes(view, task)):
+                changed_nodes[node.id] = remove_homes(
+                    view, changed_nodes.get(node.id, node), [label], now
+                )
+                updated_homes = (changed_nodes.get(home.id, home) for home in homes(view, task))
+                if not any(label in home.homes for home in updated_homes):
                     losses += record_loss(view, node, (service.name, task.slot), now)
     reason = Reason(Cause.HOME_LOST, service.name)
-    nodes = (PutNode(record=node) for node in changed.values())
+    nodes = (PutNode(record=node) for node in changed_nodes.values())
     changes = tuple(msgspec.structs.replace(change, reason=reason) for change in (*nodes, *losses))
     return Step(changes=changes, wake_at=wake)
 

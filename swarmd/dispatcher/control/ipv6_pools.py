@@ -35,8 +35,8 @@ def ipv6_subnet(
         for pool, length in lengths.items():
             network = ipaddress.IPv6Network(pool)
             after = network[(serial << (128 - length)) % network.num_addresses]
-            if found := free_subnet([pool], length, [*taken, *avoided], f"{after}/{length}"):
-                return found
+            if subnet := free_subnet([pool], length, [*taken, *avoided], f"{after}/{length}"):
+                return subnet
         return None
 
     return avoiding_claims(nodes, lengths, find)

@@ -70,7 +70,8 @@ def schedule(view: View, service: Service, now: Timestamp) -> Step:
         return NOTHING
     assert service.job is not None, service.id
     started_at = max(service.job.started_at, service.job.rescheduled_at)
-    due = job_schedule.next_after(started_at if catches_up(labels) else max(started_at, now - LATE))
+    since = started_at if catches_up(labels) else max(started_at, now - LATE)
+    due = job_schedule.next_after(since)
     if due is None or due > now:
         return Step(wake_at=due)
     tasks = view.tasks_of(service.id).values()
@@ -86,20 +87,24 @@ def started_run(
     """Return the changes that start the next run.  `args` go into a spec that only this run uses."""
     replace = msgspec.structs.replace
     spec = view.spec(service)
-    newer = outdated(view, spec)
-    *specs, put = renewed(view, service, newer, now) or (PutService(record=service),)
-    assert isinstance(put, PutService)
+    newer_revisions = outdated(view, spec)
+    # `renewed` returns a new spec and then the service, or nothing if no revision is newer.
+    renewal = renewed(view, service, newer_revisions, now) or (PutService(record=service),)
+    *spec_changes, put_service = renewal
+    assert isinstance(put_service, PutService)
     job = next_run(service.job, now)
     if args:
-        template = with_ids(spec, {old: new.id for old, new in newer.items()}).task_template
+        template = with_ids(
+            spec, {old: new.id for old, new in newer_revisions.items()}
+        ).task_template
         assert template.container_spec is not None, service.id
         template = replace(template, container_spec=replace(template.container_spec, args=args))
-        version = Version(next_version(view, service) + len(specs))
+        version = Version(next_version(view, service) + len(spec_changes))
         stored = untried(view, service.id, version, replace(spec, task_template=template))
         stored = with_image_of(view.current(service), stored)
-        specs.append(PutSpec(record=stored))
+        spec_changes.append(PutSpec(record=stored))
         job = replace(job, spec_version=stored.version)
-    return [*specs, PutService(record=replace(put.record.resume(), job=job))]
+    return [*spec_changes, PutService(record=replace(put_service.record.resume(), job=job))]
 
 
 def is_before_its_first_run(view: View, service: Service) -> bool:
@@ -175,9 +180,11 @@ def replicated_job(view: View, service: Service, now: Timestamp) -> Step:
         changes = removal(slot) if has_ended else _stop(slot)
         if not portion.takes(changes, Reason(Cause.WORK_OBSOLETE)):
             return portion.step()
-    settled = {slot.number for slot in slots if _has_given_up(view, service, slot)} | done | busy
+    given_up = {slot.number for slot in slots if _has_given_up(view, service, slot)}
+    settled = given_up | done | busy
     remaining = (number for number in range(1, total + 1) if number not in settled)
-    for number in itertools.islice(remaining, max(0, max_concurrent - len(busy))):
+    startable_count = max(0, max_concurrent - len(busy))
+    for number in itertools.islice(remaining, startable_count):
         task = new_task(view, service, now, slot=number)
         if not portion.takes([PutTask(record=task)], Reason(Cause.WORK_LEFT)):
             break
@@ -272,9 +279,9 @@ def _starts_new_run(old: ServiceSpec, new: ServiceSpec, *, is_rollback: bool) ->
     """
     if is_scheduled(new.labels):
         return not is_rollback and old.task_template.force_update != new.task_template.force_update
-    return not is_same_work(old, new) or (
-        not is_rollback and {*payload_ids(old)} != {*payload_ids(new)}
-    )
+    if not is_same_work(old, new):
+        return True
+    return not is_rollback and set(payload_ids(old)) != set(payload_ids(new))
 
 
 def first_run(spec: ServiceSpec, now: Timestamp) -> JobStatus | None:

@@ -5,7 +5,8 @@ and no task restarts for that.  If a user has asked for the home's copy, that co
 generation.  If all of the slot's data is on another node, that node becomes the home.  If only some
 of it is, the slot waits (`scheduler.misplaced_data`).
 
-`expect_copies` gives each newly placed task the stamps that its node must find.
+`expect_copies` gives each newly placed task the stamps that its node must find.  A stamp names a
+volume's record and a generation, so it tells the current copy of a volume from an outdated one.
 
 Both passes apply to sticky services, in a swarm that keeps volume records.  The caller must apply
 each change to `view` before it asks for the next.
@@ -56,11 +57,11 @@ def follow_data(view: View, service: Service, now: Timestamp) -> Iterator[Change
             by_slot.setdefault(task.slot, []).append(task)
     reason = Reason(Cause.DATA_FOLLOWED, service.name)
     for slot, tasks in sorted(by_slot.items()):
-        # Only the newest task's version decides where the home is.  Two versions could pull it back
-        # and forth.
+        # Only the newest task's spec decides where the home is.  If two specs with different volumes
+        # both counted, they could pull the home back and forth.
         newest = max(tasks, key=lambda task: (task.created_at, task.id), default=None)
-        version = with_labels(view.spec_of(newest), spec.labels) if newest else spec
-        yield from _add_reason(_settle_home(view, version, slot, tasks, now), reason)
+        slot_spec = with_labels(view.spec_of(newest), spec.labels) if newest else spec
+        yield from _add_reason(_settle_home(view, slot_spec, slot, tasks, now), reason)
     for task in [task for task in view.tasks_of(service.id).values() if _is_obsolete(view, task)]:
         yield from _add_reason(replace_task(view, service, task, now), Reason(Cause.STAMP_DIFFERS))
 
@@ -120,16 +121,16 @@ def _take_home_copy(
     record = volume.record
     if record is None:
         return
-    former = view.node(record.node_id) if record.node_id != home.id else None
+    former_node = view.node(record.node_id) if record.node_id != home.id else None
     if record.requested_node == home.id:
         # A request by label alone stops no task.  But the slot's next task must not run beside
         # those that write to the former copy.
-        if former and _has_writer(view, record, former):
+        if former_node and _has_writer(view, record, former_node):
             if all(task.node_id for task in tasks):
                 return
-            yield from evict_slots(view, former, [label], now)
+            yield from evict_slots(view, former_node, [label], now)
         yield from _begin_generation(view, record, label, home, now)
-    elif former and any(_writes_unchecked(view, task, record, home) for task in tasks):
+    elif former_node and any(_writes_unchecked(view, task, record, home) for task in tasks):
         chosen = volume_record.request(record, home.id)
         is_contested = find_current_node(view, record) is not None
         yield from _begin_generation(view, chosen, label, home, now, is_contested=is_contested)
@@ -173,9 +174,11 @@ def _begin_generation(
             return
     if record.node_id != node.id and _serves_other_slot(view, record, label):
         # Another slot still uses the current copy, so split the record.
-        own = _make_record(view, KeptVolume(record.name, record.stack, None), label, node, now)
-        for part in volume_record.split(record, label, own):
-            yield from store_record(view, part)
+        own_record = _make_record(
+            view, KeptVolume(record.name, record.stack, None), label, node, now
+        )
+        for split_record in volume_record.split(record, label, own_record):
+            yield from store_record(view, split_record)
         return
     generation = next_generation(view, record, now)
     started = volume_record.start_on(record, node.id, generation, is_contested=is_contested)
@@ -187,10 +190,10 @@ def _serves_other_slot(view: View, record: VolumeRecord, label: str) -> bool:
     node = view.node(record.node_id)
     if node is None:
         return False
-    for other in record.homes:
-        if other == label or other not in node.homes:
+    for other_label in record.homes:
+        if other_label == label or other_label not in node.homes:
             continue
-        slot = find_sticky_slot(view, other)
+        slot = find_sticky_slot(view, other_label)
         if slot is None:
             continue
         spec, number = slot
@@ -210,7 +213,8 @@ def _adopt(
     """Record that the slot uses the home's volume, and create the volume's record if it has none."""
     record = volume.record
     if record and record.node_id == home.id:
-        # The slots of a full record would push one another out in each round.
+        # A record lists only a limited number of slots.  If we added a slot to a full record, it
+        # would push out another slot, which the next round would add again.
         if not record.is_full:
             yield from store_record(view, volume_record.add_home(record, label, volume.stack))
     elif not (record or volume.name in home.old_copies) and can_stamp(view, home):
@@ -243,14 +247,16 @@ def _is_obsolete(view: View, task: Task) -> bool:
 def expect_copies(view: View, service: Service, now: Timestamp) -> Iterator[Change]:
     """Give each task that this round has placed the stamps that its node has to find.
 
-    A slot's first task decides for all services that share its home, so this precedes `bind_homes`.
+    This pass must run before `bind_homes`, because it treats a slot that has no home yet
+    differently: the slot's first task then claims the volumes of all services that share the home.
     """
     labels = view.spec(service).labels
     tasks = view.tasks_of(service.id).values()
     reason = Reason(Cause.HOME_BOUND, service.name)
-    for task in [
+    just_placed = [
         task for task in tasks if task.state is TaskState.ASSIGNED and task.observed_at == now
-    ]:
+    ]
+    for task in just_placed:
         spec = with_labels(view.spec_of(task), labels)
         node = view.nodes()[task.node_id]
         label = make_home_label(spec, task.slot)

@@ -21,8 +21,11 @@ def login_for(view: View, service: Service, registry: str) -> str:
     """Return the service's newest credentials for a registry, or "" if it has none."""
     if service.registry_auth and registry_for(view, service) == registry:
         return service.registry_auth
-    prior = previous(view, service)
-    if prior and (service.previous_registry or registry_of(prior.spec.image)) == registry:
+    previous_version = previous(view, service)
+    if (
+        previous_version
+        and (service.previous_registry or registry_of(previous_version.spec.image)) == registry
+    ):
         return service.previous_registry_auth or service.other_logins.get(registry, "")
     return service.other_logins.get(registry, "")
 

@@ -28,7 +28,7 @@ RETRY_S = 0.2
 USAGE_LIFETIME = 5 * SECOND
 PRINCIPAL = "control"
 #: Once this many rounds in a row have changed nothing within `_IDLE_WINDOW`, the loop pauses after
-#: each.
+#: each further round that changes nothing.
 _MAX_IDLE_ROUNDS = 16
 #: The time within which those idle rounds must fall.
 _IDLE_WINDOW = 2 * SECOND
@@ -46,7 +46,7 @@ class ControlLoop:
         self._changed = asyncio.Event()
         self._needs_usage = asyncio.Event()
         self._usage: Usage = {}
-        self._usage_until: Timestamp = 0
+        self._usage_valid_until: Timestamp = 0
         #: the end times of the latest consecutive rounds that changed nothing
         self._idle_rounds = deque[Timestamp](maxlen=_MAX_IDLE_ROUNDS)
 
@@ -75,7 +75,7 @@ class ControlLoop:
         while True:
             await self._needs_usage.wait()
             self._usage = await collect(self._store.view())
-            self._usage_until = self._store.now() + USAGE_LIFETIME
+            self._usage_valid_until = self._store.now() + USAGE_LIFETIME
             self._needs_usage.clear()
             self._work_queue.release_waiting()
             self._changed.set()
@@ -101,7 +101,7 @@ class ControlLoop:
     async def _run_round(self) -> None:
         dirty_set = self._work_queue.take(self._store.glance(), self._store.now())
         has_backlog = self._work_queue.is_due(self._store.now())
-        usage = self._usage if self._store.now() < self._usage_until else None
+        usage = self._usage if self._store.now() < self._usage_valid_until else None
         dirty_set = msgspec.structs.replace(dirty_set, usage=usage, contact=self._contact)
         plans: list[Plan] = []
 
@@ -123,10 +123,11 @@ class ControlLoop:
             self._work_queue.failed(dirty_set)
             await asyncio.sleep(RETRY_S)
             return
-        self._work_queue.planned(plans[-1])
-        if plans[-1].needs_usage:
+        plan = plans[-1]
+        self._work_queue.planned(plan)
+        if plan.needs_usage:
             self._needs_usage.set()
-        if plans[-1].changes or has_backlog:
+        if plan.changes or has_backlog:
             self._idle_rounds.clear()
         else:
             await self._debounce()

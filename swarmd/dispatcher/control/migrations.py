@@ -37,12 +37,18 @@ def _describe_awaited_job(view: View, service: Service, target: StoredSpec) -> s
     """
     if is_same_image(view.current(service), target):
         return ""
-    needed = dependencies(view.spec(service))
-    jobs = (view.service_named(name) for name in needed if needed[name] is Condition.COMPLETED)
+    conditions = dependencies(view.spec(service))
+    jobs = (
+        view.service_named(name) for name in conditions if conditions[name] is Condition.COMPLETED
+    )
     for job in filter(None, jobs):
         is_newer = (view.current(job).proven_at or 0) > (target.proven_at or 0)
-        former = way_back(view, job)
-        if is_newer and former and (risk := describe_completed_job(view, job, former)):
+        rollback_target = way_back(view, job)
+        if (
+            is_newer
+            and rollback_target
+            and (risk := describe_completed_job(view, job, rollback_target))
+        ):
             return risk
     return describe_completed_job(view, service, target)
 
@@ -51,12 +57,12 @@ def describe_completed_job(view: View, job: Service, former: StoredSpec) -> str:
     """Describe how an awaited job may have migrated a database since `former`, or return ""."""
     current = view.current(job)
     tasks = (task for task in view.tasks_of(job.id).values() if task.state is TaskState.COMPLETE)
-    if is_same_image(current, former) or all(
-        task.spec_version != current.version for task in tasks
-    ):
+    has_completed = any(task.spec_version == current.version for task in tasks)
+    if is_same_image(current, former) or not has_completed:
         return ""
     specs = map(view.spec, view.services_in(current.spec.labels.get(NAMESPACE_LABEL, "")))
-    if all(dependencies(spec).get(job.name) is not Condition.COMPLETED for spec in specs):
+    is_awaited = any(dependencies(spec).get(job.name) is Condition.COMPLETED for spec in specs)
+    if not is_awaited:
         return ""
     return (
         f"{job.name} has completed with the new image {short_image(current.spec.image)}, and may "
@@ -73,13 +79,15 @@ def describe_database_client(view: View, service: Service, former: StoredSpec) -
     spec = current.spec
     if not is_compose(spec) or is_same_image(current, former):
         return ""
-    if not any(is_same_image(current, ran) for ran in list_started_versions(view, service)):
+    if not any(is_same_image(current, started) for started in list_started_versions(view, service)):
         return ""
-    named = set(dependencies(spec))
+    # A service names another one as a dependency, or as a word in an environment variable's value.
+    mentioned_names = set(dependencies(spec))
     for variable in (spec.task_template.container_spec or ContainerSpec()).env:
-        named.update(re.findall(r"[\w.-]+", variable.partition("=")[2]))
+        _, _, value = variable.partition("=")
+        mentioned_names.update(re.findall(r"[\w.-]+", value))
     for other in map(view.spec, view.services_in(spec.labels.get(NAMESPACE_LABEL, ""))):
-        is_named = other.name != spec.name and named & {other.name, short_name(other)}
+        is_named = other.name != spec.name and mentioned_names & {other.name, short_name(other)}
         if is_named and find_database_volumes(other):
             return (
                 f"{spec.name} has started the new image {short_image(spec.image)}, and may have "
@@ -90,10 +98,10 @@ def describe_database_client(view: View, service: Service, former: StoredSpec) -
 
 def to_warning(risk: str, advice: str = "") -> str:
     """Return the warning of a rollback that goes on despite this risk."""
-    usual = ". If the former version cannot use it, deploy the new one or restore a backup"
+    default_advice = ". If the former version cannot use it, deploy the new one or restore a backup"
     if advice:
         return f"{risk}. The data stays as it is{advice}"
-    return risk + usual
+    return risk + default_advice
 
 
 def describe_service_risk(view: View, service: Service, target: StoredSpec) -> str:
@@ -109,7 +117,8 @@ def describe_service_risk(view: View, service: Service, target: StoredSpec) -> s
 def _may_write_new_format(view: View, writer: Service, target: StoredSpec) -> bool:
     """Return whether `writer` may have written data in a format that `target` cannot read.
 
-    That is ruled out for another program that has always run beside `target`, with one image.
+    That is ruled out if the writer is a different program, already existed when `target` was proven,
+    and has the same image in all its versions.  `target` has then worked beside that very image.
     """
     current = view.current(writer)
     is_familiar = (
@@ -123,22 +132,28 @@ def _may_write_new_format(view: View, writer: Service, target: StoredSpec) -> bo
 def describe_stack_risk(view: View, service: Service, restored: Sequence[StoredSpec]) -> str:
     """Explain why a service's data forbids restoring these versions of its stack, or return ""."""
     current = view.current(service)
-    former = way_back(view, service)
-    own = next((stored for stored in restored if stored.service_id == service.id), None)
-    if own == current or is_one_off(current.spec.labels):
+    rollback_target = way_back(view, service)
+    own_restored = next((stored for stored in restored if stored.service_id == service.id), None)
+    if own_restored == current or is_one_off(current.spec.labels):
         return ""
-    if own and not is_same_image(own, current) and former and former.migrated_by:
+    if (
+        own_restored
+        and not is_same_image(own_restored, current)
+        and rollback_target
+        and rollback_target.migrated_by
+    ):
         return (
-            f"a one-off command has run the image {short_image(former.migrated_by)} on the "
+            f"a one-off command has run the image {short_image(rollback_target.migrated_by)} on the "
             f"data of {service.name}, and may have migrated that data"
         )
-    if own and (path := find_adopted_path(current, own)):
+    if own_restored and (path := find_adopted_path(current, own_restored)):
         return f"{service.name} has its data at {path} in a volume that it did not mount before"
     for started in list_started_versions(view, service):
-        users = [old for old in restored if find_written_data(started.spec, old.spec)]
-        users = [old for old in users if old is own] or users
-        if users and not any(is_same_image(started, old) for old in users):
-            return describe_migration(started, users[0])
+        data_users = [old for old in restored if find_written_data(started.spec, old.spec)]
+        # If the service's own restored version uses the data, only that version counts.
+        data_users = [old for old in data_users if old is own_restored] or data_users
+        if data_users and not any(is_same_image(started, old) for old in data_users):
+            return describe_migration(started, data_users[0])
     return ""
 
 
@@ -166,7 +181,7 @@ def shares_format(writer: StoredSpec, other: StoredSpec) -> bool:
 
 def list_started_versions(view: View, service: Service) -> Iterator[StoredSpec]:
     """Yield the last good version, and the later ones that may have had a process."""
-    good = last_good(view, service)
+    good_version = last_good(view, service)
     status = service.update_status
     versions = {
         task.spec_version for task in view.tasks_of(service.id).values() if _may_have_run(task)
@@ -174,10 +189,10 @@ def list_started_versions(view: View, service: Service) -> Iterator[StoredSpec]:
     if status and any(view.task(task_id) is None for task_id in status.failed_tasks):
         versions.add(service.spec_version)  # the history of tasks is too short to tell
     versions.update(stored.version for stored in list_failed_releases(view, service))
-    if good:
-        yield good
+    if good_version:
+        yield good_version
     for version in sorted(versions):
-        if good is None or version > good.version:
+        if good_version is None or version > good_version.version:
             yield view.specs_of(service.id)[version]
 
 

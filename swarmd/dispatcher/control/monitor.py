@@ -1,7 +1,7 @@
 """Judges the tasks of an update: which of them have failed, and when they have shown that they work.
 
-An update watches the tasks that it made: those created since it began, other than restarts.  If
-their version is untried, it also watches those that an interrupted update left half-way.  A
+An update watches the tasks that it made: the tasks created since it began, other than restarts.  If
+their version is untried, it also watches the tasks that an interrupted update was watching.  A
 server's task has worked once it has run for the monitor period.  A task that runs to completion has
 worked once it exits with 0, however long that takes.
 
@@ -102,65 +102,75 @@ class Monitor:
         if not late_crashes:
             return
         for task in current_tasks(self._view, self._service):
-            first = late_crashes.get(task.slot_key)
-            if first and task.created_at > first.created_at:
-                yield task, first.observed_at - first.running_at + self._period
+            crashed = late_crashes.get(task.slot_key)
+            if crashed and task.created_at > crashed.created_at:
+                crashed_after = crashed.observed_at - crashed.running_at
+                yield task, crashed_after + self._period
 
     def failures(self) -> list[TaskID]:
         """Return the watched tasks that have failed and are not yet in the update's status."""
         view = self._view
         service = self._service
-        known = self._status.failed_tasks
-        ended = [task for task in self.tasks if task.is_terminal and task.id not in known]
+        recorded_ids = self._status.failed_tasks
+        ended = [task for task in self.tasks if task.is_terminal and task.id not in recorded_ids]
         failed = [task for task in ended if task.has_failed]
         exited = [task for task in ended if task.state is TaskState.COMPLETE]
         if exited and not is_exit_success(view, service):
             failed += exited
-        early = [
+        failed_ids = [
             task.id for task in _exclude_lost(failed, self.tasks) if self._counts_as_failure(task)
         ]
-        early += [
-            task.id for task in self.tasks if task.status.has_lost_port and task.id not in known
+        failed_ids += [
+            task.id
+            for task in self.tasks
+            if task.status.has_lost_port and task.id not in recorded_ids
         ]
-        counted = {task.slot_key for task, _ in self._retries if task.id in known}
-        repeated = {
+        counted_slots = {task.slot_key for task, _ in self._retries if task.id in recorded_ids}
+        second_crashes = {
             task.slot_key: task.id
             for task, period in self._retries
-            if task.has_failed and task.ended_within(period) and task.slot_key not in counted
+            if task.has_failed and task.ended_within(period) and task.slot_key not in counted_slots
         }
-        return sorted({*early, *repeated.values()})
+        return sorted({*failed_ids, *second_crashes.values()})
 
     def failure(self, failed: Sequence[TaskID]) -> Failure:
         """Summarize the failed tasks, with the cause of the last one."""
-        last = self._view.task(failed[-1])
-        slots = len({task.slot_key for task in self.tasks})
+        last_failed = self._view.task(failed[-1])
+        slot_count = len({task.slot_key for task in self.tasks})
         watched = (*self.tasks, *(task for task, _ in self._retries))
-        count = len({task.slot_key for task in watched if task.id in failed})
-        subject = f"{count} of {slots} new tasks" if slots > 1 else "its new task"
-        return Failure(cause=f"{subject} {ending(last) if last else 'failed'}", task_id=failed[-1])
+        failed_count = len({task.slot_key for task in watched if task.id in failed})
+        subject = f"{failed_count} of {slot_count} new tasks" if slot_count > 1 else "its new task"
+        return Failure(
+            cause=f"{subject} {ending(last_failed) if last_failed else 'failed'}",
+            task_id=failed[-1],
+        )
 
     def _counts_as_failure(self, task: Task) -> bool:
         """Return whether the end of this task counts against the update."""
         if not self._is_one_shot:
             return self._is_canary or task.ended_within(self._period)
-        is_limited = restart_policy(self._view.spec(self._service)).max_attempts
-        return not is_limited or is_last(self._view, self._service, task, task.observed_at)
+        max_attempts = restart_policy(self._view.spec(self._service)).max_attempts
+        return not max_attempts or is_last(self._view, self._service, task, task.observed_at)
 
     def done_at(self) -> Wake:
         """Return when all tasks will have shown that they work, or None if one has not run yet."""
         if self._is_one_shot:
             # With the failure action `continue`, a task that is retried holds nothing up.
-            failed = {task.slot_key for task in self.tasks if task.id in self._status.failed_tasks}
-            is_running = any(task.is_active and task.slot_key not in failed for task in self.tasks)
+            failed_slots = {
+                task.slot_key for task in self.tasks if task.id in self._status.failed_tasks
+            }
+            is_running = any(
+                task.is_active and task.slot_key not in failed_slots for task in self.tasks
+            )
             return None if is_running else 0
-        failed = {
+        failed_slots = {
             task.slot_key for task, _ in self._retries if task.id in self._status.failed_tasks
         }
         periods = [(task, self._period) for task in self.tasks]
         periods += [
             (task, period)
             for task, period in self._retries
-            if task.is_wanted and task.slot_key not in failed
+            if task.is_wanted and task.slot_key not in failed_slots
         ]
         if not all(has_run(task) for task, _ in periods):
             return None
@@ -204,8 +214,8 @@ def find_bad_answers(view: View, service: Service, current: StoredSpec) -> Failu
     if current.answers is None or current.check_state is not CheckState.FAILED:
         return None
     running = (task for task in current_tasks(view, service) if task.is_running)
-    first = min(running, key=lambda task: task.running_at, default=None)
-    task_id = first.id if first else None
+    longest_running = min(running, key=lambda task: task.running_at, default=None)
+    task_id = longest_running.id if longest_running else None
     cause = f"{current.answers.cause} (the label {ANSWER_CHECK}={CheckMode.OFF} accepts that)"
     return Failure(cause=cause, task_id=task_id, has_bad_answers=True)
 
@@ -231,9 +241,9 @@ def _was_server(view: View, service: Service) -> bool:
         and not cleanliness.is_clean(task)
         and not specs[task.spec_version].is_untried
     }
-    return TaskState.COMPLETE not in states and bool(
-        states & {TaskState.RUNNING, TaskState.SHUTDOWN}
-    )
+    if TaskState.COMPLETE in states:
+        return False
+    return TaskState.RUNNING in states or TaskState.SHUTDOWN in states
 
 
 def has_run(task: Task) -> bool:
@@ -243,13 +253,13 @@ def has_run(task: Task) -> bool:
 
 def _exclude_lost(ended: Sequence[Task], watched: Sequence[Task]) -> list[Task]:
     """Return the ended tasks, except those replaced before their end because their node was down."""
-    created: dict[str, list[Timestamp]] = {task.slot_key: [] for task in ended}
+    creation_times: dict[str, list[Timestamp]] = {task.slot_key: [] for task in ended}
     if ended:
         for task in watched:
-            if task.slot_key in created:
-                created[task.slot_key].append(task.created_at)
+            if task.slot_key in creation_times:
+                creation_times[task.slot_key].append(task.created_at)
     return [
         task
         for task in ended
-        if not any(task.created_at < at < task.observed_at for at in created[task.slot_key])
+        if not any(task.created_at < at < task.observed_at for at in creation_times[task.slot_key])
     ]

@@ -56,26 +56,25 @@ def work_of(view: View, service: Service, clean: Cleanliness, now: Timestamp) ->
     if quiet:  # scanning the history is expensive
         failed_slots = _find_failed_slots(view, service, now)
         quiet = [task for task in quiet if key_of(task) not in failed_slots]
-    untried = {
+    untried_versions = {
         version for version, stored in view.specs_of(service.id).items() if stored.is_untried
     }
-    untried_slots = [alone(task) for task in quiet if task.spec_version in untried]
+    untried_slots = [alone(task) for task in quiet if task.spec_version in untried_versions]
+    dirty_slots = []
+    for slot in sorted((*slots, *untried_slots), key=in_order):
+        if not _is_dirty(slot, clean):
+            continue
+        is_skipped = _is_node_skipped(view, service, slot.key)
+        # A replacement that has begun on a skipped node is still finished.
+        if not is_skipped or any(map(clean.is_clean, slot.wanted)):
+            dirty_slots.append(slot)
     return Work(
         count=service_roster.quiet_count + len(slots),
         quiet=sorted(
-            (task for task in quiet if task.spec_version not in untried),
+            (task for task in quiet if task.spec_version not in untried_versions),
             key=lambda task: (task.slot, task.node_id),
         ),
-        slots=[
-            slot
-            for slot in sorted((*slots, *untried_slots), key=in_order)
-            if _is_dirty(slot, clean)
-            # A replacement that has begun on a skipped node is still finished.
-            and (
-                not _is_node_skipped(view, service, slot.key)
-                or any(map(clean.is_clean, slot.wanted))
-            )
-        ],
+        slots=dirty_slots,
     )
 
 

@@ -104,7 +104,7 @@ def control(view: View, dirty_set: DirtySet, now: Timestamp) -> Plan:
         draft.add(dismiss_claims(draft.after, now))
     steps = {service_id: _reconcile(draft, dirty_set, service_id, now) for service_id in dirty}
     by_priority = sorted(dirty, key=lambda service_id: -priority_of(draft.after, service_id))
-    placed = {
+    is_fully_placed = {
         service_id: _allocate_and_place(draft, service_id, now, dirty_set.usage)
         for service_id in by_priority
     }
@@ -129,7 +129,7 @@ def control(view: View, dirty_set: DirtySet, now: Timestamp) -> Plan:
         unfinished=frozenset(
             service_id
             for service_id in dirty
-            if steps[service_id].is_unfinished or not placed[service_id]
+            if steps[service_id].is_unfinished or not is_fully_placed[service_id]
         ),
         needs_usage=(
             dirty_set.usage is None
@@ -214,8 +214,8 @@ def _allocate_and_place(
         draft.add(follow_data(draft.after, service, now))
     if usage is None and needs_usage(draft.after, service):
         return len(allocated) < CHANGE_TASKS
-    placed = draft.add(place(draft.after, service, now, most=CHANGE_TASKS, usage=usage or {}))
-    if placed < CHANGE_TASKS:
+    placed_count = draft.add(place(draft.after, service, now, most=CHANGE_TASKS, usage=usage or {}))
+    if placed_count < CHANGE_TASKS:
         draft.add(preempt(draft.after, service, now))
     draft.add(settle_spared(draft.after, service))
     if keeps_data:
@@ -223,20 +223,20 @@ def _allocate_and_place(
     draft.add(bind_homes(draft.after, service, now))
     for node_id in _find_nodes_without_address(draft.after, service_id):
         draft.add(allocate_node(draft.after, node_id))
-    return len(allocated) < CHANGE_TASKS and placed < CHANGE_TASKS
+    return len(allocated) < CHANGE_TASKS and placed_count < CHANGE_TASKS
 
 
 def _find_nodes_without_address(view: View, service_id: ServiceID) -> list[NodeID]:
     """Return the nodes with a newly assigned task that lack an address in one of its networks."""
-    needed: dict[NodeID, dict[NetworkID, None]] = {}
+    networks_by_node: dict[NodeID, dict[NetworkID, None]] = {}
     for task in view.tasks_of(service_id).values():
         if task.attachments and task.status.state is TaskState.ASSIGNED:
-            networks = needed.setdefault(task.node_id, {})
+            networks = networks_by_node.setdefault(task.node_id, {})
             for attachment in task.attachments:
                 networks[attachment.network_id] = None
     return [
         node_id
-        for node_id, networks in needed.items()
+        for node_id, networks in networks_by_node.items()
         if (node := view.node(node_id)) is not None
         and any(node.address_in(network_id) is None for network_id in networks)
     ]

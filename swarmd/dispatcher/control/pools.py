@@ -40,24 +40,27 @@ def avoiding_claims(
     lengths: Mapping[str, int],
     find: Callable[[Collection[str]], IPAMConfig | None],
 ) -> IPAMConfig | None:
-    """Call `find` with the nodes' ranges, dropping the costliest until it finds a subnet.
+    """Find a subnet that avoids as many of the nodes' claims as the pools allow.
 
-    `lengths` maps each pool to the prefix length of its subnets.  Any node can claim any range, so
-    a node that fills the pools must lose its own claims first.  A node's own addresses, which have
-    no prefix length, are never dropped: other nodes refuse a network around them.
+    A *claim* is a range or an address that a node reports as used by its host.  `find` returns a
+    subnet outside the claims that it is given.  `lengths` maps each pool to the prefix length of
+    its subnets.
+
+    If the claims leave no subnet, the costliest are dropped until one is free (see `_range_costs`).
+    Any node can claim any range, so a node that fills the pools must lose its own claims first.
+    A node's own addresses, which have no prefix length, are never dropped: other nodes would refuse
+    a network that contains such an address.
     """
     claims = set(map(frozenset, nodes))
     all_claims = frozenset[str]().union(*claims)
-    if found := find(all_claims):
-        return found
+    if subnet := find(all_claims):
+        return subnet
     addresses = [claim for claim in all_claims if "/" not in claim]
     if not find(addresses):
         return None
-    costs = {
-        pair
-        for ranges in {node_claims.difference(addresses) for node_claims in claims}
-        for pair in _range_costs(ranges, lengths)
-    }
+    costs: set[tuple[str, int]] = set()
+    for ranges in {node_claims.difference(addresses) for node_claims in claims}:
+        costs.update(_range_costs(ranges, lengths))
 
     def find_within(limit: int) -> IPAMConfig | None:
         return find([*addresses, *(claim for claim, cost in costs if cost <= limit)])
@@ -81,12 +84,13 @@ def _range_costs(ranges: Iterable[str], lengths: Mapping[str, int]) -> Iterator[
         network = ipaddress.ip_network(claim, strict=False)
         for pool, length in pools.items():
             if network.overlaps(pool):
-                first = int(network.network_address) >> (pool.max_prefixlen - length)
-                by_size.setdefault(1 << max(0, length - network.prefixlen), {})[claim] = first
+                first_subnet = int(network.network_address) >> (pool.max_prefixlen - length)
+                blocked_subnets = 1 << max(0, length - network.prefixlen)
+                by_size.setdefault(blocked_subnets, {})[claim] = first_subnet
     cost = 0
-    for size, firsts in sorted(by_size.items()):
-        cost += size * len(set(firsts.values()))
-        yield from ((claim, cost) for claim in firsts)
+    for size, first_subnets in sorted(by_size.items()):
+        cost += size * len(set(first_subnets.values()))
+        yield from ((claim, cost) for claim in first_subnets)
 
 
 def ingress_subnet(pools: Sequence[str], hosts: Collection[str]) -> str:
@@ -103,15 +107,15 @@ def ingress_subnet(pools: Sequence[str], hosts: Collection[str]) -> str:
 def network_length(pools: Sequence[str], wished: int) -> int:
     """Return the prefix length of new networks: `wished`, or longer if none fits beside ingress."""
     lengths = [ipaddress.ip_network(pool).prefixlen for pool in pools]
-    has_room = sum(1 << max(0, wished - length) for length in lengths) > 1
-    return wished if has_room else _share_length(max(lengths))
+    subnet_count = sum(1 << max(0, wished - length) for length in lengths)
+    return wished if subnet_count > 1 else _share_length(max(lengths))
 
 
 def _share_length(length: int) -> int:
     """Return the prefix length of an eighth of a pool, between /16 and /29 if the pool allows."""
-    return max(
-        _MIN_INGRESS_LENGTH, min(length + _INGRESS_SHARE_BITS, max(length, _MAX_USEFUL_LENGTH))
-    )
+    longest_allowed = max(length, _MAX_USEFUL_LENGTH)
+    share_length = min(length + _INGRESS_SHARE_BITS, longest_allowed)
+    return max(_MIN_INGRESS_LENGTH, share_length)
 
 
 def _ranges_to_avoid(hosts: Collection[str], pools: Sequence[str]) -> Iterator[Collection[str]]:

@@ -75,10 +75,10 @@ def _list_unschedulable(view: View, service: Service) -> list[Task]:
                     pending.append(task)
     if not pending or unmet(view, service, min(task.created_at for task in pending)):
         return []
-    for hold in (held_back, waiting_for_room):
-        held = hold(view, service, pending)
-        pending = [task for task in pending if task.id not in held]
-    return pending
+    waiting_for_slot = held_back(view, service, pending)
+    pending = [task for task in pending if task.id not in waiting_for_slot]
+    waiting_for_quota = waiting_for_room(view, service, pending)
+    return [task for task in pending if task.id not in waiting_for_quota]
 
 
 def _holds_data(view: View, task: Task) -> bool:
@@ -127,17 +127,19 @@ class _VictimSearch:
     def changes(self) -> Iterator[Change]:
         """Replace the victims, and store the nominees."""
         view = self._view
-        own = self._view.tasks_of(self._service.id)
+        own_tasks = self._view.tasks_of(self._service.id)
         for task in self._victims.values():
             yield from because(Reason(Cause.PREEMPTED, self._service.name), self._evict(task))
         for node in view.nodes().values():
             others = (
-                task_id for task_id in node.nominees if task_id not in own and view.task(task_id)
+                task_id
+                for task_id in node.nominees
+                if task_id not in own_tasks and view.task(task_id)
             )
             nominees = tuple(sorted((*others, *(task.id for task in self._nominees[node.id]))))
-            if [task_id for task_id in nominees if task_id in own] != [
-                task_id for task_id in node.nominees if task_id in own
-            ]:
+            own_before = [task_id for task_id in node.nominees if task_id in own_tasks]
+            own_after = [task_id for task_id in nominees if task_id in own_tasks]
+            if own_after != own_before:
                 changed = msgspec.structs.replace(node, nominees=nominees)
                 yield PutNode(record=changed, reason=Reason(Cause.ALLOCATION))
 
@@ -182,7 +184,9 @@ class _VictimSearch:
             candidate = candidate_among(
                 view, node, {task.id: task for task in staying if task.id not in gone}
             )
-            candidate.own = self._own_counts[node.id] - bool(sample.node_id)
+            candidate.own = self._own_counts[node.id]
+            if sample.node_id:
+                candidate.own -= 1  # a preassigned task is already counted on its node
             for nominee in self._nominees[node.id]:
                 candidate = with_task(candidate, view.spec_of(nominee))
             return first_no(filters, candidate) is None
@@ -206,7 +210,7 @@ class _VictimSearch:
         """Yield tasks that may be evicted together: lowest priority first, then newest."""
         view = self._view
         counts = Counter[ServiceID]()
-        shared = {partner.task_id for task in tasks for partner in task.partners}
+        partner_ids = {partner.task_id for task in tasks for partner in task.partners}
         for task in sorted(
             tasks,
             key=lambda task: (
@@ -217,7 +221,7 @@ class _VictimSearch:
             ),
         ):
             service = view.service(task.service_id)
-            if service is None or task.id in shared:
+            if service is None or task.id in partner_ids:
                 continue
             if service.id not in self._budgets:
                 self._budgets[service.id] = self._eviction_budget(service)
@@ -245,8 +249,12 @@ class _VictimSearch:
         is_needed = other.name.lower() in (*awaited_names(spec), *neighbour_names(spec))
         if is_needed or priority_of(view, other.id) >= self._priority:
             return 0
-        tasks = roster(view, other)
+        other_roster = roster(view, other)
         scaled = view.scaled_spec(other)
-        wanted = tasks.quiet_count + sum(bool(slot.wanted) for slot in tasks.slots.values())
-        minimum = min_running(scaled.labels, scaled.replicas if scaled.mode.replicated else wanted)
-        return running_count(tasks) - minimum if minimum else math.inf
+        wanted_slots = other_roster.quiet_count + sum(
+            bool(slot.wanted) for slot in other_roster.slots.values()
+        )
+        minimum = min_running(
+            scaled.labels, scaled.replicas if scaled.mode.replicated else wanted_slots
+        )
+        return running_count(other_roster) - minimum if minimum else math.inf

@@ -36,27 +36,31 @@ _CRASH_DETECTION_DELAY = UPDATE_MONITOR + 30 * SECOND
 
 def prove(view: View, service: Service, now: Timestamp) -> Step:
     """Mark the current version proven once it has worked, or an earlier one if none is good yet."""
-    good = last_good(view, service)
+    good_version = last_good(view, service)
     current = view.current(service)
-    if good is current and list_failed_releases(view, service):
+    if good_version is current and list_failed_releases(view, service):
         return _mark_proven(current, now)  # the service has rolled back from those releases
-    if good is current or level_of(view.cluster) < GOOD_VERSIONS_LEVEL:
+    if good_version is current or level_of(view.cluster) < GOOD_VERSIONS_LEVEL:
         return NOTHING
-    if good is not None and current.proven_at and is_equivalent(good.spec, current.spec):
+    if (
+        good_version is not None
+        and current.proven_at
+        and is_equivalent(good_version.spec, current.spec)
+    ):
         # This is a rollback of labels or replicas only, so no task has to prove it.
         return _mark_proven(current, now)
     status = service.update_status
     is_updating = status and (status.state.is_under_way or status.state.is_paused)
     is_provable = not (is_updating or is_scheduled(current.spec.labels))
     has_passed = current.check_state is CheckState.PASSED
-    step = evidence(view, service, now) if is_provable and has_passed else NOTHING
-    if step is None:
+    recheck = evidence(view, service, now) if is_provable and has_passed else NOTHING
+    if recheck is None:  # no further evidence is needed
         return _mark_proven(_record_answer(current, current_tasks(view, service)), now)
-    if good is not None or service.job is not None or len(view.specs_of(service.id)) == 1:
-        return step
-    earlier = _prove_earlier_version(view, service, now)
-    wake_at = earliest(step.wake_at, earlier.wake_at)
-    return earlier if earlier.changes else replace(step, wake_at=wake_at)
+    if good_version is not None or service.job is not None or len(view.specs_of(service.id)) == 1:
+        return recheck
+    earlier_step = _prove_earlier_version(view, service, now)
+    wake_at = earliest(recheck.wake_at, earlier_step.wake_at)
+    return earlier_step if earlier_step.changes else replace(recheck, wake_at=wake_at)
 
 
 def prove_before_canary(view: View, service: Service, now: Timestamp) -> Step:
@@ -108,7 +112,8 @@ def _prove_earlier_version(view: View, service: Service, now: Timestamp) -> Step
         version for version, tasks in by_version.items() if _have_worked(specs[version], tasks, now)
     ]
     if worked:
-        return _mark_proven(_record_answer(specs[max(worked)], by_version[max(worked)]), now)
+        newest = max(worked)
+        return _mark_proven(_record_answer(specs[newest], by_version[newest]), now)
     due_times = (
         task.running_at + _CRASH_DETECTION_DELAY
         for tasks in by_version.values()
@@ -123,13 +128,18 @@ def _have_worked(stored: StoredSpec, tasks: Sequence[Task], now: Timestamp) -> b
     if stored.spec.runs_to_completion:
         return any(task.state is TaskState.COMPLETE for task in tasks)
     started = [task for task in tasks if task.running_at]
-    has_lasted = any(
-        not task.ended_within(UPDATE_MONITOR)
-        if task.is_terminal
-        else now - task.running_at >= _CRASH_DETECTION_DELAY
-        for task in started
-    )
-    return bool(started) and (has_lasted or not any(task.has_failed for task in tasks))
+    if not started:
+        return False
+    if any(_has_lasted(task, now) for task in started):
+        return True
+    return not any(task.has_failed for task in tasks)
+
+
+def _has_lasted(task: Task, now: Timestamp) -> bool:
+    """Return whether a task that has started is known to have run for the monitor period."""
+    if task.is_terminal:
+        return not task.ended_within(UPDATE_MONITOR)
+    return now - task.running_at >= _CRASH_DETECTION_DELAY
 
 
 def _record_answer(stored: StoredSpec, tasks: Sequence[Task]) -> StoredSpec:

@@ -49,11 +49,11 @@ def taken_port(view: View, identity: ServiceID, spec: ServiceSpec) -> str:
     """
     if not spec.ports:
         return ""
-    wanted = {
+    requested_ports = {
         (port.protocol, port.published_port): port for port in spec.ports if port.published_port
     }
-    for other, port in _iter_published_ports(view, wanted, identity):
-        requested = wanted.get((port.protocol, port.published_port))
+    for other, port in _iter_published_ports(view, requested_ports, identity):
+        requested = requested_ports.get((port.protocol, port.published_port))
         if requested is not None and (requested.is_ingress or port.is_ingress):
             kind = "an ingress port" if port.is_ingress else "a host-published port"
             return (
@@ -94,25 +94,27 @@ def taken_route(view: View, identity: ServiceID, spec: ServiceSpec) -> str:
 def _may_share(view: View, spec: ServiceSpec, auth: ServiceSpec, route: Route) -> bool:
     """Return whether `spec` may share a host with the callback `route` of the service `auth`.
 
-    After `down`, the guarded service need not be the first to return, so the stack's revisions
-    count too.
+    The service that `auth` protects is in the stack of `spec`, but after `swarmd down` it may not be
+    the first to be deployed again.  So the specs in the stack's earlier revisions count too.
     """
     stack = spec.labels.get(NAMESPACE_LABEL, "")
-    own = [
-        own_spec
-        for own_spec in _current_specs(view)
-        if own_spec.labels.get(NAMESPACE_LABEL, "") == stack
+    stack_specs = [
+        stack_spec
+        for stack_spec in _current_specs(view)
+        if stack_spec.labels.get(NAMESPACE_LABEL, "") == stack
     ]
     claims = (
         claim
-        for own_spec in own
-        for claim in routes_of(own_spec)
-        if claim not in list_offered_callbacks(own_spec)
+        for stack_spec in stack_specs
+        for claim in routes_of(stack_spec)
+        if claim not in list_offered_callbacks(stack_spec)
     )
     if any(claim.host == route.host for claim in claims):
         return route in list_offered_callbacks(auth)
-    former = (entry.service.spec for entry in view.stack_objects(stack).values() if entry.service)
-    return yields_host(auth, route, spec, former)
+    former_specs = (
+        entry.service.spec for entry in view.stack_objects(stack).values() if entry.service
+    )
+    return yields_host(auth, route, spec, former_specs)
 
 
 def _list_callbacks(view: View, spec: ServiceSpec) -> list[Route]:
@@ -136,20 +138,20 @@ def own_port(view: View, before: Collection[PortConfig], spec: ServiceSpec) -> s
     reserved = own_ports(view)
     previous = {(port.protocol, port.published_port) for port in before}
     for port in spec.ports:
-        wanted = (port.protocol, port.published_port)
-        if wanted in previous:
+        port_key = (port.protocol, port.published_port)
+        if port_key in previous:
             continue
-        if wanted in reserved:
+        if port_key in reserved:
             return (
                 f"port {port.published_port}/{port.protocol} cannot be published: swarmd uses it "
                 "for traffic between nodes. Publish another port"
             )
-        if wanted in _LISTENERS and not port.is_ingress:
+        if port_key in _LISTENERS and not port.is_ingress:
             return (
                 f"port {port.published_port}/{port.protocol} cannot be published in host mode: "
-                f"swarmd uses it for {_LISTENERS[wanted]}. Publish another port"
+                f"swarmd uses it for {_LISTENERS[port_key]}. Publish another port"
             )
-        is_route_port = wanted in (("tcp", HTTP_PORT), ("tcp", HTTPS_PORT))
+        is_route_port = port_key in (("tcp", HTTP_PORT), ("tcp", HTTPS_PORT))
         if is_route_port and (problem := _describe_route_port(view, spec, port)):
             return problem
     return ""
@@ -269,19 +271,20 @@ def own_ports(view: View) -> Collection[tuple[str, int]]:
     ("tcp", 2377) is among them unless a manager was given another port.
     """
     members = [node.member for node in view.nodes_marked(MANAGING) if node.member is not None]
-    found = {("tcp", split_address(Address(member.address))[1]) for member in members}
+    addresses = (split_address(Address(member.address)) for member in members)
+    manager_ports = {("tcp", port) for _, port in addresses}
     # If the managers' ports differ, none is reserved.  On a manager swarmd then keeps its own port
     # from a service that publishes it, and the other nodes answer for the service.
-    common = found if len(found) == 1 else set()
+    common = manager_ports if len(manager_ports) == 1 else set()
     vxlan_port = view.cluster.data_path_port if view.cluster else VXLAN_PORT
     return {*common, ("udp", GOSSIP_PORT), ("udp", vxlan_port)}
 
 
 def _iter_published_ports(
-    view: View, wanted: Collection[PortKey], excluding: ServiceID
+    view: View, ports: Collection[PortKey], excluding: ServiceID
 ) -> Iterator[tuple[Service, PortConfig]]:
     """Yield the allocated and requested ports of the other services that have one of `wanted`."""
-    others = {other for port in wanted for other in view.publishers().get(port, ())}
+    others = {other for port in ports for other in view.publishers().get(port, ())}
     for other in sorted(others - {excluding}):
         service = view.services()[other]
         for port in (*service.ports, *view.spec(service).ports):

@@ -39,8 +39,8 @@ def reap(view: View, service: Service, _now: Timestamp) -> Step:
         return deletions
     # The newest version stays even if it is not current: its number must not be reused.
     newest = max(view.specs_of(service.id))
-    kept = (*list_needed_versions(view, service), newest)
-    specs = _delete_specs(_unused_specs(view, service.id, deletions, kept))
+    kept_versions = (*list_needed_versions(view, service), newest)
+    specs = _delete_specs(_unused_specs(view, service.id, deletions, kept_versions))
     return Step(changes=(*deletions.changes, *because(Reason(Cause.UNUSED), specs)))
 
 
@@ -126,10 +126,12 @@ def _find_excess_history(view: View, service: Service) -> Iterable[Task]:
 def _slots_longer_than(count: int, service_roster: Roster) -> Iterator[Slot]:
     """Yield the slots that have more than `count` tasks, in any order."""
     yield from (slot for slot in service_roster.slots.values() if len(slot.tasks) > count)
-    lengths = Counter(map(key_of, service_roster.history))
-    if lengths and max(lengths.values()) >= count:
+    history_lengths = Counter(map(key_of, service_roster.history))
+    if history_lengths and max(history_lengths.values()) >= count:
         quiet = [
-            alone(task) for task in service_roster.quiet_tasks() if lengths[key_of(task)] >= count
+            alone(task)
+            for task in service_roster.quiet_tasks()
+            if history_lengths[key_of(task)] >= count
         ]
         yield from service_roster.whole(quiet)
 
@@ -149,9 +151,13 @@ def _unused_specs(
     old = [stored for stored in view.specs_of(service_id).values() if stored.version not in kept]
     if not old:
         return []
-    ids = {change.id for change in deletions.changes if isinstance(change, Delete)}
-    used = {task.spec_version for task in view.tasks_of(service_id).values() if task.id not in ids}
-    return [stored for stored in old if stored.version not in used]
+    deleted_ids = {change.id for change in deletions.changes if isinstance(change, Delete)}
+    used_versions = {
+        task.spec_version
+        for task in view.tasks_of(service_id).values()
+        if task.id not in deleted_ids
+    }
+    return [stored for stored in old if stored.version not in used_versions]
 
 
 def _delete_specs(specs: Iterable[StoredSpec]) -> list[Change]:

@@ -60,18 +60,20 @@ def rebalance(view: View, service: Service, now: Timestamp) -> Step:
     if not budget or level_of(view.cluster) < SCALING_LEVEL:
         return NOTHING
     if not obstacle(view, service, now):
-        moving = len(roster(view, service).slots)
-        move = _find_best_move(view, service, now) if moving < budget else None
+        moving_count = len(roster(view, service).slots)
+        move = _find_best_move(view, service, now) if moving_count < budget else None
         if move is not None:
-            others = list(islice(_other_move_deadlines(view, service, now), budget - moving))
-            if moving + len(others) >= budget:
-                return Step(wake_at=min(others), is_waiting=True)
+            other_deadlines = list(
+                islice(_other_move_deadlines(view, service, now), budget - moving_count)
+            )
+            if moving_count + len(other_deadlines) >= budget:
+                return Step(wake_at=min(other_deadlines), is_waiting=True)
             old, node = move
             task = new_task(view, service, now, slot=old.slot, node_id=node.id)
             task = msgspec.structs.replace(task, choice=_CHOICE)
             reason = Reason(Cause.REBALANCED, node.hostname or node.id)
             return Step(changes=(PutTask(record=task, reason=reason),))
-        if moving:
+        if moving_count:
             return NOTHING
     if service.is_rebalancing:
         done = msgspec.structs.replace(service, is_rebalancing=False)
@@ -81,7 +83,10 @@ def rebalance(view: View, service: Service, now: Timestamp) -> Step:
 
 
 def _max_moves(view: View, service: Service) -> int:
-    return rebalance_moves(view.spec(service).labels) or int(service.is_rebalancing)
+    """Return how many moves may run at once: as the label says, else one if a user has asked."""
+    if moves := rebalance_moves(view.spec(service).labels):
+        return moves
+    return 1 if service.is_rebalancing else 0
 
 
 def _other_move_deadlines(view: View, service: Service, now: Timestamp) -> Iterator[Timestamp]:
@@ -187,9 +192,9 @@ def _find_best_move(view: View, service: Service, now: Timestamp) -> tuple[Task,
     for node_id, tasks in quiet.items():
         others = [task for task in view.tasks_on(node_id).values() if task.is_active]
         spread.totals[node_id] -= sum(_is_moving_away(view, task) for task in others)
-        shared = {partner.task_id for task in others for partner in task.partners}
-        if free := [task for task in tasks if task.id not in shared]:
-            movable[node_id] = max(free, key=lambda task: task.slot)
+        partner_ids = {partner.task_id for task in others for partner in task.partners}
+        if unpartnered := [task for task in tasks if task.id not in partner_ids]:
+            movable[node_id] = max(unpartnered, key=lambda task: task.slot)
     best = spread.find_best_pair(list(movable), targets)
     if best is None:
         return None
@@ -199,14 +204,14 @@ def _find_best_move(view: View, service: Service, now: Timestamp) -> tuple[Task,
 
 def _list_target_nodes(view: View, service: Service, now: Timestamp) -> list[NodeID]:
     spec = view.spec(service)
-    own = own_counts(view, service.id)
+    task_counts = own_counts(view, service.id)
     filters = pipeline(view, new_task(view, service, now))
     needs = Needs.of(spec)
     return [
         node.id
         for node in view.nodes().values()
         if (service.is_rebalancing or node.status.since + NODE_DELAY <= now)
-        and first_no(filters, candidate(view, node, needs, own=own.get(node.id, 0))) is None
+        and first_no(filters, candidate(view, node, needs, own=task_counts.get(node.id, 0))) is None
     ]
 
 
@@ -249,6 +254,7 @@ class _Spread:
         best = max(pairs, key=self._gain, default=None)
         if best is None:
             return None
+        # The first measure that the move changes decides whether it is an improvement.
         first_gain = next(filter(None, self._gain(best)), 0)
         return best if first_gain > 0 else None
 
@@ -256,15 +262,17 @@ class _Spread:
         return self._counts[self._paths[node_id]], self.totals[node_id], node_id
 
     def _last_of_each_group(self, node_ids: Sequence[NodeID]) -> list[NodeID]:
-        return list({self._paths[node_id][:-1]: node_id for node_id in node_ids}.values())
+        """Return the last listed node of each group.  A group is a path without the node's ID."""
+        last_by_group = {self._paths[node_id][:-1]: node_id for node_id in node_ids}
+        return list(last_by_group.values())
 
     def _gain(self, pair: tuple[NodeID, NodeID]) -> list[int]:
         """Return, for each measure, half of what the move takes off its sum of squares."""
         source, target = pair
-        own = []
+        gains = []
         for depth in self._depths:
             from_group = self._paths[source][:depth]
             to_group = self._paths[target][:depth]
             difference = self._counts[from_group] - self._counts[to_group]
-            own.append(0 if from_group == to_group else difference - 1)
-        return [*own, self.totals[source] - self.totals[target] - 1]
+            gains.append(0 if from_group == to_group else difference - 1)
+        return [*gains, self.totals[source] - self.totals[target] - 1]

@@ -52,32 +52,32 @@ def replicated(view: View, service: Service, now: Timestamp) -> Step:
             filled.append(slot)
         else:
             dead.append(slot)
-    wanted = view.scaled_spec(service).replicas
-    missing = wanted - len(filled) - service_roster.quiet_count
+    replicas = view.scaled_spec(service).replicas
+    missing_count = replicas - len(filled) - service_roster.quiet_count
     portion = Portion()
     surplus: Iterable[Slot] = ()
-    if missing > 0:
-        taken = (
+    if missing_count > 0:
+        taken_numbers = (
             *(task.slot for task in service_roster.quiet_tasks()),
             *(slot.number for slot in filled),
         )
-        new = list(itertools.islice(_free_numbers(taken), missing))
+        new_numbers = list(itertools.islice(_free_numbers(taken_numbers), missing_count))
         version = slot_version(view, service, None)
         is_held = is_one_off(view.spec(service).labels)  # until its client has attached
-        for number in new:
+        for number in new_numbers:
             task = new_task(view, service, now, slot=number, is_held=is_held)
             task = in_version(view, task, version)
             if not portion.takes([PutTask(record=task)], Reason(Cause.MISSING_REPLICA)):
                 break
-        reused = frozenset(new)
+        reused = frozenset(new_numbers)
         dead = [slot for slot in dead if slot.number not in reused]
-    if missing < 0 and is_stateful(view.spec(service).labels):
+    if missing_count < 0 and is_stateful(view.spec(service).labels):
         surplus = _iter_highest_slots(
-            view, service, [*filled, *map(alone, service_roster.quiet_tasks())], -missing
+            view, service, [*filled, *map(alone, service_roster.quiet_tasks())], -missing_count
         )
-    elif missing < 0:
+    elif missing_count < 0:
         outer_groups = _list_outer_groups(view, service)
-        surplus = victims(filled, service_roster, wanted, _get_partner_or_node, outer_groups)
+        surplus = victims(filled, service_roster, replicas, _get_partner_or_node, outer_groups)
     to_remove = [*dead, *itertools.islice(surplus, CHANGE_TASKS)]
     for slot in service_roster.whole(to_remove):
         if not portion.takes(removal(slot), Reason(Cause.SURPLUS_REPLICA)):
@@ -119,6 +119,7 @@ def victims(
     Removing the first few does not change the choice of the rest, so a scale-down may take several
     rounds.
     """
+    # Each row says whether the slot is not ready, its number, and the slot or its quiet task.
     rows: list[tuple[bool, int, Task | Slot]]
     rows = [(not task.is_ready, task.slot, task) for task in listed.quiet_tasks()]
     rows += [(not slot.is_running, slot.number, slot) for slot in slots]
@@ -134,7 +135,7 @@ def victims(
             paths[position] = tuple(level(task) for level in levels)
     order = [*_interleave_groups(paths, len(levels)), *unsettled]
     for position in reversed(order[keep:]):
-        victim = rows[position][2]
+        _, _, victim = rows[position]
         yield alone(victim) if isinstance(victim, Task) else victim
 
 
@@ -142,12 +143,12 @@ def _interleave_groups(paths: Mapping[int, _Path], depth: int) -> list[int]:
     """Order the positions so that each prefix of the order is spread evenly at every level."""
     order = list(paths)
     for length in range(depth, 0, -1):
-        copies: dict[_Path, int] = {}
+        group_sizes: dict[_Path, int] = {}
         ranked = []
         for position in order:
             branch = paths[position][:length]
-            copies[branch] = copies.get(branch, 0) + 1
-            ranked.append((copies[branch], position))
+            group_sizes[branch] = group_sizes.get(branch, 0) + 1
+            ranked.append((group_sizes[branch], position))
         order = [position for _, position in sorted(ranked)]
     return order
 

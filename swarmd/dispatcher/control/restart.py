@@ -142,9 +142,9 @@ def _replace_ended(
             yield PatchTask(id=task.id, desired_state=TaskState.SHUTDOWN)
     if find_successor(slot.wanted, ended[0]):
         return
-    is_last_of_old = not is_new and slot_version(view, service, ended[0]) == service.task_version
-    # An old task is not replaced by the new version if the slot already has a task of that.
-    is_superseded = is_last_of_old and len(same_version) < len(slot.wanted)
+    would_upgrade = not is_new and slot_version(view, service, ended[0]) == service.task_version
+    # An old task gets no replacement in the new version if the slot already has such a task.
+    is_superseded = would_upgrade and len(same_version) < len(slot.wanted)
     if ended[0] is same_version[0] and not is_superseded:
         yield from replacement(view, service, ended[0], now)
 
@@ -227,7 +227,7 @@ def has_given_up(view: View, service: Service, task: Task) -> bool:
 
 
 def is_last(view: View, service: Service, task: Task, now: Timestamp) -> bool:
-    """Return whether the restart policy forbids replacing this ended or lost task."""
+    """Return whether an ended or lost task is its slot's last: the policy forbids a restart."""
     if _is_retried(view, service, task):
         return False
     return not _permits_restart(view.spec_of(task), task, task.observed_at or now)
@@ -301,7 +301,8 @@ def _backoff_delay(view: View, service: Service, policy: RestartPolicy, old: Tas
     if not _is_attempt(old):
         return min(delay, _MAX_INTERRUPTION_DELAY) if old.status.is_interrupted else 0
     if max_delay > delay and old.restarts and old.ended_within(max_delay):
-        return min(max_delay, max(delay, SECOND, 2 * (old.not_before - old.created_at)))
+        previous_delay = old.not_before - old.created_at
+        return min(max_delay, max(delay, SECOND, 2 * previous_delay))
     return delay
 
 
@@ -309,7 +310,8 @@ def _with_attempts(view: View, policy: RestartPolicy, old: Task, task: Task) -> 
     """Return the new task with the record of its slot's attempts."""
     if not _is_attempt(old):
         return msgspec.structs.replace(task, restarts=old.restarts)
-    restarts = (*old.restarts, task.created_at)[-(policy.max_attempts or KEPT_WITHOUT_LIMIT) :]
+    history_length = policy.max_attempts or KEPT_WITHOUT_LIMIT
+    restarts = (*old.restarts, task.created_at)[-history_length:]
     # A server that ran for a while has worked.  A one-shot task has not, however long it ran.
     is_consecutive = view.spec_of(old).runs_to_completion or old.ended_within(UPDATE_MONITOR)
     since = old.tried_since or old.running_at or old.observed_at
@@ -322,7 +324,8 @@ def _with_attempts(view: View, policy: RestartPolicy, old: Task, task: Task) -> 
 def blocker(view: View, old: Task) -> TaskID | None:
     """Return the id of the task that must stop before the successor of `old` starts, or None."""
     task = view.task(awaited(view, old)) or old
-    return task.id if may_run(view, old if task.is_wanted else task) else None
+    deciding_task = old if task.is_wanted else task
+    return task.id if may_run(view, deciding_task) else None
 
 
 def awaited(view: View, old: Task) -> TaskID:
@@ -349,7 +352,8 @@ def _permits_restart(spec: ServiceSpec, task: Task, now: Timestamp) -> bool:
     if not policy.max_attempts or not _is_attempt(task):
         return True
     since = now - policy.window if policy.window else 0
-    return sum(since <= at < now for at in task.restarts) < policy.max_attempts
+    attempts_in_window = sum(since <= at < now for at in task.restarts)
+    return attempts_in_window < policy.max_attempts
 
 
 def release(view: View, service: Service, now: Timestamp) -> Step:
@@ -395,9 +399,9 @@ def _find_blockers(
 def end_unplaced(view: View, service: Service, now: Timestamp) -> Step:
     """End tasks that were asked to stop before assignment: no agent will report on them."""
     portion = Portion()
-    for task in [
-        task for task in roster(view, service).history if task.status.state in UNPLACED_STATES
-    ]:
+    history = roster(view, service).history
+    unplaced = [task for task in history if task.status.state in UNPLACED_STATES]
+    for task in unplaced:
         status = TaskStatus(
             state=TaskState.SHUTDOWN, timestamp=now, message="shutdown", err=task.status.err
         )

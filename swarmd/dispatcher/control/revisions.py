@@ -41,19 +41,21 @@ LONGEST_GRACE = 60 * SECOND
 def renew(view: View, service: Service, now: Timestamp) -> Step:
     """Update a service to the newest revisions, after a grace period for clients."""
     spec = view.spec(service)
-    newer = {
+    newer_revisions = {
         old: new for old, new in outdated(view, spec).items() if new.id not in service.declined
     }
-    if not newer:
+    if not newer_revisions:
         return Step()
-    newest_at = max(new.meta.created_at for new in newer.values())
-    oldest_at = min(new.ahead_since or new.meta.created_at for new in newer.values())
+    newest_at = max(new.meta.created_at for new in newer_revisions.values())
+    oldest_at = min(new.ahead_since or new.meta.created_at for new in newer_revisions.values())
     due = min(newest_at + GRACE, oldest_at + LONGEST_GRACE)
     if service.meta.spec_version == PROPOSED:
         due = max(due, now + SECOND)  # a client's update is on its way into the log
     if now < due:
         return Step(wake_at=due)
-    return Step(changes=because(Reason(Cause.NEW_REVISION), renewed(view, service, newer, now)))
+    return Step(
+        changes=because(Reason(Cause.NEW_REVISION), renewed(view, service, newer_revisions, now))
+    )
 
 
 def renewed(
@@ -128,16 +130,16 @@ def choose(
         declined = service.declined
         is_behind = seen < service.meta.spec_version
     new_ids = _resolve_deleted(view, spec)
-    kept: list[str] = []
+    still_declined: list[str] = []
     for old, new in outdated(view, spec).items():
         is_deliberate = (
             old not in current_ids and not is_behind and new.meta.created_at + LONGEST_GRACE < now
         )
         if new.id in declined or is_deliberate:
-            kept.append(new.id)
+            still_declined.append(new.id)
         else:
             new_ids[old] = new.id
-    return Chosen(spec=with_ids(spec, new_ids), declined=tuple(dict.fromkeys(kept)))
+    return Chosen(spec=with_ids(spec, new_ids), declined=tuple(dict.fromkeys(still_declined)))
 
 
 def _resolve_deleted(view: View, spec: ServiceSpec) -> dict[str, str]:
@@ -171,9 +173,9 @@ def unused(before: View, after: View, deletes: Iterable[Delete]) -> list[Change]
 
 def outdated(view: View, spec: ServiceSpec) -> dict[str, Payload]:
     """Map each outdated revision in the spec to the newest revision of the same name."""
-    found: dict[str, Payload] = {}
+    newer_revisions: dict[str, Payload] = {}
     for payload_id in payload_ids(spec):
         payload = view.secret(payload_id) or view.config(payload_id)
         if payload is not None and (newest := view.newest(payload)).id != payload_id:
-            found[payload_id] = newest
-    return found
+            newer_revisions[payload_id] = newest
+    return newer_revisions

@@ -1,12 +1,12 @@
 """Brings Raft's membership in line with the nodes' records, one operation at a time.
 
-The last step raises the cluster's feature level.  Managers are upgraded one by one, and any of them
-may lead meanwhile, so new records and fields are written only once all understand them.  The level
-never falls, since the log and the snapshots hold data written at it.
-
 An operator changes `spec.role`.  On promotion the record's `role` follows at once, and the node
 then renews its certificate and joins Raft.  On demotion `role` follows only after the member has
 left Raft.  A member without a node is removed.
+
+Once the membership is right, the cluster's feature level is raised.  Managers are upgraded one by
+one, and any of them may lead meanwhile, so new records and fields are written only once all managers
+understand them.  The level never falls, since the log and the snapshots hold data written at it.
 
 Source: swarmkit manager/role_manager.go.
 """

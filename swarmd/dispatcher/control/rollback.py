@@ -84,25 +84,26 @@ def judge_rollback(
     If the whole stack is rolled back, `restored` has the versions that it would get.  Only their
     data is judged then, because that rollback also restores what they need.
     """
-    to = None
+    target = None
     if restored is not None:
         risk = describe_stack_risk(view, service, restored)
     else:
-        to = way_back(view, service)
-        why = obstacle(view, service, to) or _describe_untried(view, service, to)
-        if why:
-            return Ruling(objection=why)
-        assert to is not None, "that is an obstacle"
-        risk = describe_service_risk(view, service, to)
-    undo = advise_undo(view, view.spec(service).labels.get(NAMESPACE_LABEL, ""))
+        target = way_back(view, service)
+        objection = obstacle(view, service, target) or _describe_untried(view, service, target)
+        if objection:
+            return Ruling(objection=objection)
+        assert target is not None, "that is an obstacle"
+        risk = describe_service_risk(view, service, target)
+    undo_advice = advise_undo(view, view.spec(service).labels.get(NAMESPACE_LABEL, ""))
     if risk and (is_guarded or is_compose(view.spec(service))):
         advice = ". Correct the cause and deploy again"
-        if undo:
+        if undo_advice:
             advice += ", or roll back with or without the data"
         else:
             advice += ": the former image may need a backup"
-        return Ruling(objection=risk + advice if to else risk)
-    return Ruling(warning=risk and to_warning(risk, undo), to=to)
+        return Ruling(objection=risk + advice if target else risk)
+    warning = to_warning(risk, undo_advice) if risk else ""
+    return Ruling(warning=warning, to=target)
 
 
 def _describe_untried(view: View, service: Service, to: StoredSpec | None) -> str:
@@ -122,9 +123,10 @@ def _describe_untried(view: View, service: Service, to: StoredSpec | None) -> st
 def go_back(
     view: View, service: Service, to: StoredSpec, now: Timestamp, *, message: str, is_manual: bool
 ) -> tuple[list[PutSpec], Service]:
-    """Return the service as `rolled_back` does, but with the settings that its data keeps.
+    """Roll a service back like `rolled_back`, but keep the settings that a rollback must not undo.
 
-    The list has the new version that those settings need, if any.  Commit it before the service.
+    `kept_settings` says which settings those are.  Keeping them may need a new spec version.  The
+    result is a list with that version, if any, and the service.  Commit the list first.
     """
     changed = rolled_back(view, service, to, now, message=message, is_manual=is_manual)
     restored = restore_version(view, service, to, is_manual=is_manual)

@@ -103,20 +103,24 @@ def _update_record(
     if has_home and stored is None:
         return
     record = stored or SlotVolumes(service=service.name, slot=task.slot)
-    source = find_record(view, service, task.slot) if is_single else None
-    if source and source is not stored:
-        record = record.inherit(source)
-        if source.id != record.id:
-            yield Delete(kind=Kind.SLOT_VOLUMES, id=source.id)
+    inherited = find_record(view, service, task.slot) if is_single else None
+    if inherited and inherited is not stored:
+        record = record.inherit(inherited)
+        if inherited.id != record.id:
+            yield Delete(kind=Kind.SLOT_VOLUMES, id=inherited.id)
     spec = view.spec_of(task)
-    names = {
+    names_by_template = {
         mount.source: expand_source(mount.source, spec, service.id, task.slot, node)
         for mount in list_kept_mounts(spec)
     }
-    own = [name for template, name in names.items() if is_single or is_per_slot(template)]
+    own_names = [
+        name for template, name in names_by_template.items() if is_single or is_per_slot(template)
+    ]
     container = task.status.container
-    remote = container.remote_volumes if container else None
-    record = record.record_run(node, list(names.values()), own, remote, now)
+    remote_volumes = container.remote_volumes if container else None
+    record = record.record_run(
+        node, list(names_by_template.values()), own_names, remote_volumes, now
+    )
     if has_home:
         record = record.forget_node()
     if has_home and not record.left:

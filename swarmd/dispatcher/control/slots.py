@@ -275,9 +275,12 @@ class Cleanliness:
             return True
         if task.spec_version not in self._compared:
             self._compared[task.spec_version] = _compare_specs(self._view.spec_of(task), self._spec)
-        equal, equal_but_placement = self._compared[task.spec_version]
-        if equal or not equal_but_placement:
-            return equal
+        is_equal, is_equal_but_for_placement = self._compared[task.spec_version]
+        if is_equal:
+            return True
+        if not is_equal_but_for_placement:
+            return False
+        # Only the placement has changed, so the task may stay if its node still qualifies.
         node = self._view.node(task.node_id)
         placement = self._spec.task_template.placement or Placement()
         return node is not None and matches(placement.constraints, node)
@@ -311,10 +314,10 @@ def _compare_specs(old: ServiceSpec, new: ServiceSpec) -> tuple[bool, bool]:
         return False, False
     if not set(topology_terms(new)) <= set(topology_terms(old)):
         return False, False  # the node alone cannot tell whether the task may stay
-    unplaced = [_without_placement(spec.task_template) for spec in (old, new)]
-    return old.task_template == new.task_template, unplaced[0] == unplaced[1]
+    old_rest = _without_placement(old.task_template)
+    new_rest = _without_placement(new.task_template)
+    return old.task_template == new.task_template, old_rest == new_rest
 
 
 def _without_placement(template: TaskSpec) -> TaskSpec:
-    # The restart policy is read from the service's present spec, so a change of it needs no task.
     return msgspec.structs.replace(template, placement=None)

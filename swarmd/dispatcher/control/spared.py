@@ -5,9 +5,9 @@
     the host does not answer   the task is marked unreachable, until its node reports on it again
     the node returns           the successor is removed
 
-So the scheduler decides which tasks cannot be replaced: that of a sticky slot, one that is pinned,
-or one for which no node has room.  A task that gets no successor, such as a global one, is spared
-too.
+So a task stays for as long as the scheduler cannot place its successor.  That happens if the slot is
+sticky, if a constraint pins the service to the node, or if no other node has room.  A task that gets
+no successor, such as a task of a global service, is spared too.
 """
 
 from collections.abc import Iterator, Sequence
@@ -84,7 +84,9 @@ def remove_successors(view: View, service: Service, _now: Timestamp) -> Step:
     portion = Portion()
     for _, task, successor in _list_successors(view, service):
         node = view.node(task.node_id)
-        if node and not (task.is_terminal or successor.node_id or _is_down(view, node.id)):
+        if node is None or _is_down(view, node.id):
+            continue
+        if not task.is_terminal and not successor.node_id:
             removal = PatchTask(id=successor.id, desired_state=TaskState.REMOVE)
             if not portion.takes([removal], Reason(Cause.NODE_RETURNED, node.hostname or node.id)):
                 break
@@ -93,14 +95,16 @@ def remove_successors(view: View, service: Service, _now: Timestamp) -> Step:
 
 def settle_spared(view: View, service: Service) -> list[Change]:
     """Stop the tasks whose successor has just been placed, and mark those on silent hosts."""
-    wanted = [task for task in view.tasks_of(service.id).values() if task.is_wanted]
-    down = {node_id for node_id in {task.node_id for task in wanted} if _is_down(view, node_id)}
-    if not down:
+    wanted_tasks = [task for task in view.tasks_of(service.id).values() if task.is_wanted]
+    down_nodes = {
+        node_id for node_id in {task.node_id for task in wanted_tasks} if _is_down(view, node_id)
+    }
+    if not down_nodes:
         return []
     slots = roster(view, service).slots
     stops: list[Change] = []
     marks: list[Change] = []
-    for task in [task for task in wanted if task.node_id in down]:
+    for task in [task for task in wanted_tasks if task.node_id in down_nodes]:
         slot = slots.get(key_of(task)) or alone(task)
         successor = find_successor(slot.wanted, task)
         reason = node_reason(view, task.node_id)

@@ -60,8 +60,8 @@ def _start_slot(view: View, service: Service, slot: Slot, now: Timestamp) -> lis
     spec = view.spec(service)
     old = slot.newest
     if is_one_off(spec.labels):
-        held = (task for task in slot.wanted if task.desired_state is TaskState.READY)
-        return [PatchTask(id=task.id, desired_state=TaskState.RUNNING) for task in held]
+        held_tasks = (task for task in slot.wanted if task.desired_state is TaskState.READY)
+        return [PatchTask(id=task.id, desired_state=TaskState.RUNNING) for task in held_tasks]
     is_update = service.order is Order.RESUME
     if slot.wanted or (is_update and old.state is TaskState.COMPLETE):
         return []

@@ -35,15 +35,15 @@ def succession(view: View, heard: Collection[str], now: Timestamp) -> Succeed | 
     `heard` are the Raft ids of the members that the leader can reach.
     """
     labels = view.cluster.spec.labels if view.cluster is not None else {}
-    wanted = wanted_managers(labels)
-    if not wanted:
+    wanted_count = wanted_managers(labels)
+    if not wanted_count:
         return None
     managers = [node for node in view.nodes_marked(MANAGING) if node.spec.role is Role.MANAGER]
     cutoff = now - manager_grace(labels)
     lost = [node.id for node in managers if _is_lost(node, heard, cutoff)]
     alive = [node for node in managers if node.id not in lost]
     first_lost = lost[0] if lost else None
-    if len(alive) >= wanted:
+    if len(alive) >= wanted_count:
         return Succeed(None, first_lost) if lost else None
     successor = _pick_standby(standbys(view), alive)
     return Succeed(successor.id, first_lost) if successor else None
@@ -76,13 +76,13 @@ def standbys(view: View) -> Sequence[Node]:
 
 def shortage(view: View) -> str:
     """Return advice for the operator if too few managers are up and no standby exists, else ""."""
-    wanted = wanted_managers(view.cluster.spec.labels) if view.cluster is not None else 0
+    wanted_count = wanted_managers(view.cluster.spec.labels) if view.cluster is not None else 0
     managers = [node for node in view.nodes_marked(MANAGING) if node.spec.role is Role.MANAGER]
-    present = sum(node.status.state is not NodeState.DOWN for node in managers)
-    if present >= wanted or standbys(view):
+    up_count = sum(node.status.state is not NodeState.DOWN for node in managers)
+    if up_count >= wanted_count or standbys(view):
         return ""
     return (
-        f"{present} of the {wanted} managers that this swarm keeps are up, and no worker is on "
+        f"{up_count} of the {wanted_count} managers that this swarm keeps are up, and no worker is on "
         f"standby. To add one: swarmd node update --label-add {STANDBY}=yes NODE"
     )
 

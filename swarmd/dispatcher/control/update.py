@@ -129,6 +129,7 @@ def _needs_watching(view: View, service: Service, now: Timestamp) -> bool:
     since = status.completed_at if status else 0
     tasks = view.tasks_of(service.id).values()
     is_starting = any(task.is_active and task.created_at > since for task in tasks)
+    # `evidence` returns None once the tasks have proven the version.
     return is_starting and evidence(view, service, now) is not None
 
 
@@ -150,12 +151,12 @@ class _Update:
         )
         self._config = update_config(view.spec(service), is_rollback=self._is_rollback)
         self._monitor = Monitor(view, service, status, self._config)
-        self._waits = waits(view, view.current(service), status.started_at)
+        self._dependency_waits = waits(view, view.current(service), status.started_at)
         #: the canaries' share of connections in percent; None if this version is no canary
-        self._share = canary_share(view, service)
+        self._canary_share = canary_share(view, service)
         #: the state of the check of answers, if the update has to wait for it
-        self._check = None if self._is_rollback else find_pending_check(view, service)
-        is_doubted = self._check in (CheckState.DOUBTED, CheckState.FAILED)
+        self._pending_check = None if self._is_rollback else find_pending_check(view, service)
+        is_doubted = self._pending_check in (CheckState.DOUBTED, CheckState.FAILED)
         self._is_suspended = status.awaits is Awaited.RESUME or is_doubted
         #: whether this round has stopped a task to make room
         self._made_room = False
@@ -167,17 +168,18 @@ class _Update:
         if self._min_running is None and is_ordered(spec.labels) and self._config.parallelism:
             # A missing replica counts towards the parallelism, or the update could break a quorum.
             self._min_running = spec.replicas - self._config.parallelism
-        self._starts_first = self._config.order is UpdateOrder.START_FIRST or (
+        needs_all_replicas = (
             self._min_running is not None and 0 < spec.replicas <= self._min_running
         )
+        self._starts_first = self._config.order is UpdateOrder.START_FIRST or needs_all_replicas
 
     def step(self, work: Work, now: Timestamp) -> Step:
         """Decide the update's next changes and wake-up time."""
         status = self._status
         if failures := self._monitor.failures():
             status = msgspec.structs.replace(status, failed_tasks=(*status.failed_tasks, *failures))
-        if failed := self._check_failures(status, work, now):
-            return failed
+        if failure_step := self._check_failures(status, work, now):
+            return failure_step
         if status.is_pulling:
             timeout = pre_pull_timeout(self._view.spec(self._service).labels)
             until = status.started_at + (timeout or DEFAULT_PRE_PULL_TIMEOUT)
@@ -188,11 +190,11 @@ class _Update:
         is_in_doubt = self._monitor.is_in_doubt
         if stalls_at is not None and stalls_at <= now and not is_in_doubt:
             return self._fail(status, Reason(Cause.UPDATE_STALLED), self._describe_stall(), now)
-        if self._share is not None:
+        if self._canary_share is not None:
             return self._step_canaries(status, work, stalls_at, now)
         step = self._replace_slots(work, now)
-        is_open = work.dirty_count or is_in_doubt or self._is_suspended or self._check
-        done_at = None if is_open else self._monitor.done_at()
+        is_incomplete = work.dirty_count or is_in_doubt or self._is_suspended or self._pending_check
+        done_at = None if is_incomplete else self._monitor.done_at()
         if done_at is not None and done_at <= now:
             answers = self._view.current(self._service).answers
             warning = status.warning
@@ -209,42 +211,44 @@ class _Update:
             changes=(*self._put_status(status, reason), *step.changes),
             wake_at=earliest(step.wake_at, *(at for at in (stalls_at, done_at) if at and at > now)),
             is_unfinished=step.is_unfinished,
-            is_waiting=is_in_doubt or bool(self._waits),
+            is_waiting=is_in_doubt or bool(self._dependency_waits),
         )
 
     def _step_canaries(
         self, status: UpdateStatus, work: Work, stalls_at: Wake, now: Timestamp
     ) -> Step:
         """Start the canaries.  Once they have shown that they work, await their promotion."""
-        assert self._share is not None
+        assert self._canary_share is not None
         is_in_doubt = self._monitor.is_in_doubt
         step = NOTHING
         done_at = None
         if not self._is_suspended:
-            step = start_canaries(self._view, self._service, self._share, work, now)
+            step = start_canaries(self._view, self._service, self._canary_share, work, now)
             done_at = None if step.changes else self._monitor.done_at()
             if done_at is not None and done_at <= now and (status.awaits or not is_in_doubt):
-                status = awaiting(self._view, self._service, status, self._share)
+                status = awaiting(self._view, self._service, status, self._canary_share)
             elif not status.awaits:
                 status = self._with_hold(status, work)
         return Step(
             changes=(*self._put_status(status, self._reason), *step.changes),
             wake_at=earliest(*(at for at in (stalls_at, done_at) if at and at > now)),
             is_unfinished=step.is_unfinished,
-            is_waiting=is_in_doubt or bool(self._waits),
+            is_waiting=is_in_doubt or bool(self._dependency_waits),
         )
 
     def _is_held(self, work: Work) -> bool:
         """Return whether a dependency keeps the next task from starting."""
         has_more = work.dirty_count or not all(map(has_run, self._monitor.tasks))
-        return bool(self._waits and has_more) and not self._is_rollback
+        return bool(self._dependency_waits and has_more) and not self._is_rollback
 
     def _with_hold(self, status: UpdateStatus, work: Work) -> UpdateStatus:
         """Return the status with `is_held` and its message brought up to date."""
         if level_of(self._view.cluster) < GOOD_VERSIONS_LEVEL or self._is_rollback or status.awaits:
             return status
         is_held = self._is_held(work)
-        message = f"update is {waiting_for(self._waits)}" if is_held else UPDATE_IN_PROGRESS
+        message = (
+            f"update is {waiting_for(self._dependency_waits)}" if is_held else UPDATE_IN_PROGRESS
+        )
         return msgspec.structs.replace(status, is_held=is_held, message=message)
 
     def _put_status(self, status: UpdateStatus, reason: Reason) -> tuple[Change, ...]:
@@ -264,17 +268,28 @@ class _Update:
         if status.pull_error and self._config.failure_action is not FailureAction.CONTINUE:
             why = f"because the image could not be pulled on {status.pull_error}"
             return self._fail(status, Reason(Cause.PULL_FAILED), why, now)
-        failed = next((wait for wait in self._waits if wait.failure), None)
-        if failed and self._is_held(work) and level_of(self._view.cluster) >= GOOD_VERSIONS_LEVEL:
-            reason = Reason(Cause.DEPENDENCY_FAILED, failed.name)
-            return self._fail(status, reason, f"because {failed.name} {failed.failure}", now)
+        failed_wait = next((wait for wait in self._dependency_waits if wait.failure), None)
+        if (
+            failed_wait
+            and self._is_held(work)
+            and level_of(self._view.cluster) >= GOOD_VERSIONS_LEVEL
+        ):
+            reason = Reason(Cause.DEPENDENCY_FAILED, failed_wait.name)
+            return self._fail(
+                status, reason, f"because {failed_wait.name} {failed_wait.failure}", now
+            )
         return None
 
     def _exceeds_failure_ratio(self, status: UpdateStatus) -> bool:
         if self._config.failure_action is FailureAction.CONTINUE or not status.failed_tasks:
             return False
-        slots = status.slots if self._share is None else canary_count(self._share, status.slots)
-        return len(status.failed_tasks) / max(1, slots) > self._config.max_failure_ratio
+        slots = (
+            status.slots
+            if self._canary_share is None
+            else canary_count(self._canary_share, status.slots)
+        )
+        failure_ratio = len(status.failed_tasks) / max(1, slots)
+        return failure_ratio > self._config.max_failure_ratio
 
     def _stalls_at(self, work: Work) -> Wake:
         """Return when the update counts as failed, unless a task starts to run before then.
@@ -286,17 +301,17 @@ class _Update:
         watched = self._monitor.tasks
         if deadline is None or self._is_suspended or is_saving(self._view, spec):
             return None
-        waiting = [task.created_at for task in watched if not has_run(task)]
+        waiting_since = [task.created_at for task in watched if not has_run(task)]
         if work.dirty_count and not self._status.awaits:
-            waiting += [task.created_at for task in watched if _is_awaited(task)]
+            waiting_since += [task.created_at for task in watched if _is_awaited(task)]
         tasks = (task for slot in work.slots for task in slot.wanted)
-        is_begun = self._share is None and any(map(self._clean.is_clean, tasks))
-        if not (waiting or is_begun or self._is_held(work)):
+        is_begun = self._canary_share is None and any(map(self._clean.is_clean, tasks))
+        if not (waiting_since or is_begun or self._is_held(work)):
             return None  # the next replacement gets the full deadline
-        ran = [task.running_at + self._config.delay for task in watched if task.running_at]
-        interrupted = [task.observed_at for task in watched if task.status.is_interrupted]
-        starts = (self._status.started_at, self._view.contact.since, min(waiting, default=0))
-        return max([*starts, self._status.resumed_at, *ran, *interrupted]) + deadline
+        ran_at = [task.running_at + self._config.delay for task in watched if task.running_at]
+        interrupted_at = [task.observed_at for task in watched if task.status.is_interrupted]
+        starts = (self._status.started_at, self._view.contact.since, min(waiting_since, default=0))
+        return max([*starts, self._status.resumed_at, *ran_at, *interrupted_at]) + deadline
 
     def _describe_stall(self) -> str:
         """Explain a missed progress deadline, quoting the status of the oldest waiting task."""
@@ -308,7 +323,9 @@ class _Update:
             key=_oldest_first,
         )
         if waiting is None:
-            return f"{why}: {waiting_for(self._waits)}" if self._waits else why
+            return (
+                f"{why}: {waiting_for(self._dependency_waits)}" if self._dependency_waits else why
+            )
         return f"{why}: task {waiting.id}: {waiting.status.err or waiting.status.message}"
 
     def _fail(self, status: UpdateStatus, reason: Reason, why: str, now: Timestamp) -> Step:
@@ -340,7 +357,7 @@ class _Update:
             why += f"; cannot roll back: {ruling.objection}"
         state = UpdateState.ROLLBACK_PAUSED if self._is_rollback else UpdateState.PAUSED
         is_held = reason.cause is Cause.DEPENDENCY_FAILED
-        # Docker says "update paused" of a rollback, too.
+        # Docker's message begins with "update paused" even if a rollback is paused.
         paused = msgspec.structs.replace(
             status,
             state=state,
@@ -360,9 +377,9 @@ class _Update:
         failure = Failure(cause=why.removeprefix("because "))
         if reason.cause is Cause.UPDATE_FAILED:
             failure = self._monitor.failure(status.failed_tasks)
-        if first := status.failure:
-            cause = f"{first.cause}; in the rollback, {failure.cause}"
-            return Failure(cause=cause, task_id=first.task_id or failure.task_id)
+        if update_failure := status.failure:
+            cause = f"{update_failure.cause}; in the rollback, {failure.cause}"
+            return Failure(cause=cause, task_id=update_failure.task_id or failure.task_id)
         return failure
 
     def _stop_unplaced(self, reason: Reason) -> tuple[Change, ...]:
@@ -381,11 +398,11 @@ class _Update:
         """Advance the slots in progress, and start as many others as the limits allow."""
         busy, wake = self._busy_slots(self._monitor.tasks, now)
         portion = Portion()
-        old: list[Slot] = []
+        queued_slots: list[Slot] = []
         for slot in work.slots:
             changes, reason = self._advance_slot(slot, now)
             if changes is None:
-                old.append(slot)
+                queued_slots.append(slot)
             elif changes and not portion.takes(changes, reason):
                 return portion.step(wake)
             elif any(isinstance(change, PutTask) for change in changes):
@@ -394,26 +411,32 @@ class _Update:
             return portion.step()
         capacity = (self._config.parallelism or work.count) - len(busy)
         stoppable = self._count_stoppable()
-        # Slots that an unfinished update has reached go first, because the others are known to
-        # work.
-        reached = [slot for slot in old if any(map(self._is_untried, slot.wanted))]
-        others = [slot for slot in old if not any(map(self._is_untried, slot.wanted))]
-        # Tasks that fit on no node must not block every later release in their slots, so they add
-        # to the capacity for slots of an untried version.
-        surplus = len({task.slot_key for task in self._monitor.tasks if self._is_surplus(task)})
-        for slot in chain(reached, heapq.merge(others, map(alone, work.quiet), key=in_order)):
-            extra_capacity = surplus if any(map(self._is_untried, slot.wanted)) else 0
+        # The slots that an earlier, unfinished update has given an untried version are replaced
+        # first, because the other slots run a version that is known to work.
+        untried_slots = [slot for slot in queued_slots if any(map(self._is_untried, slot.wanted))]
+        proven_slots = [
+            slot for slot in queued_slots if not any(map(self._is_untried, slot.wanted))
+        ]
+        # A new task that fits on no node keeps its slot busy for ever.  That must not keep us from
+        # replacing an untried version, so each such task lets us start one more of those slots.
+        unschedulable_count = len(
+            {task.slot_key for task in self._monitor.tasks if self._is_surplus(task)}
+        )
+        for slot in chain(
+            untried_slots, heapq.merge(proven_slots, map(alone, work.quiet), key=in_order)
+        ):
+            extra_capacity = unschedulable_count if any(map(self._is_untried, slot.wanted)) else 0
             if capacity + extra_capacity <= 0:
                 break
-            stops_one = slot.is_running and not self._starts_first
+            stops_running_task = slot.is_running and not self._starts_first
             # The old task stays while a dependency keeps its replacement from starting.
-            is_needed = self._waits and slot.wanted and not self._starts_first
-            if slot.key in busy or is_needed or (stops_one and stoppable <= 0):
+            keeps_old_task = self._dependency_waits and slot.wanted and not self._starts_first
+            if slot.key in busy or keeps_old_task or (stops_running_task and stoppable <= 0):
                 continue
             if not portion.takes(self._start(slot, now, is_first=self._starts_first), self._reason):
                 break
             capacity -= 1
-            stoppable -= stops_one
+            stoppable -= 1 if stops_running_task else 0
         return portion.step(wake)
 
     def _advance_slot(self, slot: Slot, now: Timestamp) -> tuple[list[Change] | None, Reason]:
@@ -451,9 +474,14 @@ class _Update:
         return self._view.specs_of(task.service_id)[task.spec_version].is_untried
 
     def _lacks_room(self, new: Task, others: Sequence[Task], now: Timestamp) -> bool:
-        """Return whether a start-first task waits for room that only its predecessor can free."""
+        """Return whether a start-first task waits for room that only its predecessor can free.
+
+        The caller then stops the predecessor, so this returns True at most once in a round.
+        """
         view = self._view
-        is_refused = new.state is TaskState.PENDING and new.status.err and not self._waits
+        is_refused = (
+            new.state is TaskState.PENDING and new.status.err and not self._dependency_waits
+        )
         if (
             not is_refused
             or self._count_stoppable() <= 0

@@ -49,7 +49,8 @@ def previous(view: View, service: Service) -> StoredSpec | None:
 def way_back(view: View, service: Service) -> StoredSpec | None:
     """Return the rollback target of a failed update: the last good version, else the previous one.
 
-    A later release that may have migrated the good version's data takes its place.
+    If a later release may have migrated the last good version's data, that release is the target
+    instead, because the older image may be unable to read the data.
     """
     good = last_good(view, service)
     if good is None or good.version == service.spec_version:
@@ -103,8 +104,8 @@ def canary_shares(view: View, service: Service) -> dict[Version, int]:
 def _version_canary_share(view: View, service: Service, stored: StoredSpec) -> int | None:
     """Return a version's share of connections, or None if it is not a canary.
 
-    A first version is no canary, because it has nothing to run beside.  Nor is one that only brings
-    a secret's new data, which must not wait.
+    A first version is no canary, because it has nothing to run beside.  Nor is a version that only
+    brings a secret's new data, because that data must reach all tasks without waiting for a user.
     """
     if CANARY not in stored.spec.labels or stored.is_promoted or not stored.is_untried:
         return None
@@ -123,7 +124,9 @@ def canary_count(share: int, replicas: int) -> int:
 
     At 0% every slot gets one, so that they can take over at once.
     """
-    return -(-share * replicas // 100) if share else replicas  # the division rounds up
+    if not share:
+        return replicas
+    return (share * replicas + 99) // 100  # the division rounds up
 
 
 def slot_version(view: View, service: Service, old: Task | None) -> Version:
@@ -149,20 +152,16 @@ def slot_version(view: View, service: Service, old: Task | None) -> Version:
         # Do not fall back to a version that may be unable to read the data.
         fallback = find_data_owner(view, service, fallback)
         newer = old_version or view.current(service)
-        if _may_have_migrated(newer, fallback) and (
-            old_version or _has_reached_data(view, service)
-        ):
+        could_migrate = _may_have_migrated(newer, fallback)
+        if could_migrate and (old_version or _has_reached_data(view, service)):
             fallback = newer
-    if (
-        fallback
-        and fallback.migrated_by
-        and not is_canary
-        and _is_guarded_upgrade(view.current(service), fallback)
-    ):
+    if fallback is None:
         return service.task_version
-    if fallback and not missing(view, fallback.spec):
-        return fallback.version
-    return service.task_version
+    # A one-off command may also have migrated the data, by running a newer image on it.
+    is_migrated = bool(fallback.migrated_by)
+    if is_migrated and not is_canary and _is_guarded_upgrade(view.current(service), fallback):
+        return service.task_version
+    return service.task_version if missing(view, fallback.spec) else fallback.version
 
 
 def _has_reached_data(view: View, service: Service) -> bool:
@@ -176,12 +175,16 @@ def _has_reached_data(view: View, service: Service) -> bool:
 
 
 def _may_have_migrated(newer: StoredSpec, older: StoredSpec) -> bool:
-    """Return whether a guarded service must not fall back from one version to the other."""
+    """Return whether `newer` may have migrated data of `older`, so that falling back is unsafe."""
     return _is_guarded_upgrade(newer, older) and bool(find_written_data(newer.spec, older.spec))
 
 
 def _is_guarded_upgrade(newer: StoredSpec, older: StoredSpec) -> bool:
-    """Return whether `newer` changes the image, and belongs to a project or has a guarded rollback."""
+    """Return whether `newer` changes the image of a service whose data we guard against rollbacks.
+
+    We guard a service that belongs to a Compose project, or that swarmd may roll back without a
+    failure action: by `AUTO_ROLLBACK`, after an automatic image update, or for bad answers.
+    """
     labels = newer.spec.labels
     is_guarded = value(labels, AUTO_ROLLBACK) or updates_image(labels) or newer.answers_failed_at
     return bool(is_guarded or is_compose(newer.spec)) and not is_same_image(newer, older)

@@ -43,25 +43,25 @@ class WorkQueue:
         self._wakes: dict[ServiceID, Timestamp] = {}
         #: the services that wait for a change elsewhere (see `Plan.waiting`)
         self._waiting: set[ServiceID] = set()
-        #: whether the waiting services were released during this round, which may have decided
-        #: before that change
+        #: whether the waiting services were released while a round was under way.  That round may
+        #: not have seen the change, so the services that it leaves waiting are released too
         self._was_released = False
         #: services with a priority that are waiting, or in the current round
         self._preemptors: set[ServiceID] = set()
         self._dependents = Dependents()
-        #: the services that a change of any node concerns, and those that changed since the last
-        #: such change
+        #: the services to process whenever any node changes, such as global ones.  Each service
+        #: that changes is added, and the next change of a node drops it if it does not belong here
         self._node_watchers: set[ServiceID] = set()
         #: whether `_node_watchers` has been computed since `everything` was last called
         self._knows_watchers = False
         #: whether nodes or networks changed, so that a round is due even if no service is dirty
-        self._is_due = False
+        self._has_node_work = False
 
     def everything(self, view: View) -> None:
         """Mark every service dirty: after an election, or after a snapshot was installed."""
         ids = dict.fromkeys((*view.services(), *view.services_with_tasks()))
         self._dirty.update(ids)
-        self._is_due = True
+        self._has_node_work = True
         self._knows_watchers = False
 
     def touched(self, view: View, touched: Sequence[Touched]) -> None:
@@ -124,7 +124,7 @@ class WorkQueue:
             self._knows_watchers = True
             self._dirty.update(dict.fromkeys(sorted(self._node_watchers)))
         if Kind.NODE in kinds or Kind.NETWORK in kinds or Kind.CLUSTER in kinds:
-            self._is_due = True
+            self._has_node_work = True
             self.release_waiting()
 
     def _mark_preemptors(self, view: View, touched: Sequence[Touched]) -> None:
@@ -192,13 +192,13 @@ class WorkQueue:
     def is_due(self, now: Timestamp) -> bool:
         """Return whether there is work for a round now."""
         self._mark_due(now)
-        return bool(self._dirty) or self._is_due
+        return bool(self._dirty) or self._has_node_work
 
     def take(self, view: View, now: Timestamp) -> DirtySet:
         """Take the work for the next round: oldest first, up to the limit of one round."""
         self._mark_due(now)
-        has_nodes = self._is_due
-        self._is_due = False
+        has_nodes = self._has_node_work
+        self._has_node_work = False
         self._was_released = False
         batch: list[ServiceID] = []
         size = 0
@@ -234,7 +234,7 @@ class WorkQueue:
     def failed(self, dirty_set: DirtySet) -> None:
         """Mark the dirty set dirty again, because its round was not committed."""
         self._dirty.update(dict.fromkeys(dirty_set.services))
-        self._is_due = self._is_due or dirty_set.has_nodes
+        self._has_node_work = self._has_node_work or dirty_set.has_nodes
 
     def next_wake(self) -> Timestamp | None:
         """Return when the next round is due if nothing changes."""
