@@ -16,11 +16,11 @@ port_claims  on which nodes a published port belongs to a service
 readiness    whether the dependencies of a service are met
 partners     pairs tasks that share namespaces or volumes
 stateful     where and when tasks of sticky and ordered services may start
-local_volumes  when the other slots return to the node with their volumes
+local_volumes  when a slot that is not sticky returns to the node with its volumes
 data_steps   the steps by which a person chooses a copy of a slot's data, or gives one up
 lost_data    the advice for slots whose host is down or gone
 misplaced_data  why the records of a slot's volumes forbid its start, and how to decide
-reverted_data   a home that lacks writes of its mirror, and how to decide
+reverted_data   the advice for a slot whose disk has lost writes that its mirror still has
 quota        what services take of their stack's quota, and which tasks wait for it
 spread       divides tasks by placement preferences
 constraints  checks a node against constraints

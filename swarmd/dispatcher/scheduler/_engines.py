@@ -40,6 +40,6 @@ def has_plugins(node: Node, needed: set[tuple[str, str]]) -> bool:
 
 def matches_platform(wanted: Platform, actual: Platform) -> bool:
     """Return whether a node's platform is one that the spec allows."""
-    wanted_arch = _ARCH_ALIASES.get(wanted.architecture, wanted.architecture)
+    required_arch = _ARCH_ALIASES.get(wanted.architecture, wanted.architecture)
     actual_arch = _ARCH_ALIASES.get(actual.architecture, actual.architecture)
-    return wanted_arch in ("", actual_arch) and wanted.os in ("", actual.os)
+    return required_arch in ("", actual_arch) and wanted.os in ("", actual.os)

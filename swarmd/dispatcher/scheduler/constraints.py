@@ -67,7 +67,8 @@ def _compile_all(expressions: tuple[str, ...]) -> NodeTest:
             latest[test_all] = test_all(node)
         return latest[test_all]
 
-    return test_all if sum(map(len, expressions)) < _MIN_CACHED_CHARS else test_all_cached
+    total_chars = sum(map(len, expressions))
+    return test_all if total_chars < _MIN_CACHED_CHARS else test_all_cached
 
 
 @lru_cache(maxsize=4096)
@@ -129,7 +130,8 @@ def _compile_equality(term: Term, read: _Getter) -> NodeTest:
 
     def has_address(node: Node) -> bool:
         version, address = _parse_address(node.status.addr)
-        if not (is_list or (version and networks)):
+        are_both_valid = version and networks
+        if not is_list and not are_both_valid:
             return False  # an invalid address: neither `==` nor `!=` holds
         for mask, starts in networks.get(version, {}).items():
             if address & mask in starts:

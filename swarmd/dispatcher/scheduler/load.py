@@ -21,12 +21,14 @@ class Loads:
 
     def __init__(self, usage: Usage, service_id: ServiceID, reserved: Reservations) -> None:
         self._usage = usage
-        own = [node.services[service_id] for node in usage.values() if service_id in node.services]
-        count = sum(load.tasks for load in own) or 1
-        cores = sum(load.cores for load in own)
-        memory = sum(load.memory_bytes for load in own)
-        self._cores = max(cores / count, reserved.nano_cpus / 1e9, _MIN_CORES)
-        self._memory = max(memory / count, reserved.memory_bytes, _MIN_MEMORY)
+        service_loads = [
+            node.services[service_id] for node in usage.values() if service_id in node.services
+        ]
+        task_count = sum(load.tasks for load in service_loads) or 1
+        cores = sum(load.cores for load in service_loads)
+        memory = sum(load.memory_bytes for load in service_loads)
+        self._cores_per_task = max(cores / task_count, reserved.nano_cpus / 1e9, _MIN_CORES)
+        self._memory_per_task = max(memory / task_count, reserved.memory_bytes, _MIN_MEMORY)
 
     def of(self, one: Candidate) -> float:
         """Return the node's load in tenths of its CPU or memory, whichever is higher.
@@ -37,7 +39,12 @@ class Loads:
         if used is None or one.node.description is None:
             return math.inf
         capacity = one.node.description.resources
-        unmeasured = max(0, one.usage.active - sum(load.tasks for load in used.services.values()))
-        cpu = (used.cores + unmeasured * self._cores) * 1e9 / (capacity.nano_cpus or 1)
-        memory = (used.memory_bytes + unmeasured * self._memory) / (capacity.memory_bytes or 1)
+        measured_tasks = sum(load.tasks for load in used.services.values())
+        unmeasured_tasks = max(0, one.usage.active - measured_tasks)
+        cpu = (
+            (used.cores + unmeasured_tasks * self._cores_per_task) * 1e9 / (capacity.nano_cpus or 1)
+        )
+        memory = (used.memory_bytes + unmeasured_tasks * self._memory_per_task) / (
+            capacity.memory_bytes or 1
+        )
         return math.floor(max(cpu, memory) * _STEPS)

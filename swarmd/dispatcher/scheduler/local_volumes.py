@@ -66,19 +66,19 @@ def find_record(view: View, service: Service, slot: int) -> SlotVolumes | None:
     """Return the record that says where the slot's data is.
 
     A single replica that has not run yet inherits the data of the slot that wrote to its volumes
-    last, as after a rename.  That must be a slot that is gone, or one that used to be sticky.
+    last, as after a rename.  That earlier slot must be gone, or must have stopped being sticky.
     """
     record = view.slot_volumes().get(home_label(service.name, slot))
     spec = view.scaled_spec(service)
     if (record and record.names) or spec.replicas != 1 or is_sticky(spec.labels):
         return record
     names = list_kept_names(view, spec, slot, None).keys()
-    former = (
+    former_records = (
         other
         for other in view.slot_volumes().values()
         if not names.isdisjoint(other.names) and _is_gone(view, service, other)
     )
-    newest = max(former, key=lambda other: (other.since, other.id), default=None)
+    newest = max(former_records, key=lambda other: (other.since, other.id), default=None)
     return newest or _find_former_home(view, service, slot, names) or record
 
 
@@ -94,18 +94,19 @@ def _find_former_home(
     view: View, service: Service, slot: int, names: Collection[str]
 ) -> SlotVolumes | None:
     """Build a record for the node with a kept volume of one of these names that no slot uses."""
-    for kept in (kept for name in names for kept in view.volumes_named(name)):
-        owners = [home_service(label) for label in kept.homes]
+    volumes = (volume for name in names for volume in view.volumes_named(name))
+    for volume in volumes:
+        owners = [home_service(label) for label in volume.homes]
         users = [*filter(None, map(view.service_named, owners))]
         users += [sharer for owner in owners for sharer in view.sharers(owner)]
-        node = view.node(kept.node_id)
+        node = view.node(volume.node_id)
         if node and not any(is_sticky(view.spec(user).labels) for user in users):
             return SlotVolumes(
                 service=service.name,
                 slot=slot,
                 node_id=node.id,
                 hostname=node.hostname,
-                names=(kept.name,),
+                names=(volume.name,),
             )
     return None
 

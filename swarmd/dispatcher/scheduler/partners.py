@@ -33,53 +33,58 @@ class Pairing:
             for name, candidates in self._candidates.items()
         }
         #: for each slot of this service, the slot of its first partner
-        self._chosen = {
+        self._lead_slots = {
             key_of(task): key_of(partner)
             for task in view.tasks_of(like.service_id).values()
             if task.is_active and task.partners and (partner := view.task(task.partners[0].task_id))
         }
-        self._load = Counter(self._chosen.values())
+        #: for each slot of the first partner's service, how many of our slots have chosen it
+        self._load = Counter(self._lead_slots.values())
 
     def paired(self, task: Task) -> Task | str:
         """Return the task with its node and partners, or else a message that says what it waits for."""
-        first, *others = self._options.shared
+        first_name, *other_names = self._options.shared
         lead = (
-            self._by_node[first].get(task.node_id)
+            self._by_node[first_name].get(task.node_id)
             if task.node_id
-            else self._choose_lead(task, first)
+            else self._choose_lead(task, first_name)
         )
         if lead is None:
-            return self._describe_wait(first, task.node_id)
-        found = {first: lead}
-        for name in others:
+            return self._describe_wait(first_name, task.node_id)
+        partner_tasks = {first_name: lead}
+        for name in other_names:
             if lead.node_id not in self._by_node[name]:
                 return self._describe_wait(name, lead.node_id)
-            found[name] = self._by_node[name][lead.node_id]
+            partner_tasks[name] = self._by_node[name][lead.node_id]
         partners = tuple(
             Partner(
                 service=name,
                 task_id=partner.id,
                 container=task_name(partner, self._view.spec_of(partner).name),
             )
-            for name, partner in found.items()
+            for name, partner in partner_tasks.items()
         )
         return msgspec.structs.replace(task, node_id=lead.node_id, partners=partners)
 
     def _choose_lead(self, task: Task, name: str) -> Task | None:
-        """Choose the task of the least used slot; on a tie, of the slot with the same number."""
+        """Choose the task's first partner (its lead) among the tasks of the service `name`.
+
+        The slot with the fewest partners wins, and on a tie the slot with the task's own number.
+        """
         candidates = self._candidates[name]
         own_slot = key_of(task)
         if not candidates:
             return None
-        if self._chosen.get(own_slot) not in candidates:
+        if self._lead_slots.get(own_slot) not in candidates:
 
             def rank(key: SlotKey) -> tuple[bool, int, bool]:
                 return self._is_excluded(candidates[key]), self._load[key], key != own_slot
 
+            # No slot can rank lower than all zeros, so the search can be skipped then.
             is_ideal = own_slot in candidates and not any(rank(own_slot))
-            self._chosen[own_slot] = own_slot if is_ideal else min(candidates, key=rank)
-            self._load[self._chosen[own_slot]] += 1
-        return candidates[self._chosen[own_slot]]
+            self._lead_slots[own_slot] = own_slot if is_ideal else min(candidates, key=rank)
+            self._load[self._lead_slots[own_slot]] += 1
+        return candidates[self._lead_slots[own_slot]]
 
     def _is_excluded(self, candidate: Task | None) -> bool:
         """Return whether the candidate's node violates this spec's constraints."""

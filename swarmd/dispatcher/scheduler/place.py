@@ -120,16 +120,19 @@ def place(
         yield from changes
         most -= len(changes)
         waiting = [task for task in waiting if task.id not in errors]
-    holds = ((partial(held_back, now=now), Cause.SLOT_WAITS), (waiting_for_room, Cause.QUOTA))
-    for hold, cause in holds:
-        held = hold(view, service, waiting)
+    # Each of these checks returns the tasks that must wait, with a message for each.
+    checks = ((partial(held_back, now=now), Cause.SLOT_WAITS), (waiting_for_room, Cause.QUOTA))
+    for find_waiting, cause in checks:
+        messages = find_waiting(view, service, waiting)
         patches = [
-            _keep_pending(task, held[task.id], now, cause) for task in waiting if task.id in held
+            _keep_pending(task, messages[task.id], now, cause)
+            for task in waiting
+            if task.id in messages
         ]
         changes = _take_new(view, patches, most)
         yield from changes
         most -= len(changes)
-        waiting = [task for task in waiting if task.id not in held]
+        waiting = [task for task in waiting if task.id not in messages]
     yield from _place(view, service, waiting, _RoundContext(now, usage), most)
 
 
@@ -158,37 +161,42 @@ def _place(
     view: View, service: Service, waiting: Sequence[Task], context: _RoundContext, limit: int
 ) -> Iterator[Change]:
     """Place the tasks that are tied to a node one by one, and then the others in groups."""
+    sample_by_version = {task.spec_version: task for task in waiting}
     pairings = {
         version: Pairing(view, sample)
-        for version, sample in {task.spec_version: task for task in waiting}.items()
+        for version, sample in sample_by_version.items()
         if options_of(view.spec_of(sample)).shared
     }
     # The tasks of a group have the same filters.  The key is the slot, or 0 if the slot has no
     # home or old copies, and the spec version.
     groups: dict[tuple[int, int], list[Task]] = {}
-    left = limit
+    changes_left = limit
     for task in sorted(waiting, key=lambda task: (task.slot, task.id)):
         pairing = pairings.get(task.spec_version)
         if not (task.node_id or pairing):
-            if left and (returned := _place_with_volumes(view, service, task, context.now)):
-                left -= 1
-                yield returned
+            if changes_left and (
+                assignment := _place_with_volumes(view, service, task, context.now)
+            ):
+                changes_left -= 1
+                yield assignment
                 continue
-            bound = task.slot if is_placed_by_slot(view, task) else 0
-            groups.setdefault((bound, task.spec_version), []).append(task)
-        elif left:
+            bound_slot = task.slot if is_placed_by_slot(view, task) else 0
+            groups.setdefault((bound_slot, task.spec_version), []).append(task)
+        elif changes_left:
             if pairing:
                 change = _place_with_partners(view, pairing, task, context.now)
             else:
                 change = _confirm_node(view, task, context.now)
             changes = _take_new(view, [change], 1)
-            left -= len(changes)
+            changes_left -= len(changes)
             yield from changes
     # Slots with a home go first, so that others do not take their room.
     for group in sorted(groups.values(), key=lambda tasks: not homes(view, tasks[0])):
-        if left:
-            changes = _take_new(view, _GroupPlacer(view, service, group, context).place(left), left)
-            left -= len(changes)
+        if changes_left:
+            changes = _take_new(
+                view, _GroupPlacer(view, service, group, context).place(changes_left), changes_left
+            )
+            changes_left -= len(changes)
             yield from changes
 
 
@@ -203,7 +211,7 @@ class _GroupPlacer:
         self._tasks = list(tasks)
         self._spec: ServiceSpec = view.spec_of(tasks[0])
         self._filters: list[Filter] = pipeline(view, tasks[0])
-        self._listeners = [rule.on_placed for rule in self._filters if rule.on_placed]
+        self._on_placed_hooks = [rule.on_placed for rule in self._filters if rule.on_placed]
         self._groupings = [rule.grouping for rule in self._filters if rule.grouping]
         #: for GROUP_BY, a heap of nodes for each domain of each branch; a branch's key is its first
         #: node
@@ -216,7 +224,7 @@ class _GroupPlacer:
         self._loads = Loads(context.usage, service.id, self._needs.reserved) if by_load else None
         self._refusals: Counter[int] = Counter()
         self._failures = _failures(view, service, tasks[0], context.now)
-        self._own = own_counts(view, service.id)
+        self._own_counts = own_counts(view, service.id)
         self._changes: list[Change] = []
         self._next_index = 0
         self._level = level_of(view.cluster)
@@ -228,19 +236,21 @@ class _GroupPlacer:
             self._fill_eligible(shortlist, count)
             return self._changes
         candidates = list(map(self._candidate, self._view.nodes().values()))
-        # With topology constraints, only a sweep that places nothing counts all refusals.
-        for _ in range(1 + _MAX_SWEPT_NODES // max(1, len(candidates))):
+        # A sweep goes over all nodes.  With topology constraints, each placed task changes which
+        # nodes are eligible, so the refusals are only complete after a sweep that places nothing.
+        max_sweeps = 1 + _MAX_SWEPT_NODES // max(1, len(candidates))
+        for _ in range(max_sweeps):
             placed = self._sweep(candidates, count - self._next_index)
             if self._next_index == count:
                 break  # tasks that were not tried yet get no error
-            if not (placed and self._listeners):
+            if not (placed and self._on_placed_hooks):
                 message = self._explain_refusals()
                 left = self._tasks[self._next_index :]
                 return [*self._changes, *(_keep_pending(task, message, self._now) for task in left)]
         return self._changes  # these make the service dirty, so the next round continues
 
     def _candidate(self, node: Node) -> Candidate:
-        return candidate(self._view, node, self._needs, own=self._own.get(node.id, 0))
+        return candidate(self._view, node, self._needs, own=self._own_counts.get(node.id, 0))
 
     def _shortlist(self, size: int) -> list[Candidate]:
         """Return the best `size` nodes if they can be found without examining all, else [].
@@ -249,11 +259,14 @@ class _GroupPlacer:
         the service neither runs nor keeps failing.  Each takes at most one task of a smaller group,
         so the group goes where it would go among all nodes.
         """
-        is_plain = not (self._ranking or self._loads or self._listeners or spread_keys(self._spec))
-        if self._project_homes or not is_plain or len(self._view.nodes()) - len(self._own) <= size:
+        is_plain = not (
+            self._ranking or self._loads or self._on_placed_hooks or spread_keys(self._spec)
+        )
+        nodes_without_service = len(self._view.nodes()) - len(self._own_counts)
+        if self._project_homes or not is_plain or nodes_without_service <= size:
             return []
         excluded = {
-            *self._own,
+            *self._own_counts,
             *(node_id for node_id, failures in self._failures.items() if failures >= FAULTS_MANY),
         }
         free = (node for node in self._view.nodes_by_tasks() if node.id not in excluded)
@@ -271,6 +284,7 @@ class _GroupPlacer:
         eligible = []
         for entry in candidates:
             refusal = first_no(self._filters, entry)
+            # GROUP_BY refuses a node only until the other domains catch up, so such a node stays.
             if refusal is None or self._filters[refusal].grouping:
                 eligible.append(entry)
             if refusal is not None:
@@ -299,71 +313,74 @@ class _GroupPlacer:
             for position, candidate in enumerate(candidates)
         ]
         heapq.heapify(heap)
-        done = 0
-        while heap and done < count:
+        placed = 0
+        while heap and placed < count:
             _, position, best = heap[0]
-            if self._listeners and first_no(self._filters, best) is not None:
+            if self._on_placed_hooks and first_no(self._filters, best) is not None:
                 heapq.heappop(heap)
                 continue
             self._assign(best, self._describe_choice(heap))
-            done += 1
+            placed += 1
             refusal = first_no(self._filters, best)
             if refusal is None:
                 heapq.heapreplace(heap, (self._rank(best), position, best))
             else:
                 heapq.heappop(heap)
                 self._refusals[refusal] += 1
-        return done
+        return placed
 
     def _fill_evenly(self, candidates: Sequence[Candidate], count: int) -> int:
         """Place tasks like `_fill`, but for GROUP_BY, checking only each domain's best node."""
         domains = self._queues_of(candidates) if candidates else {}
-        heap = sorted(rows[0] for rows in domains.values() if rows)
+        heap = sorted(domain_heap[0] for domain_heap in domains.values() if domain_heap)
         # These are the best nodes of domains that must wait until the other domains have caught up.
         ahead: list[_HeapEntry] = []
-        done = 0
-        while heap and done < count:
+        placed = 0
+        while heap and placed < count:
             _, position, best = heap[0]
             refusal = first_no(self._filters, best)
             if refusal is not None and self._filters[refusal].grouping:
                 ahead.append(heapq.heappop(heap))
                 continue
-            rows = domains[self._domain(best)]
+            domain_heap = domains[self._domain(best)]
             floors = self._floors()
-            heapq.heappop(rows)
+            heapq.heappop(domain_heap)
             if refusal is None:
                 self._assign(best, self._describe_choice(heap))
-                heapq.heappush(rows, (self._rank(best), position, best))
-                done += 1
+                heapq.heappush(domain_heap, (self._rank(best), position, best))
+                placed += 1
             heapq.heappop(heap)
-            if rows:
-                heapq.heappush(heap, rows[0])
+            if domain_heap:
+                heapq.heappush(heap, domain_heap[0])
             while ahead and self._floors() != floors:
                 heapq.heappush(heap, ahead.pop())
-        return done
+        return placed
 
     def _queues_of(self, branch: Sequence[Candidate]) -> dict[tuple[str, ...], list[_HeapEntry]]:
         """Return the branch's candidates as one heap per domain, cached for this sweep."""
         domains = self._queues.setdefault(branch[0].node.id, {})
         if not domains:
             for position, member in enumerate(branch):
-                rows = domains.setdefault(self._domain(member), [])
-                heapq.heappush(rows, (self._rank(member), position, member))
+                domain_heap = domains.setdefault(self._domain(member), [])
+                heapq.heappush(domain_heap, (self._rank(member), position, member))
         return domains
 
     def _domain(self, candidate: Candidate) -> tuple[str, ...]:
         return tuple(tally.domain(candidate.node) for tally in self._groupings)
 
     def _floors(self) -> list[int]:
+        """Return the task count of the emptiest domain, for each GROUP_BY constraint."""
         return [tally.floor for tally in self._groupings]
 
     def _rank(self, candidate: Candidate) -> _Rank:
         failures = self._failures.get(candidate.node.id, 0)
         weight = self._ranking.weight(candidate)
+        if candidate.node.id in self._project_homes:
+            weight += 1
         fullness = self._ranking.fullness(candidate)
         return (
             failures if failures >= FAULTS_MANY else 0,
-            -weight - (candidate.node.id in self._project_homes),
+            -weight,
             self._loads.of(candidate) if self._loads else -fullness,
             candidate.own,
             candidate.usage.active,
@@ -373,13 +390,13 @@ class _GroupPlacer:
         """Return the ranks of the best node and the runner-up, which are stored with the task."""
         if self._level < CHOICES_LEVEL:
             return None
-        # A stored rank has the failures and the two counts of tasks, without weight and load.
-        best = heap[0][0]
+        best_rank, _, _ = heap[0]
         if len(heap) == 1:
-            return Choice(candidates=1, rank=(best[0], *best[3:]))
-        rank, _, runner_up = min(heap[1:3])
-        _, best_weight, best_load, _, _ = best
-        _, weight, load, _, _ = rank
+            return Choice(candidates=1, rank=_to_stored_rank(best_rank))
+        # The second smallest entry of a heap is one of the root's two children.
+        runner_up_rank, _, runner_up = min(heap[1:3])
+        _, best_weight, best_load, _, _ = best_rank
+        _, weight, load, _, _ = runner_up_rank
         setting = ""
         if best_weight != weight:
             setting = COMPOSE if self._project_homes else PREFER
@@ -387,29 +404,35 @@ class _GroupPlacer:
             setting = LEAST_LOAD if self._loads else STRATEGY
         return Choice(
             candidates=len(heap),
-            rank=(best[0], *best[3:]),
+            rank=_to_stored_rank(best_rank),
             runner_up=runner_up.node.id,
-            runner_up_rank=(rank[0], *rank[3:]),
+            runner_up_rank=_to_stored_rank(runner_up_rank),
             setting=setting if self._level >= PLACEMENT_LEVEL else "",
         )
 
     def _assign(self, target: Candidate, choice: Choice | None) -> None:
         task = self._tasks[self._next_index].assigned_to(target.node.id, _PLACED, self._now)
         self._next_index += 1
-        wanted = self._needs.reserved
-        generic = wanted.generic_resources
+        reserved = self._needs.reserved
+        generic = reserved.generic_resources
         claims = claim(generic, target.free_generic) if generic else ()
         task = msgspec.structs.replace(task, generic_resources=claims, choice=choice)
-        target.usage = target.usage.plus(task, wanted, 1)
+        target.usage = target.usage.plus(task, reserved, 1)
         target.own += 1
-        for listener in self._listeners:
-            listener(target.node)
+        for on_placed in self._on_placed_hooks:
+            on_placed(target.node)
         target.host_ports |= self._needs.host_ports
         self._changes.append(PutTask(record=task, reason=Reason(Cause.BEST_NODE)))
 
     def _explain_refusals(self) -> str:
         reasons = explanation(self._filters, self._refusals)
         return f"no suitable node ({reasons})" if reasons else "no suitable node"
+
+
+def _to_stored_rank(rank: _Rank) -> tuple[int, int, int]:
+    """Return the parts of a rank that a task's `Choice` stores: all but the weight and the load."""
+    failures, _, _, service_tasks, all_tasks = rank
+    return failures, service_tasks, all_tasks
 
 
 def needs_room_of(view: View, service: Service, task: Task, old: Task, now: Timestamp) -> bool:
@@ -460,20 +483,20 @@ def _confirm_node(view: View, task: Task, now: Timestamp) -> Change:
     if node is None:
         return _keep_pending(task, "no suitable node", now)
     others = view.tasks_on(node.id).values()
-    own = sum(
+    own_count = sum(
         other.service_id == task.service_id and other.is_active and other.id != task.id
         for other in others
     )
     needs = Needs.of(spec)
     is_counted = task.id in view.tasks_on(node.id)
-    target = candidate(view, node, needs, own=own, excluding=task if is_counted else None)
+    target = candidate(view, node, needs, own=own_count, excluding=task if is_counted else None)
     filters = pipeline(view, task)
     refusal = first_no(filters, target)
     if refusal is not None:
         where = f": {node.hostname}, where {task.partners[0].service} runs" if task.partners else ""
         return _keep_pending(task, filters[refusal].explain(1) + where, now)
-    wanted = needs.reserved.generic_resources
-    claims = claim(wanted, target.free_generic) if wanted else ()
+    generic = needs.reserved.generic_resources
+    claims = claim(generic, target.free_generic) if generic else ()
     task = task.assigned_to(node.id, _CONFIRMED, now)
     task = msgspec.structs.replace(task, generic_resources=claims)
     if task.partners:

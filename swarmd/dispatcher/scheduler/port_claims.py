@@ -36,8 +36,8 @@ def list_claims(view: View, port: PortKey) -> list[Claim]:
     publishers = (view.services()[key] for key in sorted(view.publishers().get(port, ())))
     current = _select_claims([(service, view.spec(service)) for service in publishers], port)
     former = _select_claims(_list_versions_in_reserve(view), port)
-    # An earlier version keeps no claim in the mesh.  Its port there ends with the version, so
-    # nothing would answer on it meanwhile.
+    # An earlier version keeps its claim only to a port in host mode.  The mesh publishes only the
+    # current version's ports, so nothing would answer on an earlier version's ingress port.
     return [*current, *(claim for claim in former if not claim.is_ingress)]
 
 

@@ -1,9 +1,9 @@
 """Computes what a stack's services take of its quota, and which tasks must wait for room in it.
 
 A service *books* room for the tasks that it should have.  Writes and the autoscaler keep the sum of
-the bookings within the quota.  The scheduler guards against what they cannot know.  A task that no
-booking covers gets only room that nobody has booked, and a task that is stopping keeps its room
-until it ends.
+the bookings within the quota.  But they cannot foresee everything, such as a new node that adds a
+task to a global service, so the scheduler checks too.  A task that no booking covers gets only room
+that nobody has booked, and a task that is stopping keeps its room until it ends.
 
 A slot counts once while its task is replaced, so an update needs no spare room.
 
@@ -150,7 +150,8 @@ def planned_tasks(view: View, spec: ServiceSpec) -> int:
         return sum(matches(spec.constraints, node) for node in view.nodes().values())
     if job := spec.mode.replicated_job:
         return min(job.max_concurrent or 0, spec.slots)
-    return max(spec.slots, policy_of(spec) is not None)
+    is_autoscaled = policy_of(spec) is not None
+    return max(spec.slots, 1 if is_autoscaled else 0)
 
 
 def booked(view: View, stack: str) -> Amount:
@@ -221,13 +222,13 @@ def _admitted_tasks(view: View, service: Service) -> list[Task]:
     tasks = view.tasks_of(service.id).values()
     status = service.update_status
     is_rolling_back = status is not None and status.state is UpdateState.ROLLBACK_STARTED
-    failed = {_slot_key(task) for task in tasks if task.has_failed} if is_rolling_back else ()
+    failed_slots = {_slot_key(task) for task in tasks if task.has_failed} if is_rolling_back else ()
     admitted = []
     for task in tasks:
         if not task.is_wanted:
             continue
         is_placed = task.state not in UNPLACED_STATES
-        if is_placed or task.not_before or task.replaces or _slot_key(task) in failed:
+        if is_placed or task.not_before or task.replaces or _slot_key(task) in failed_slots:
             admitted.append(task)
     return admitted
 
@@ -244,7 +245,9 @@ def _canary_amount(view: View, service: Service) -> Amount:
     shares = canary_shares(view, service)
     tasks = view.tasks_of(service.id).values()
     started = len({task.slot for task in tasks if task.is_wanted and task.spec_version in shares})
-    return size_of(spec).times(max(min(started, spec.replicas), canary_count(share, spec.replicas)))
+    planned = canary_count(share, spec.replicas)
+    count = max(min(started, spec.replicas), planned)
+    return size_of(spec).times(count)
 
 
 class _Booking:
@@ -259,17 +262,21 @@ class _Booking:
         self._size = size_of(specs[0])
         #: the room that each slot holds; a slot keeps the room of an old task until that is
         #: replaced
-        self._held: dict[_SlotKey, Amount] = {}
+        self._room_by_slot: dict[_SlotKey, Amount] = {}
         for task in _admitted_tasks(view, service):
             size = size_of(view.spec_of(task))
-            self._held[_slot_key(task)] = _max_amount(size, self._held.get(_slot_key(task), size))
+            self._room_by_slot[_slot_key(task)] = _max_amount(
+                size, self._room_by_slot.get(_slot_key(task), size)
+            )
         counts = [
-            planned_tasks(view, spec) if counts_nodes or spec.slots is not None else len(self._held)
+            planned_tasks(view, spec)
+            if counts_nodes or spec.slots is not None
+            else len(self._room_by_slot)
             for spec in specs
         ]
         if overlaps_runs(specs[0].labels) and service.job:
-            counts = [max(counts[0], len(self._held))]
-        self._vacant = counts[0] - len(self._held)
+            counts = [max(counts[0], len(self._room_by_slot))]
+        self._vacant_slots = counts[0] - len(self._room_by_slot)
         current = (size_of(specs[0]), counts[0])
         rollback = (size_of(specs[-1]), counts[-1])
         slots = Amount(*(self._peak_usage(resource, current, rollback) for resource in RESOURCES))
@@ -282,30 +289,33 @@ class _Booking:
 
         `current` and `rollback` each give a task size and a number of slots.
         """
-        held = sorted((room[resource] for room in self._held.values()), reverse=True)
+        slot_rooms = sorted((room[resource] for room in self._room_by_slot.values()), reverse=True)
         amount, count = current
         old_amount, old_count = rollback
         size = amount[resource]
         old_size = old_amount[resource]
         common = min(count, old_count)
-        rollback_peak = _sum_slots(held, max(size, old_size), common)
-        rollback_peak += _sum_slots(held[common:], old_size, old_count - common)
-        return max(_sum_slots(held, size, count), rollback_peak)
+        rollback_peak = _sum_slots(slot_rooms, max(size, old_size), common)
+        rollback_peak += _sum_slots(slot_rooms[common:], old_size, old_count - common)
+        return max(_sum_slots(slot_rooms, size, count), rollback_peak)
 
     def try_admit(self, key: _SlotKey, size: Amount) -> bool:
         """Return whether the booking covers a task of this slot; if so, occupy the slot."""
-        room = _max_amount(self._size, self._held.get(key, self._size))
-        if _max_amount(room, size) != room or (key not in self._held and self._vacant <= 0):
+        room = _max_amount(self._size, self._room_by_slot.get(key, self._size))
+        is_too_large = _max_amount(room, size) != room
+        if is_too_large:
             return False
-        if key not in self._held:
-            self._vacant -= 1
-            self._held[key] = size
+        if key not in self._room_by_slot:
+            if self._vacant_slots <= 0:
+                return False
+            self._vacant_slots -= 1
+            self._room_by_slot[key] = size
         return True
 
 
-def _sum_slots(held: Sequence[int], size: int, count: int) -> int:
+def _sum_slots(slot_rooms: Sequence[int], size: int, count: int) -> int:
     """Return the total of `count` slots, each at `size` or at what it holds, if that is more."""
-    return size * count + sum(max(0, amount - size) for amount in held[:count])
+    return size * count + sum(max(0, amount - size) for amount in slot_rooms[:count])
 
 
 # ---- tasks on nodes
@@ -320,7 +330,10 @@ def _sizes_by_slot(view: View, tasks: Iterable[Task]) -> defaultdict[_SlotKey, l
 
 
 def _slot_usage(sizes: Sequence[Amount]) -> Amount:
-    """Return the usage of one slot's tasks.  If there are several, the smallest does not count."""
+    """Return the usage of one slot's tasks.
+
+    If there are several, the smallest does not count, so that a replacement needs no spare room.
+    """
     if len(sizes) == 1:
         return sizes[0]
     return Amount(*(sum(part) - min(part) for part in zip(*sizes, strict=True)))
@@ -354,21 +367,24 @@ def waiting_for_room(view: View, service: Service, pending: Sequence[Task]) -> d
     usages = [_total_usage(view, view.tasks_of(other.id).values()) for other in others]
     removed = _removed_services_usage(view, stack)
     others_usage = total([*usages, *removed])
-    others_share = total([*map(_max_amount, usages, bookings), *removed])
-    own = _Booking(view, service, counts_nodes=False)
+    # Each other service takes what it uses or what it has booked, whichever is more.
+    shares = [_max_amount(used, reserved) for used, reserved in zip(usages, bookings, strict=True)]
+    others_share = total([*shares, *removed])
+    own_booking = _Booking(view, service, counts_nodes=False)
     slots = _sizes_by_slot(view, view.tasks_of(service.id).values())
     usage = total(map(_slot_usage, slots.values()))
-    own_booked = own.amount
-    # What was accepted stays accepted when the quota is lowered.
+    own_booked = own_booking.amount
+    # A booking that was accepted stays valid when the quota is lowered.  So a task that a booking
+    # covers waits only if the usage would exceed both the quota and the sum of the bookings.
     accepted = total([*bookings, own_booked])
     reasons: dict[TaskID, str] = {}
     for task in sorted(pending, key=lambda task: (task.created_at, task.slot, task.id)):
         size = size_of(view.spec_of(task))
-        slot = slots[_slot_key(task)]
-        growth = total([_slot_usage([*slot, size]), _slot_usage(slot).times(-1)])
+        slot_sizes = slots[_slot_key(task)]
+        growth = total([_slot_usage([*slot_sizes, size]), _slot_usage(slot_sizes).times(-1)])
         new_usage = total([usage, growth])
         new_booked = own_booked
-        if own.try_admit(_slot_key(task), size):
+        if own_booking.try_admit(_slot_key(task), size):
             message = "waiting for other tasks to stop"
             after = total([others_usage, new_usage])
             over_quota = [
@@ -379,15 +395,14 @@ def waiting_for_room(view: View, service: Service, pending: Sequence[Task]) -> d
         else:
             message = _NO_ROOM
             new_booked = total([own_booked, size])
-            over_quota = exceeded(
-                quota, size, total([others_share, _max_amount(new_usage, new_booked)])
-            )
+            own_share = _max_amount(new_usage, new_booked)
+            over_quota = exceeded(quota, size, total([others_share, own_share]))
         if over_quota:
             reasons[task.id] = f"{message}: {_describe_bound(stack, quota, over_quota[0])}"
         else:
             usage = new_usage
             own_booked = new_booked
-            slot.append(size)
+            slot_sizes.append(size)
     return reasons
 
 

@@ -6,8 +6,8 @@ An untried version waits for the versions that were deployed with it: the curren
 dependency, provided that it was not rolled back.  A version that has worked accepts any version of
 a server, and does not wait for a migration again.  So it can recover while another release fails.
 
-An optional dependency is awaited only while it is about to be met, so that its problems stop no
-other service.
+An optional dependency is awaited only while it is on its way to being met, without a retry or a
+person's help.  So a problem with an optional dependency never blocks the services that name it.
 """
 
 from collections.abc import Sequence
@@ -38,7 +38,7 @@ from swarmd.store.view import View
 
 #: The `Wait.name` of a wait for the stack's data to be saved.
 _DATA = "the data"
-#: Likewise, while that save waits for a person.
+#: The `Wait.name` of that same wait, while the save needs a person's decision about a lost volume.
 _LOST_DATA = "your decision about a lost volume: see `swarmd status`"
 #: The beginning of the error of a task that is held back.
 _WAITING = "waiting for "
@@ -98,13 +98,13 @@ def list_watched_names(view: View, spec: ServiceSpec) -> list[str]:
     names = awaited_names(spec)
     if DEPENDS_ON_OPTIONAL not in spec.labels:
         return names
-    found: dict[str, None] = {}
+    watched: dict[str, None] = {}
     while names:
         name = names.pop()
-        if name not in found and (service := view.service_named(name)):
+        if name not in watched and (service := view.service_named(name)):
             names += awaited_names(view.spec(service))
-        found[name] = None
-    return list(found)
+        watched[name] = None
+    return list(watched)
 
 
 class _Outlook:
@@ -113,17 +113,19 @@ class _Outlook:
     def __init__(self, view: View, since: Timestamp) -> None:
         self._view = view
         self._since = since
-        self._is_coming: dict[ServiceID, bool] = {}
+        self._will_be_met_by_service: dict[ServiceID, bool] = {}
 
     def will_be_met(self, wait: Wait) -> bool:
-        if wait.failure or wait.service is None:
-            return wait.name == _DATA and not wait.failure
-        if wait.service.id not in self._is_coming:
+        if wait.failure:
+            return False
+        if wait.service is None:
+            return wait.name == _DATA  # a save ends by itself, but nobody creates a missing service
+        if wait.service.id not in self._will_be_met_by_service:
             # Assume "no" meanwhile.  That ends the recursion in a cycle, which a rollback can
             # create.
-            self._is_coming[wait.service.id] = False
-            self._is_coming[wait.service.id] = self._is_service_coming(wait.service)
-        return self._is_coming[wait.service.id]
+            self._will_be_met_by_service[wait.service.id] = False
+            self._will_be_met_by_service[wait.service.id] = self._is_service_coming(wait.service)
+        return self._will_be_met_by_service[wait.service.id]
 
     def _is_service_coming(self, service: Service) -> bool:
         is_paused = service.update_status is not None and service.update_status.state.is_paused
@@ -159,8 +161,10 @@ class _Outlook:
         required = (wait for wait in unmet_waits if not is_optional(stored.spec, wait.name))
         if not all(map(self.will_be_met, required)):
             return False
-        former = (other for other in view.tasks_of(service.id).values() if not other.is_wanted)
-        if any(other.takes_room and is_confirmed(view, other) for other in former):
+        former_tasks = (
+            other for other in view.tasks_of(service.id).values() if not other.is_wanted
+        )
+        if any(other.takes_room and is_confirmed(view, other) for other in former_tasks):
             return True  # its room and its data are about to be free
         if held_back(view, service, [task]) or waiting_for_room(view, service, [task]):
             return False
@@ -203,20 +207,23 @@ def _check_dependency(
     if is_completion and stored.proven_at and not spec.runs_to_completion:
         return None
     is_interrupted = is_completion and dependency.is_stopped  # a stop completes no migration
-    wanted = view.spec(dependency) if is_interrupted else view.scaled_spec(dependency)
-    if _wants_no_task(view, wanted):
+    dependency_spec = view.spec(dependency) if is_interrupted else view.scaled_spec(dependency)
+    if _wants_no_task(view, dependency_spec):
         return None
-    stacks = {side.labels.get(NAMESPACE_LABEL) for side in (spec, view.spec(dependency))}
-    is_same_release = stored.is_untried and len(stacks) == 1 and not is_scheduled(spec.labels)
+    dependency_stack = view.spec(dependency).labels.get(NAMESPACE_LABEL)
+    is_same_stack = spec.labels.get(NAMESPACE_LABEL) == dependency_stack
+    is_same_release = stored.is_untried and is_same_stack and not is_scheduled(spec.labels)
     if is_same_release and dependency.was_rolled_back:
         return "was rolled back"
     is_paused = dependency.update_status is not None and dependency.update_status.state.is_paused
     if is_same_release and is_paused and not is_completion:
         return "failed"
     # A migration must not reach a server that is about to be replaced, also in a rollback.
-    is_replaced = bool(dependency.update_status and dependency.update_status.state.is_under_way)
-    is_work = spec.runs_to_completion and not is_scheduled(spec.labels)
-    is_current = is_same_release or (is_work and is_replaced and len(stacks) == 1)
+    is_being_replaced = bool(
+        dependency.update_status and dependency.update_status.state.is_under_way
+    )
+    is_one_shot = spec.runs_to_completion and not is_scheduled(spec.labels)
+    is_current = is_same_release or (is_one_shot and is_being_replaced and is_same_stack)
     if is_completion:
         is_met = has_completed(view, dependency)
     else:
@@ -231,8 +238,10 @@ def _check_dependency(
 def _awaits_first_check(view: View, spec: ServiceSpec, dependency: Service) -> bool:
     """Return whether the dependency may be listening, while its name still refuses connections.
 
-    Under Compose that name would work.  A failed health check ends the wait, since the check may
-    need the dependent service.  A partner is not awaited, because it is not reached by its name.
+    A service's name leads to a task only after the task's first health check has passed, whereas
+    under Docker Compose the name works at once.  So a project's service waits for that check.
+    A failed check ends the wait, since the check may need the dependent service.  A partner is not
+    awaited, because it is not reached by its name.
     """
     if not is_compose(spec) or dependency.name in options_of(spec).shared or dependency.job:
         return False
@@ -255,7 +264,7 @@ def is_up(view: View, task: Task) -> bool:
 def is_confirmed(view: View, task: Task) -> bool:
     """Return whether the task's status is reliable, because its node would have reported its end.
 
-    After a power cut, for example, the node has not reported it.
+    After a power cut, for example, a task that has ended still seems to run.
     """
     node = view.node(task.node_id)
     if node is None or node.status.state is NodeState.DOWN:

@@ -85,10 +85,10 @@ class _Request:
         return len(available) >= self.count + len(self.units) and self.units.issubset(available)
 
 
-def _requests_by_kind(wanted: Sequence[GenericResource]) -> Mapping[str, _Request]:
+def _requests_by_kind(resources: Sequence[GenericResource]) -> Mapping[str, _Request]:
     """Sum the requests by kind.  A count of zero is skipped: the node may not know the kind."""
     requests: defaultdict[str, _Request] = defaultdict(_Request)
-    for resource in wanted:
+    for resource in resources:
         discrete = resource.discrete_resource_spec
         named = resource.named_resource_spec
         if discrete is not None and discrete.value > 0:

@@ -1,4 +1,8 @@
-"""Slots whose home has lost writes that its mirror has, and how a person decides.  Pure."""
+"""Gives advice on a slot whose home has lost writes, while the slot's mirror still has them.
+
+That happens when the home's disk is reverted to an earlier state.  A person has to choose between
+the two copies.  This module does no I/O.
+"""
 
 from swarmd.dispatcher.scheduler.data_steps import advise_accepting, advise_taking_mirror
 from swarmd.dispatcher.scheduler.lost_data import format_age

@@ -63,11 +63,13 @@ def _divide_tasks(branches: dict[str, list[Candidate]], count: int) -> list[tupl
         value: sum(candidate.own for candidate in branch) for value, branch in branches.items()
     }
     order = sorted(branches, key=lambda value: (existing[value], value))
-    level, extra = divmod(sum(existing.values()) + count, len(order))
+    even_share, leftover = divmod(sum(existing.values()) + count, len(order))
     shares = []
     remaining = count
     for position, value in enumerate(order):
-        share = min(remaining, max(0, level + (position < extra) - existing[value]))
+        target = even_share + 1 if position < leftover else even_share
+        shortfall = max(0, target - existing[value])
+        share = min(remaining, shortfall)
         if share:
             shares.append((value, share))
             remaining -= share

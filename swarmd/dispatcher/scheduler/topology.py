@@ -55,15 +55,16 @@ class Tally:
                 view.id_by_name("service", name)
                 for name in _referenced_names(view.spec_of(like), term)
             )
-            tasks = view.tasks_of(next(filter(None, ids), "")).values()
+            neighbour_id = next(filter(None, ids), "")
+            tasks = view.tasks_of(neighbour_id).values()
             nodes = _task_nodes(view, tasks)
         else:
-            own = _own_tasks(view, like.service_id, term)
-            nodes = _task_nodes(view, own)
+            own_tasks = _own_tasks(view, like.service_id, term)
+            nodes = _task_nodes(view, own_tasks)
             if not self._has_home:
                 # A sticky slot that waits for its node keeps its place in the domain.
                 nodes += [
-                    home for task in own if not task.node_id for home in homes(view, task)[:1]
+                    home for task in own_tasks if not task.node_id for home in homes(view, task)[:1]
                 ]
             nodes = [node for node in nodes if matches(constraints, node)]
         self._counts = Counter(domain(term, node) for node in nodes)
@@ -113,7 +114,7 @@ class Tally:
     def _min_count(self) -> int:
         """Return the task count of the emptiest domain.
 
-        A missing expected domain counts as empty.
+        If fewer domains are open than the constraint expects, the missing ones count as empty.
         """
         if self._term.operator != "GROUP_BY":
             return 0
