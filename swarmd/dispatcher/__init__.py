@@ -21,14 +21,14 @@ afresh, and gives every live node a grace period in which to register again.
     wakeups      wakes the sessions' streams
     logs         passes log lines from agents to readers
     down_checks  what is checked before a node is marked down early
-    _slow_stops  keeps a vacated node up while it stops a task with a fail-over
+    _slow_stops  delays a fail-over while the old node is still stopping the slot's task
     host_watch   whether the host of a node that is down still answers
 
 The modules without I/O:
 
     sessions       tracks which nodes are alive
-    session_facts  managers, roles and periods, from the records
-    reports        the nodes' standing faults and clocks
+    session_facts  builds the message that tells a node its role, managers and leases
+    reports        keeps each node's latest report of its faults and its clock
     clones         detects hosts that share a node identity
     nodes          updates node records from sessions
     assignments    the tasks that each node must have

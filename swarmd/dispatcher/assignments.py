@@ -45,14 +45,14 @@ class AssignmentFeed:
     """One session's assignments: a core that turns views into messages."""
 
     def __init__(self, node_id: NodeID, term: int, header: Header = lambda _, own: own) -> None:
-        self._header = header
+        self._build_header = header
         self._node_id = node_id
         self._term = term
         self._sequence = 0
         #: the tasks as they were last sent to the agent
         self._sent_state: dict[TaskID, _SentState] = {}
         #: the specs sent, each with its image's digest or id, which may become known later
-        self._specs: dict[tuple[ServiceID, Version], str] = {}
+        self._sent_images: dict[tuple[ServiceID, Version], str] = {}
         self._credentials: dict[ServiceID, _Credentials] = {}
 
     def next(self, view: View) -> Assignments | None:
@@ -74,8 +74,10 @@ class AssignmentFeed:
         self._sequence += 1
         self._sent_state = {task_id: _sent_state(task) for task_id, task in tasks.items()}
         specs = self._collect_new_specs(view, changed)
-        needed = {(task.service_id, task.spec_version) for task in tasks.values()}
-        self._specs = {key: image for key, image in self._specs.items() if key in needed}
+        versions_in_use = {(task.service_id, task.spec_version) for task in tasks.values()}
+        self._sent_images = {
+            key: image for key, image in self._sent_images.items() if key in versions_in_use
+        }
         return Assignments(
             term=self._term,
             sequence=self._sequence,
@@ -96,8 +98,8 @@ class AssignmentFeed:
             if stored is None:
                 continue
             image = stored.digest or stored.local_images.get(self._node_id, stored.shared_image)
-            if self._specs.get(key) != image:
-                self._specs[key] = image
+            if self._sent_images.get(key) != image:
+                self._sent_images[key] = image
                 new.append(stored)
         return new
 
@@ -112,14 +114,15 @@ class AssignmentFeed:
         for task in tasks:
             if task.is_active and not task.is_running:
                 starting.setdefault(task.service_id, []).append(task)
-        found = {
-            service_id: _credentials(view, group, self._header)
+        chosen = {
+            service_id: _credentials(view, group, self._build_header)
             for service_id, group in starting.items()
         }
-        wanted = {service_id: login for service_id, login in found.items() if login.auth}
+        non_empty = {service_id: login for service_id, login in chosen.items() if login.auth}
         previous = self._credentials
-        self._credentials = wanted
-        current = dict.fromkeys(previous, _Credentials()) | wanted
+        self._credentials = non_empty
+        # A service that no longer needs its credentials gets empty ones.
+        current = dict.fromkeys(previous, _Credentials()) | non_empty
         return {
             service_id: login
             for service_id, login in current.items()
@@ -133,9 +136,9 @@ def _credentials(view: View, tasks: Sequence[Task], header: Header) -> _Credenti
     if service is None or not (service.registry_auth or service.other_logins or view.logins()):
         return _Credentials()
     # If two versions with different registries start here at once, the newer one wins.
-    newest = view.spec_of(max(tasks, key=lambda task: task.spec_version)).image
-    registry = registry_of(newest)
-    login = login_of(view, newest)
+    newest_image = view.spec_of(max(tasks, key=lambda task: task.spec_version)).image
+    registry = registry_of(newest_image)
+    login = login_of(view, newest_image)
     # The node uses the login for every image of that registry, but a login may cover one path only.
     images = {view.spec_of(task).image for task in tasks}
     if any(registry_of(image) == registry and login_of(view, image) is None for image in images):

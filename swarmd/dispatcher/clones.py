@@ -9,6 +9,7 @@ from swarmd.ports import Seconds
 
 #: This many changes of host within `WITHIN_S` indicate a clone, not a move.
 CHANGES = 4
+#: The window in which those changes are counted.
 WITHIN_S: Seconds = 60.0
 
 
@@ -22,7 +23,7 @@ class Clones:
     def came(self, node_id: NodeID, host: str, now: Seconds) -> str:
         """Record a new session; return the other host if two share the identity, else "".
 
-        A pair is seldom reported more than once a minute.
+        The count starts again after each report, so the same pair is not reported at every change.
         """
         previous_host, changes = self._hosts.get(node_id, (host, ()))
         if host != previous_host:

@@ -41,7 +41,7 @@ class Answer(Enum):
     #: the host refused the connection: only the daemon is gone
     REFUSED = "refused"
     SILENT = "silent"
-    #: another node has its address by now
+    #: a different node answers, because it has taken over the address
     ANOTHER = "another"
 
 
@@ -68,11 +68,13 @@ class Witness(Protocol):
 class Report(Enum):
     """Why a node is checked."""
 
-    #: it opened a session: find out whether its host answers probes
+    #: the node opened a session, and we find out whether its host answers probes
     CAME = "came"
+    #: gossip suspects that the node is dead
     SUSPECTED = "suspected"
+    #: gossip reports the node dead
     DEAD = "dead"
-    #: its daemon announced its stop
+    #: the node's daemon announced its stop
     LEFT = "left"
 
 
@@ -119,10 +121,14 @@ class DownChecks:
         """Queue a check of a node, unless it is down or removed."""
         if node is None or node.status.state is NodeState.DOWN:
             return
-        early = self._early_checks.get(node.id)
-        if early and self._is_awaited(early) and report in {Report.SUSPECTED, Report.DEAD}:
+        early_check = self._early_checks.get(node.id)
+        if (
+            early_check
+            and self._is_still_unheard(early_check)
+            and report in {Report.SUSPECTED, Report.DEAD}
+        ):
             if report is Report.DEAD:
-                early.report = report
+                early_check.report = report
             return
         check = _Check(node=node, report=report, since=self._clock.monotonic())
         if report is Report.SUSPECTED:
@@ -164,10 +170,11 @@ class DownChecks:
         self._sessions.unchecked.pop(node.id, None)
         if self._early_checks.get(node.id) is check:
             del self._early_checks[node.id]
-        if check.report is Report.SUSPECTED or not self._is_awaited(check):
+        if check.report is Report.SUSPECTED or not self._is_still_unheard(check):
             return
         if is_silent:
-            # After an announced stop, a host that has never answered may be behind a firewall.
+            # Silence after an announced stop (LEFT) proves nothing: the host may be behind a
+            # firewall, where only the daemon answered.
             if check.report is Report.DEAD:
                 self._confirm_dead(check)
         elif check.report is Report.DEAD and await self._witness.ask(node) is Answer.ANOTHER:
@@ -177,12 +184,13 @@ class DownChecks:
             await self._watch_host(check)
 
     async def _watch_host(self, check: _Check) -> None:
-        """While a daemon has time to return, notice if its host goes too, as in a reboot.
+        """Keep probing the host of a silent daemon, and confirm its death if the host stops too.
 
-        A firewall that rejects answers only once a second, so the silence must last twice as long.
+        That happens in a reboot, for example.  A firewall that rejects our probes may answer only
+        once a second, so here the silence must last twice as long as in the first check.
         """
         log.info("a node's daemon is silent, but its host answers", extra={"node": check.node.id})
-        while self._is_awaited(check):
+        while self._is_still_unheard(check):
             await asyncio.sleep(CONFIRM_S)
             self._request_heartbeat(check.node.id)  # any member can gossip that a node has left
             if await self._stays_silent(check, 2 * KNOCKS):
@@ -198,21 +206,23 @@ class DownChecks:
         probes: list[asyncio.Task[bool]] = []
 
         def is_unanswered() -> bool:
-            return self._is_awaited(check) and not any(
+            return self._is_still_unheard(check) and not any(
                 probe.done() and probe.result() for probe in probes
             )
 
         async with self._check_limit, asyncio.TaskGroup() as group:
-            while (is_silent := is_unanswered()) and len(probes) < (
-                _MAX_PROBES if check.report is Report.SUSPECTED else count
-            ):
+            while is_silent := is_unanswered():
+                # The limit is read anew, because gossip may report the node dead meanwhile.
+                probe_limit = _MAX_PROBES if check.report is Report.SUSPECTED else count
+                if len(probes) >= probe_limit:
+                    break
                 probes.append(group.create_task(self._witness.is_host_up(check.node)))
                 await asyncio.sleep(CONFIRM_S / KNOCKS)
             for probe in probes:
                 probe.cancel()
         return is_silent
 
-    def _is_awaited(self, check: _Check) -> bool:
+    def _is_still_unheard(self, check: _Check) -> bool:
         """Return whether the node is not down yet, and has sent no heartbeat since the check began."""
         return self._sessions.is_awaited(check.node.id, check.since)
 

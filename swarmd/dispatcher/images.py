@@ -60,13 +60,17 @@ class ImageNeeds(msgspec.Struct, frozen=True, kw_only=True):
         threshold that it came with.  The result has the least useful first: builds that nothing
         names, then images that a registry has, then the builds of older revisions.
         """
-        ranks = {image: rank for rank, image in enumerate(self.old, 2)}
-        due = {
-            key: ranks.get(reference, 0) if built_parts(reference) else 1
-            for key, (reference, threshold) in held.items()
-            if percent > (threshold and self.thresholds.get(_family(reference), threshold))
-        }
-        return sorted(due, key=due.__getitem__)
+        # A build that nothing names has the rank 0, and an image that a registry has the rank 1.
+        old_build_ranks = {image: rank for rank, image in enumerate(self.old, 2)}
+        ranks: dict[str, int] = {}
+        for key, (reference, own_threshold) in held.items():
+            # A threshold of 0 stays.  Any other gives way to the one that the services have now.
+            threshold = (
+                self.thresholds.get(_family(reference), own_threshold) if own_threshold else 0
+            )
+            if percent > threshold:
+                ranks[key] = old_build_ranks.get(reference, 0) if built_parts(reference) else 1
+        return sorted(ranks, key=lambda key: ranks[key])
 
 
 def needs_pre_pull(view: View, service: Service) -> bool:
@@ -79,7 +83,9 @@ def needs_pre_pull(view: View, service: Service) -> bool:
         return pre_pull_timeout(spec.labels) > 0
     version = service.previous_spec_version
     previous = view.stored_spec(service.id, version) if version else None
-    return (previous is not None and previous.spec.image != spec.image) and any(
+    if previous is None or previous.spec.image == spec.image:
+        return False
+    return any(
         node.description and node.description.is_disk_filling
         for node in view.nodes().values()
         if node.status.state is NodeState.READY
@@ -152,7 +158,8 @@ def references(stored: StoredSpec) -> Iterator[str]:
 
 def short_name(reference: str) -> str:
     """Return the last part of the repository, which all spellings of a reference share."""
-    return short_image(reference).partition(":")[0]
+    name, _, _ = short_image(reference).partition(":")
+    return name
 
 
 def keepers(view: View) -> list[Node]:
@@ -194,27 +201,30 @@ def needed(view: View, short_names: Container[str]) -> list[str]:
 def rank_images(view: View, short_names: Container[str]) -> ImageNeeds:
     """Return how much the swarm needs the images that have one of these names."""
 
-    def is_asked(stored: StoredSpec) -> bool:
+    def has_listed_name(stored: StoredSpec) -> bool:
         return short_name(stored.spec.image) in short_names
 
     specs = _list_spared_specs(view)
     spared = {stored.spec.image for stored in specs if stored.spec.image.startswith("sha256:")}
     spared.update(stored.shared_image for stored in specs if stored.shared_image)
     expiring: set[str] = set()
-    for stored in filter(is_asked, specs):
+    for stored in filter(has_listed_name, specs):
         has_ttl = stored.spec.labels.get(NAMESPACE_LABEL) in view.expiries()
         names = expiring if has_ttl and _get_threshold(stored) < NEVER_PRUNE else spared
         names.update(references(stored), stored.local_images.values())
-    former = list(filter(is_asked, _list_former_specs(view)))
+    former_specs = list(filter(has_listed_name, _list_former_specs(view)))
     expiring -= spared
     spared |= expiring
-    revised = list(filter(is_asked, list_revised_specs(view)))
+    revised_specs = list(filter(has_listed_name, list_revised_specs(view)))
     # An image is as old as its last use.
-    newest_first = dict.fromkeys(stored.spec.image for stored in reversed(former + revised))
+    newest_first = dict.fromkeys(
+        stored.spec.image for stored in reversed(former_specs + revised_specs)
+    )
     old = [image for image in reversed(newest_first) if built_parts(image) and image not in spared]
-    thresholds = {_family(stored.spec.image): _get_threshold(stored) for stored in revised}
+    thresholds = {_family(stored.spec.image): _get_threshold(stored) for stored in revised_specs}
+    # The highest threshold comes last, so it wins if several services share a family.
     current = sorted(
-        filter(is_asked, map(view.current, view.services().values())), key=_get_threshold
+        filter(has_listed_name, map(view.current, view.services().values())), key=_get_threshold
     )
     thresholds |= {_family(stored.spec.image): _get_threshold(stored) for stored in current}
     return ImageNeeds(
@@ -233,24 +243,28 @@ def _list_spared_specs(view: View) -> list[StoredSpec]:
     These are the specs in use.  For a service of a stack, they also include the latest release with
     another image, and the latest such release that converged.
     """
-    former = {(stored.service_id, stored.version) for stored in _list_former_specs(view)}
-    specs = [spec for spec in view.all_specs() if (spec.service_id, spec.version) not in former]
+    former_versions = {(stored.service_id, stored.version) for stored in _list_former_specs(view)}
+    specs = [
+        spec for spec in view.all_specs() if (spec.service_id, spec.version) not in former_versions
+    ]
     for stack, revisions in view.stacks().items():
-        running = {service.name: view.spec(service).image for service in view.services_in(stack)}
-        objects = view.stack_objects(stack).values() if running else ()
-        good = {
+        current_images = {
+            service.name: view.spec(service).image for service in view.services_in(stack)
+        }
+        objects = view.stack_objects(stack).values() if current_images else ()
+        converged_revisions = {
             revision.number
             for revision in revisions.values()
             if revision.outcome == CONVERGED and not revision.is_undecided
         }
         # The key is a service's name, and whether only converged revisions count.
-        earlier: dict[tuple[str, bool], StoredSpec] = {}
+        earlier_releases: dict[tuple[str, bool], StoredSpec] = {}
         for item in sorted(objects, key=lambda item: item.number):
-            if item.service and item.service.spec.image != running.get(item.name):
-                earlier[item.name, False] = item.service
-                if item.number in good:
-                    earlier[item.name, True] = item.service
-        specs += earlier.values()
+            if item.service and item.service.spec.image != current_images.get(item.name):
+                earlier_releases[item.name, False] = item.service
+                if item.number in converged_revisions:
+                    earlier_releases[item.name, True] = item.service
+        specs += earlier_releases.values()
     return specs
 
 
@@ -259,18 +273,18 @@ def _list_former_specs(view: View) -> Iterator[StoredSpec]:
     for service in view.services().values():
         specs = view.specs_of(service.id).values()
         image = view.spec(service).image
-        good = [
+        good_versions = [
             stored.version for stored in specs if stored.proven_at and stored.spec.image != image
         ]
-        if older := [stored for stored in specs if stored.version < max(good, default=0)]:
+        if older := [stored for stored in specs if stored.version < max(good_versions, default=0)]:
             tasks = view.tasks_of(service.id).values()
             used = {task.spec_version for task in tasks if task.is_wanted or not task.is_terminal}
-            kept = {*used, *list_needed_versions(view, service)}
+            needed_versions = {*used, *list_needed_versions(view, service)}
             for stored in older:
-                # The name that keeps a local image would be pruned however empty the disk is, and
-                # nothing could fetch the image again.
+                # A version that runs a local tag stays in use.  Otherwise the name that protects
+                # its image would be pruned, however empty the disk is, and no registry has a copy.
                 is_local = bool(stored.local_images) and is_mutable(stored.spec.image)
-                if stored.version not in kept and not is_local:
+                if stored.version not in needed_versions and not is_local:
                     yield stored
 
 

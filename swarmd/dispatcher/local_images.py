@@ -94,20 +94,20 @@ def _choose_shared_image(view: View, stored: StoredSpec) -> str:
         return ""
     if _is_id(spec.image):
         return spec.image if shares_image(spec.labels) or _has_run(view, stored) else ""
-    of_managers = (
+    ids_on_managers = (
         image_id
         for node_id, image_id in stored.local_images.items()
         if (node := view.node(node_id)) and node.role is Role.MANAGER
     )
-    return stored.shared_image or next(of_managers, "")
+    return stored.shared_image or next(ids_on_managers, "")
 
 
 def _has_run(view: View, stored: StoredSpec) -> bool:
     """Return whether any version of the service has run this image id."""
-    same = {other.version: other for other in _list_same_image(view, stored)}
+    same_image_versions = {other.version: other for other in _list_same_image(view, stored)}
     tasks = view.tasks_of(stored.service_id).values()
-    return any(other.shared_image for other in same.values()) or any(
-        task.running_at and task.spec_version in same for task in tasks
+    return any(other.shared_image for other in same_image_versions.values()) or any(
+        task.running_at and task.spec_version in same_image_versions for task in tasks
     )
 
 
@@ -144,7 +144,8 @@ def is_copied(stored: StoredSpec) -> bool:
 def may_keep(stored: StoredSpec, node: Node) -> bool:
     """Return whether the node may get a copy of a `shared_image` that it has no task for.
 
-    Constraints keep a limited deployer off the managers.  Only `--share-image` reaches beyond them.
+    Constraints may be what keeps a deployer with limited rights off the managers.  So copies go only
+    to nodes that meet the constraints, unless the service has `--share-image`.
     """
     return shares_image(stored.spec.labels) or matches(stored.spec.constraints, node)
 
@@ -225,5 +226,5 @@ def name_image(stored: StoredSpec) -> str:
     An image id is replaced by the name in the stack's file.
     """
     image = stored.spec.image
-    written = stored.spec.labels.get(STACK_IMAGE_LABEL, "") if _is_id(image) else ""
-    return short_image(written or image)
+    name_in_file = stored.spec.labels.get(STACK_IMAGE_LABEL, "") if _is_id(image) else ""
+    return short_image(name_in_file or image)

@@ -81,6 +81,11 @@ class _Reader:
             self.has_room.clear()
             self.waiting.add(node_id)
 
+    def get_oldest_arrival(self) -> int:
+        """Return the arrival number of the oldest batch, which must exist."""
+        arrival, _, _ = self.batches[0]
+        return arrival
+
     def drop(self) -> None:
         """Free the reader's batches, and release the agents that wait."""
         self.batches.clear()
@@ -135,7 +140,8 @@ class LogBroker:
         for task_id in task_ids:
             if reader.asked.get(task_id) != node_id:
                 raise NotPermittedError(f"node {node_id} was not asked for logs of task {task_id}")
-        # The node is still listed if it cancelled its last call, or did not wait for the reply.
+        # A node that overfilled the buffer may call again before there is room, because it
+        # cancelled its last call or did not wait for the reply.  Its new batch must wait too.
         while node_id in reader.waiting:
             await reader.has_room.wait()
         if reader.is_dropped:
@@ -160,20 +166,21 @@ class LogBroker:
             lagging = [reader for reader in self._readers.values() if reader.batches]
             if len(lagging) == 1:
                 return
-            min(lagging, key=lambda reader: reader.batches[0][0]).drop()
+            slowest = min(lagging, key=_Reader.get_oldest_arrival)
+            slowest.drop()
             self._on_change()
 
     def wanted(self, view: View, node_id: NodeID) -> dict[str, LogSubscription]:
         """Return the subscriptions that concern a node's tasks."""
-        wanted = {}
+        subscriptions = {}
         for reader in self._readers.values():
-            tasks = tuple(task.id for task in reader.select(view) if task.node_id == node_id)
-            if tasks and not reader.is_dropped:
-                reader.asked.update(dict.fromkeys(tasks, node_id))
-                wanted[reader.id] = LogSubscription(
-                    id=reader.id, task_ids=tasks, options=reader.options
+            task_ids = tuple(task.id for task in reader.select(view) if task.node_id == node_id)
+            if task_ids and not reader.is_dropped:
+                reader.asked.update(dict.fromkeys(task_ids, node_id))
+                subscriptions[reader.id] = LogSubscription(
+                    id=reader.id, task_ids=task_ids, options=reader.options
                 )
-        return wanted
+        return subscriptions
 
 
 class SubscriptionFeed:

@@ -87,8 +87,8 @@ def registered(
     )
     _check_data_path(view, node, request.description, status.addr)
     description = _sanitize_description(view, node, request.description, status.addr)
-    ended = accepted(view, node_id, request.interrupted)
-    return [*ended, *_update_node(node, status=status, description=description)]
+    interrupted_tasks = accepted(view, node_id, request.interrupted)
+    return [*interrupted_tasks, *_update_node(node, status=status, description=description)]
 
 
 def described(view: View, node_id: NodeID, description: NodeDescription) -> Sequence[Change]:
@@ -108,8 +108,9 @@ def _check_data_path(view: View, node: Node, description: NodeDescription, host:
     All other nodes would refuse to set up that network.  `host` is the address that the node's
     connection comes from.  The node evidently has that address, so it is always accepted.
     """
-    text = _normalize(ipaddress.ip_address, description.data_path_address)
-    if text in ("", host, node.description and node.description.data_path_address):
+    address = _normalize(ipaddress.ip_address, description.data_path_address)
+    recorded_address = node.description.data_path_address if node.description else ""
+    if address in ("", host, recorded_address):
         return
     for network in view.networks().values():
         configs = network.used or network.spec.ipam_configs  # it may not be allocated yet
@@ -117,9 +118,9 @@ def _check_data_path(view: View, node: Node, description: NodeDescription, host:
         if network.spec.is_node_local:
             continue
         for subnet in subnets:
-            if ipaddress.ip_address(text) in ipaddress.ip_network(subnet):
+            if ipaddress.ip_address(address) in ipaddress.ip_network(subnet):
                 raise InvalidArgumentError(
-                    f"the data path address {text} is inside network {network.spec.name} "
+                    f"the data path address {address} is inside network {network.spec.name} "
                     f"({subnet}): join with another --data-path-addr, or create that network with "
                     "another subnet"
                 )
@@ -135,6 +136,8 @@ def _sanitize_description(
     cannot decode one value.  In messages, backticks would make a part of the name look like advice.
     """
     others = description.other_addresses[:MOST_OTHER_ADDRESSES]
+    other_addresses = (_normalize(ipaddress.ip_address, address) for address in others)
+    subnets = (_normalize(ipaddress.ip_network, subnet) for subnet in description.subnets)
     return msgspec.structs.replace(
         description,
         hostname=one_line(description.hostname).replace("`", "'")[:MOST_HOSTNAME_CHARS],
@@ -142,17 +145,11 @@ def _sanitize_description(
         resources=_sanitize_resources(description.resources),
         tls_info=_sanitize_tls_info(description.tls_info),
         data_path_address=_normalize(ipaddress.ip_address, description.data_path_address),
-        subnets=tuple(
-            filter(
-                None, (_normalize(ipaddress.ip_network, subnet) for subnet in description.subnets)
-            )
-        ),
+        subnets=tuple(filter(None, subnets)),
         tunnel_key=_sanitize_tunnel_key(view, node, description.tunnel_key, host),
         tunnel_port=description.tunnel_port if description.tunnel_port in _PORTS else 0,
         port=description.port if description.port in _PORTS else 0,
-        other_addresses=tuple(
-            filter(None, (_normalize(ipaddress.ip_address, address) for address in others))
-        ),
+        other_addresses=tuple(filter(None, other_addresses)),
         homes=forgotten_changes(view, node, description.homes),
     )
 
@@ -188,7 +185,7 @@ def _sanitize_tunnel_key(view: View, node: Node, text: str, host: str) -> str:
     if node.description is not None and text == node.description.tunnel_key:
         return text
     is_taken = any(
-        (other.status.state, other.status.addr) != (NodeState.DOWN, host)
+        other.status.state is not NodeState.DOWN or other.status.addr != host
         for other in view.nodes_marked(with_tunnel_key(text))
     )
     return "" if is_taken else text

@@ -57,7 +57,8 @@ def _sanitize(faults: Sequence[Fault]) -> Iterator[Fault]:
     """Yield a limited number of faults of each kind, with bounded texts and numbers."""
     faults = faults[: MAX_FAULTS_PER_KIND * len(FaultKind)]
     for kind in FaultKind:
-        for fault in [fault for fault in faults if fault.kind == kind][:MAX_FAULTS_PER_KIND]:
+        of_kind = [fault for fault in faults if fault.kind == kind]
+        for fault in of_kind[:MAX_FAULTS_PER_KIND]:
             yield replace(
                 fault,
                 subject=_shorten(fault.subject, _MAX_SUBJECT_CHARS),

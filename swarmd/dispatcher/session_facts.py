@@ -43,12 +43,14 @@ def session_message(
         return None
     leases = leases_on(view, node)
     floating = _floating_plan_in(view)
+    # A node with leases is never slowed down, because its heartbeats renew them.
+    periods_per_heartbeat = 1 if leases else slowdown(view)
     return SessionMessage(
         session_id=session_id,
         term=term,
         cluster_id=cluster.id,
         managers=managers,
-        heartbeat_period_s=heartbeat_period_s(view) * (1 if leases else slowdown(view)),
+        heartbeat_period_s=heartbeat_period_s(view) * periods_per_heartbeat,
         role=announced_role(node, peer, cluster),
         availability=node.spec.availability,
         trusted=cluster.trusted,
@@ -81,9 +83,10 @@ def _list_copies(view: View, node: Node) -> tuple[ExpectedCopy, ...]:
     If two records name the same volume, the one whose current copy is on this node counts.
     """
     records = sorted(view.volumes_on(node.id), key=lambda record: record.node_id == node.id)
+    last_by_name = {record.name: record for record in records}
     return tuple(
         msgspec.structs.replace(record.expect(node.id), revision=record.revision)
-        for record in {record.name: record for record in records}.values()
+        for record in last_by_name.values()
     )
 
 
@@ -96,7 +99,7 @@ def _without_progress(mirror: Mirror) -> Mirror:
 
 
 def told_of(view: View, one: Touched) -> Iterable[NodeID]:
-    """Return the nodes whose session or assignments a change can concern."""
+    """Return the nodes that must be told of a change, as their session or assignments may differ."""
     if one.kind is Kind.OPERATION and (operation := view.operations().get(one.id)):
         return operation.node_id, operation.source
     if one.kind is Kind.VOLUME:
@@ -131,7 +134,10 @@ def announced_role(node: Node, peer: Peer, cluster: Cluster) -> Role:
 
 
 def held_lost(cluster: Cluster | None, now: Timestamp) -> frozenset[NodeID]:
-    """Return the managers demoted by a recovery or restore within the last `BEGINNING`."""
+    """Return the managers that a recent recovery or restore has declared lost, and demoted.
+
+    The result is empty once the time `BEGINNING` has passed since that recovery or restore.
+    """
     if cluster is None or not cluster.begun_at or now > cluster.restored_at + BEGINNING:
         return frozenset()
     return frozenset(

@@ -81,6 +81,7 @@ class Sessions:
         self._last_tick: Seconds | None = None
         #: recent deaths: (when, node)
         self._deaths: list[tuple[Seconds, NodeID]] = []
+        #: until this time no node expires, if many fail at once
         self._doubt_until: Seconds = float("-inf")
         #: nodes that are expected to be silent, because an operator declared them lost
         self.expected: frozenset[NodeID] = frozenset()
@@ -201,18 +202,18 @@ class Sessions:
         return expired
 
     def _extend_deadlines_after_stall(self, now: Seconds) -> None:
-        last = self._last_tick
+        last_tick = self._last_tick
         self._last_tick = now
-        if last is None:
+        if last_tick is None:
             return
-        lateness = now - last - TICK_S
+        lateness = now - last_tick - TICK_S
         if lateness > LATE_S:
             for session in self._sessions.values():
                 session.deadline += lateness
 
     def _should_defer_expiry(self, due: Sequence[tuple[Seconds, NodeID]], now: Seconds) -> bool:
         """Return whether so many nodes fail at once that the leader itself may be at fault."""
-        self._deaths = [death for death in self._deaths if death[0] > now - WINDOW_S]
+        self._deaths = [(at, node_id) for at, node_id in self._deaths if at > now - WINDOW_S]
         failing = {node_id for _, node_id in due}
         failing.update(
             node_id for node_id, since in self.unchecked.items() if self.is_awaited(node_id, since)
@@ -221,7 +222,8 @@ class Sessions:
         total = len(self._sessions) + len(self._deaths)
         if failures < 2 or failures <= total * DOUBTED_SHARE:
             return False
-        if self._doubt_until == float("-inf") or self._doubt_until < now - WINDOW_S:
+        # A doubt that has only just ended is not renewed, or these nodes would never expire.
+        if self._doubt_until < now - WINDOW_S:
             self._doubt_until = now + DOUBT_S
         return now < self._doubt_until
 

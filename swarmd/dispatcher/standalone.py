@@ -97,8 +97,8 @@ def attached(
 def holder_here(view: View, node_id: NodeID, request: AttachRequest) -> TaskID:
     """Return the id of the node's own container that holds the requested address, or "".
 
-    Compose creates a container's successor before it removes the container.  The engine allows
-    that, and refuses to start the second while the first runs.
+    Compose creates a container's successor, with the same address, before it removes the container.
+    The engine allows that, and only refuses to start the successor while the old container runs.
     """
     node = view.node(node_id)
     network = find_network(view, request.network)
@@ -199,11 +199,8 @@ def _validate_address(view: View, network: Network, address: str) -> str:
     reserved = {
         ip for config in network.subnets for ip in (config.gateway, *config.auxiliary.values())
     }
-    if (
-        str(requested) in view.holders(network.id)
-        or str(requested) in reserved
-        or requested in ends
-    ):
+    is_allocated = str(requested) in view.holders(network.id)
+    if is_allocated or str(requested) in reserved or requested in ends:
         raise ConflictError(
             f"Address already in use: {address} in network {network.spec.name}. Choose another, or "
             "leave --ip out"
@@ -223,13 +220,15 @@ def _parse_address(network: Network, address: str) -> ipaddress.IPv4Address:
 
 
 def _ipv4_of(network: Network, address: ipaddress.IPv6Address) -> ipaddress.IPv4Address:
-    if found := network.ipv4_of(address):
-        return found
+    if ipv4_address := network.ipv4_of(address):
+        return ipv4_address
     name = network.spec.name
     if not network.spec.enable_ipv6:
         raise UnsupportedError(f"network {name} has no IPv6: create it with --ipv6")
     subnet = ipaddress.IPv4Network(network.used[0].subnet)
-    first, last = (network.addresses((str(subnet[end]),))[-1] for end in (0, -1))
+    # `addresses` returns the IPv4 address, followed by the IPv6 address that stands for it.
+    *_, first = network.addresses((str(subnet.network_address),))
+    *_, last = network.addresses((str(subnet.broadcast_address),))
     raise InvalidArgumentError(
         f"address {address} matches no IPv4 address of network {name}: choose one between {first} "
         f"and {last}"
@@ -243,10 +242,10 @@ class _Reconciler:
         self._view = view
         self._node_id = node_id
         self._report = report
-        self._known = _containers_on(view, node_id)
-        self._ids = {
+        self._records = _containers_on(view, node_id)
+        self._record_ids_by_engine_id = {
             container.container_id: container.id
-            for container in self._known.values()
+            for container in self._records.values()
             if container.container_id
         }
         self._reserved = {(entry.id, entry.network_id) for entry in report.reserved}
@@ -254,23 +253,23 @@ class _Reconciler:
     def changes(self) -> Iterator[Change]:
         """Yield the changes that make the records match the report, keeping reserved addresses."""
         after = {container.id: container for container in self._build_records()}
-        for container in self._known.values():
-            wanted = after.get(container.id, msgspec.structs.replace(container, attachments=()))
+        for container in self._records.values():
+            updated = after.get(container.id, msgspec.structs.replace(container, attachments=()))
             reserved = tuple(
                 attachment
                 for attachment in container.attachments
                 if (container.id, attachment.network_id) in self._reserved
-                and wanted.in_network(attachment.network_id) is None
+                and updated.in_network(attachment.network_id) is None
             )
             after[container.id] = msgspec.structs.replace(
-                wanted, attachments=(*wanted.attachments, *reserved)
+                updated, attachments=(*updated.attachments, *reserved)
             )
         _check_size(container for container in after.values() if container.attachments)
-        for record_id, wanted in after.items():
-            before = self._known.get(record_id)
-            if wanted.attachments and wanted != before:
-                yield PutContainer(record=wanted)
-            elif before is not None and not wanted.attachments:
+        for record_id, updated in after.items():
+            before = self._records.get(record_id)
+            if updated.attachments and updated != before:
+                yield PutContainer(record=updated)
+            elif before is not None and not updated.attachments:
                 yield Delete(kind=Kind.CONTAINER, id=record_id)
 
     def misplaced(self) -> Iterator[tuple[str, NetworkID]]:
@@ -278,13 +277,13 @@ class _Reconciler:
         for record_id, reported in self._iter_reported():
             for attachment in reported.attachments:
                 network = self._view.network(attachment.network_id)
-                other = self._known.get(self._holder(attachment))
+                holder = self._records.get(self._holder(attachment))
+                if network is None:
+                    continue
                 is_duplicate = (
-                    reported.is_running and other and other.is_running and other.id != record_id
+                    reported.is_running and holder and holder.is_running and holder.id != record_id
                 )
-                if network is not None and (
-                    is_duplicate or not self._may_use_address(record_id, attachment)
-                ):
+                if is_duplicate or not self._may_use_address(record_id, attachment):
                     yield reported.container_id, attachment.network_id
 
     def _iter_reported(self) -> Iterator[tuple[TaskID, StandaloneContainer]]:
@@ -293,10 +292,10 @@ class _Reconciler:
 
     def _record_id(self, reported: StandaloneContainer) -> TaskID:
         """Find a container's record id by its engine id or a reserved address, or derive one."""
-        if reported.container_id in self._ids:
-            return self._ids[reported.container_id]
+        if reported.container_id in self._record_ids_by_engine_id:
+            return self._record_ids_by_engine_id[reported.container_id]
         for attachment in reported.attachments:
-            holder = self._known.get(self._holder(attachment))
+            holder = self._records.get(self._holder(attachment))
             if holder is not None and not holder.container_id:
                 return holder.id
         return TaskID(id_from("container", self._node_id, reported.container_id))
@@ -308,17 +307,22 @@ class _Reconciler:
         the first in the report.  A container has one address in each network.
         """
         granted: set[Attachment] = set()
-        claims = sorted(
-            self._iter_reported(),
-            key=lambda claim: (not claim[1].is_running, claim[0] not in self._known),
-        )
-        for record_id, reported in claims:
-            own: dict[NetworkID, Attachment] = {}
+
+        def precedence(claim: tuple[TaskID, StandaloneContainer]) -> tuple[bool, bool]:
+            record_id, reported = claim
+            return not reported.is_running, record_id not in self._records
+
+        for record_id, reported in sorted(self._iter_reported(), key=precedence):
+            by_network: dict[NetworkID, Attachment] = {}
             for attachment in reported.attachments:
                 if attachment not in granted and self._may_use_address(record_id, attachment):
-                    granted.add(own.setdefault(attachment.network_id, attachment))
+                    first_in_network = by_network.setdefault(attachment.network_id, attachment)
+                    granted.add(first_in_network)
             yield msgspec.structs.replace(
-                reported, id=record_id, node_id=self._node_id, attachments=tuple(own.values())
+                reported,
+                id=record_id,
+                node_id=self._node_id,
+                attachments=tuple(by_network.values()),
             )
 
     def _may_use_address(self, record_id: TaskID, attachment: Attachment) -> bool:
@@ -334,7 +338,7 @@ class _Reconciler:
         ):
             return False
         holder = self._holder(attachment)
-        is_ours = holder in self._known and (holder, attachment.network_id) not in self._reserved
+        is_ours = holder in self._records and (holder, attachment.network_id) not in self._reserved
         return holder in ("", record_id) or is_ours
 
     def _holder(self, attachment: Attachment) -> TaskID:

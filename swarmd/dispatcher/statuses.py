@@ -77,6 +77,8 @@ def accepted(view: View, node_id: NodeID, updates: Iterable[StatusUpdate]) -> It
             status = msgspec.structs.replace(status, is_unready=True)
         if status.host_ports:
             status = _with_valid_ports(status, view.spec_of(task))
+        # An interruption says nothing of how the task really ended.  So a report of one never
+        # overwrites a final status, and a stored one is never overwritten.
         is_guess = status.is_interrupted or task.status.is_interrupted
         if task.is_terminal and (status.state is not task.state or is_guess):
             continue
@@ -96,8 +98,8 @@ def _confirm_stamps(view: View, task: Task) -> Iterator[Change]:
 def _must_answer(view: View, task: Task) -> bool:
     """Return whether the task's version is untried, and replaces one whose port answered."""
     service = view.service(task.service_id)
-    good = last_good(view, service) if service else None
-    if good is None or not good.has_answered:
+    good_version = last_good(view, service) if service else None
+    if good_version is None or not good_version.has_answered:
         return False
     return view.specs_of(task.service_id)[task.spec_version].is_untried
 

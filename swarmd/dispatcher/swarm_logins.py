@@ -21,8 +21,9 @@ from swarmd.store.view import View
 
 _HUB = "docker.io"
 _HUB_SERVER = "https://index.docker.io/v1/"
-#: Docker's official images.
+#: The prefix of the repositories of Docker's official images.
 PUBLIC = f"{_HUB}/library/"
+#: The field of the header in which the service's own login travels.
 _FALLBACK = "swarmdfallback"
 
 
@@ -89,7 +90,9 @@ def header(crypto: Crypto, login: Login | None, own: str = "") -> str:
     account = account_of(crypto, login) if login else None
     if account is None:
         return own
-    fields = msgspec.to_builtins(account) | ({_FALLBACK: own} if own else {})
+    fields = msgspec.to_builtins(account)
+    if own:
+        fields[_FALLBACK] = own
     return base64.urlsafe_b64encode(msgspec.json.encode(fields)).decode()
 
 

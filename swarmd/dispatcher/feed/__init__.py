@@ -3,6 +3,7 @@
 Invariant: a node that has applied every message of its stream holds the data plane that the
 committed state implies for it.  `plane_log` follows each commit and logs the parts that changed,
 and `planes` sends a node the entries that it has not seen.  `digests` lets a node check the result.
+A *part* is the unit in which the data plane is sent: one node, network, endpoint, service or backend.
 
 build        builds the parts of a data plane from the state (pure)
 targets      the port and protocol at which routes reach each version of a service (pure)

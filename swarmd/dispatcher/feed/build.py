@@ -151,7 +151,7 @@ def early_parts(view: View, task: Task) -> Iterator[StandalonePart]:
     if node is None or not node.may_serve:
         return
     spec = view.spec(service)
-    own_id = ServiceID(task.id)
+    stand_in_id = ServiceID(task.id)
     for network in spec.task_template.networks:
         network_id = NetworkID(network.target)
         if _find_attachment(task, network_id) is None or view.network(network_id) is None:
@@ -161,7 +161,7 @@ def early_parts(view: View, task: Task) -> Iterator[StandalonePart]:
         if not spec.uses_vip:
             aliases += names
         yield ServicePart(
-            id=own_id,
+            id=stand_in_id,
             network_id=network_id,
             name=task.id,
             stack=_service_stack(view, service),
@@ -170,7 +170,9 @@ def early_parts(view: View, task: Task) -> Iterator[StandalonePart]:
             ),
         )
         plain = msgspec.structs.replace(backend(view, task, network_id), is_plain=True)
-        yield BackendPart(service_id=own_id, network_id=network_id, task_id=task.id, backend=plain)
+        yield BackendPart(
+            service_id=stand_in_id, network_id=network_id, task_id=task.id, backend=plain
+        )
 
 
 def standalone_parts(view: View, container: StandaloneContainer) -> Iterator[StandalonePart]:
@@ -382,7 +384,9 @@ def _service_stack(view: View, service: Service) -> str:
 
 
 def _find_attachment(task: Task, network_id: NetworkID) -> Attachment | None:
-    return next((own for own in task.attachments if own.network_id == network_id), None)
+    return next(
+        (attachment for attachment in task.attachments if attachment.network_id == network_id), None
+    )
 
 
 def service_parts(view: View, service: Service) -> Iterator[ServicePart]:
@@ -396,12 +400,12 @@ def service_parts(view: View, service: Service) -> Iterator[ServicePart]:
         return
     if replica_names := _list_sole_replica_names(spec):
         aliases = {
-            network_id: tuple(dict.fromkeys((*own, *replica_names)))
-            for network_id, own in aliases.items()
+            network_id: tuple(dict.fromkeys((*own_aliases, *replica_names)))
+            for network_id, own_aliases in aliases.items()
         }
     policy = policy_of(spec)
     ports = _list_plane_ports(service, spec, wakes=policy is not None and policy.wakes)
-    routed = list_routed_ports(view, service)
+    routed_ports = list_routed_ports(view, service)
     for position, network_id in enumerate(network_ids):
         if (network := view.network(network_id)) is None:
             continue
@@ -415,7 +419,7 @@ def service_parts(view: View, service: Service) -> Iterator[ServicePart]:
             port_map=port_map(spec.labels),
             named_ports=() if network.is_ingress else _list_named_ports(spec),
             has_ipv6_vip=has_ipv6_vip(spec.labels),
-            routed_ports=routed if network.is_ingress else (),
+            routed_ports=routed_ports if network.is_ingress else (),
             has_lease=move_after(spec.labels) is not None,
         )
         yield ServicePart(

@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from swarmd.dispatcher.feed.build import all_parts
-from swarmd.dispatcher.feed.plane_log import PORTION_PARTS, PlaneLog
+from swarmd.dispatcher.feed.plane_log import NODES, PORTION_PARTS, PlaneLog
 from swarmd.dispatcher.feed.planes import PlaneFeed
 from swarmd.model.ids import Version
 from swarmd.model.networking.dataplane_delta import (
@@ -29,7 +29,7 @@ class PlaneDigests:
 
     def __init__(self, log: PlaneLog) -> None:
         self._log = log
-        #: the digest of each network and, under an empty id, of the nodes
+        #: the digest of each network and, under the key `NODES`, of the nodes
         self._sums: dict[str, int] = {}
         #: the index of the state that they were computed from
         self._index: Version | None = None
@@ -64,15 +64,14 @@ class PlaneDigests:
             self._log.renew()
             self._index = None
             self._sums = {}
-            for number, part in enumerate(all_parts(view)):
+            for number, part in enumerate(all_parts(view), 1):
                 place = place_of(part)
                 self._sums[place] = self._sums.get(place, 0) + digest_of(part)
-                if number % PORTION_PARTS == PORTION_PARTS - 1:
+                if number % PORTION_PARTS == 0:
                     yield
             self._index = view.index
         for feed, network_ids in marked.items():
             if network_ids is not None and feed in self._feeds:
                 self._feeds[feed] = True
-                feed.confirm(
-                    sum(self._sums.get(place, 0) for place in ("", *network_ids)) % DIGESTS
-                )
+                total = sum(self._sums.get(place, 0) for place in (NODES, *network_ids))
+                feed.confirm(total % DIGESTS)

@@ -103,10 +103,11 @@ class PlaneLog:
         self._changes: deque[_Change] = deque()
         self._kept_bytes = 0
         self._nodes: dict[NodeID, PlaneNode] = {}
-        #: node → its addresses by network, and whether it and its host are down
+        #: node → its addresses by network, and a pair: whether it is down, and whether it may not
+        #: serve traffic
         self._node_states: dict[NodeID, tuple[Mapping[NetworkID, str], tuple[bool, bool]]] = {}
         #: the nodes that are down while their hosts answer; `is_abandoned` reads their homes
-        self._unattended: dict[NodeID, None] = {}
+        self._unattended_nodes: dict[NodeID, None] = {}
         self._networks: dict[NetworkID, NetworkPart] = {}
         self._services: dict[ServiceID, Mapping[NetworkID, ServicePart]] = {}
         #: the traffic shares of the services that have canaries
@@ -116,11 +117,12 @@ class PlaneLog:
             str, dict[tuple[NetworkID, type[StandalonePart]], StandalonePart]
         ] = {}
         #: services whose tasks have early names
-        self._early: set[ServiceID] = set()
+        self._early_name_services: set[ServiceID] = set()
         #: the tasks that are in the data plane
         self._tasks: dict[TaskID, _TaskEntry] = {}
         #: cached results of `whole`, by `place_of`
         self._snapshots: dict[str, Whole] = {}
+        #: the log position at which those cached results were last pruned
         self._pruned_at = 0
         self._vxlan_port = VXLAN_PORT
 
@@ -143,7 +145,7 @@ class PlaneLog:
                 part.network_id: part for part in service_parts(view, service)
             }
             if has_early_names(view, service.id):
-                self._early.add(service.id)
+                self._early_name_services.add(service.id)
             self._sync_shares(view, service.id)
             yield
         for service_id in list(view.services_with_tasks()):
@@ -229,7 +231,9 @@ class PlaneLog:
             self._append(NodePart(id=node_id, node=entry))
         if entry is not None:
             self._nodes[node_id] = entry
-        addresses = {own.network_id: own.address for own in node.addresses} if node else {}
+        addresses = (
+            {address.network_id: address.address for address in node.addresses} if node else {}
+        )
         is_down = node is None or node.status.state is NodeState.DOWN
         outage = (is_down, node is None or not node.may_serve)
         old_addresses, last_outage = self._node_states.pop(node_id, ({}, outage))
@@ -238,10 +242,10 @@ class PlaneLog:
         for network_id in dict.fromkeys((*old_addresses, *addresses)):
             if old_addresses.get(network_id) != addresses.get(network_id):
                 self._append(node_part(view, node_id, network_id, addresses.get(network_id)))
-        self._unattended.pop(node_id, None)
+        self._unattended_nodes.pop(node_id, None)
         if node is not None and node.status.is_host_up:
-            self._unattended[node_id] = None
-        if outage != last_outage or node_id in self._unattended:
+            self._unattended_nodes[node_id] = None
+        if outage != last_outage or node_id in self._unattended_nodes:
             self._sync_containers_on(view, node_id)
 
     def _sync_containers_on(self, view: View, node_id: NodeID) -> None:
@@ -261,17 +265,17 @@ class PlaneLog:
             part = parts.get(network_id, ServicePart(id=service_id, network_id=network_id))
             if part != before.get(network_id):
                 self._append(part)
-        was_early = service_id in self._early
+        was_early = service_id in self._early_name_services
         is_early = has_early_names(view, service_id)
         if is_early:
-            self._early.add(service_id)
+            self._early_name_services.add(service_id)
         else:
-            self._early.discard(service_id)
+            self._early_name_services.discard(service_id)
         has_new_shares = self._sync_shares(view, service_id)
         if has_new_shares or _stacks(before) != _stacks(parts) or was_early or is_early:
             for task_id in view.tasks_of(service_id):
                 self._sync_task(view, task_id)
-        for node_id in self._unattended:
+        for node_id in self._unattended_nodes:
             for task in view.tasks_on(node_id).values():
                 if task.service_id == service_id:
                     self._sync_task(view, task.id)
@@ -288,7 +292,7 @@ class PlaneLog:
     def _sync_task(self, view: View, task_id: TaskID) -> None:
         """Log the changes to a task's endpoints, backends and early names."""
         task = view.task(task_id)
-        if task_id in self._containers or (task and task.service_id in self._early):
+        if task_id in self._containers or (task and task.service_id in self._early_name_services):
             self._sync_standalone_parts(task_id, early_parts(view, task) if task else ())
         before = self._tasks.pop(task_id, None)
         entry = self._build_task_entry(view, task) if task else None
@@ -296,8 +300,8 @@ class PlaneLog:
             self._tasks[task_id] = entry
         if entry == before:
             return
-        known = entry or before
-        assert known is not None
+        latest_entry = entry or before
+        assert latest_entry is not None
         old = before or _ABSENT
         new = entry or _ABSENT
         # If an endpoint's attributes have changed, it is sent again in all its networks.
@@ -306,8 +310,8 @@ class PlaneLog:
             and old.is_abandoned == new.is_abandoned
             and old.is_confined == new.is_confined
         )
-        kept = old.endpoints if is_same_endpoint or entry is None else ()
-        for network_id in _symmetric_difference(kept, new.endpoints):
+        still_valid = old.endpoints if is_same_endpoint or entry is None else ()
+        for network_id in _symmetric_difference(still_valid, new.endpoints):
             self._append(endpoint_part(view, task_id, network_id, task if entry else None))
         # The same holds for a backend.
         is_same_backend = (
@@ -319,7 +323,7 @@ class PlaneLog:
             is_backend = network_id in new.backends
             self._append(
                 BackendPart(
-                    service_id=known.service_id,
+                    service_id=latest_entry.service_id,
                     network_id=network_id,
                     task_id=task_id,
                     backend=backend(view, task, network_id) if task and is_backend else None,
@@ -388,7 +392,9 @@ class PlaneLog:
         ]
 
     def _changes_since(self, position: int) -> Iterator[_Change]:
-        return reversed(list(itertools.islice(reversed(self._changes), self.end - position)))
+        # Read from the newest end, so that the cost does not grow with the length of the log.
+        newest_first = list(itertools.islice(reversed(self._changes), self.end - position))
+        return reversed(newest_first)
 
     def head(self, node_id: NodeID) -> PlaneChange:
         """Return the first message of a whole plane."""
@@ -440,7 +446,7 @@ def _is_node_update(part: Part) -> bool:
 
 
 def _stacks(parts: Mapping[NetworkID, ServicePart]) -> dict[NetworkID, str]:
-    """Return a service's stack by network.  Its tasks' parts take nothing else from its parts."""
+    """Return a service's stack by network: all that its tasks' parts take from its own parts."""
     return {network_id: part.stack for network_id, part in parts.items()}
 
 

@@ -65,16 +65,18 @@ class PlaneFeed:
         request = self._request
         self._request = None
         is_first = position is None or not log.reaches(position)
-        known: _NetworkIDs = frozenset() if is_first else self._network_ids
-        current = _networks_of(view, self._node_id)
+        previous_ids: _NetworkIDs = frozenset() if is_first else self._network_ids
+        current_ids = _networks_of(view, self._node_id)
         parts = [
-            msgspec.Raw(pack(NetworkPart(id=network_id))) for network_id in sorted(known - current)
+            msgspec.Raw(pack(NetworkPart(id=network_id)))
+            for network_id in sorted(previous_ids - current_ids)
         ]
         if position is not None and not is_first:
-            parts += log.encoded_since(position, {NODES, *known & current})
-        self._network_ids = current
+            staying_ids = previous_ids & current_ids
+            parts += log.encoded_since(position, {NODES, *staying_ids})
+        self._network_ids = current_ids
         self._position = end
-        headers = _headers(view, current - known)
+        headers = _headers(view, current_ids - previous_ids)
         snapshots = [log.whole(view, NODES)] if is_first else []
         snapshots += [log.whole(view, header.id) for header in headers]
         parts.extend(
@@ -93,7 +95,8 @@ class PlaneFeed:
             yield pack(mark)
         if snapshots:
             yield from _sync_shards(head, snapshots, request.shards if request else ())
-        if len(list(_split_batches(parts))) > 1:
+        batch_count = len(list(_split_batches(parts)))
+        if batch_count > 1:
             # The last message is empty, because a waiting stream keeps it in memory.
             yield from _encode_batches(parts)
             yield _encode_message(())

@@ -21,15 +21,15 @@ from swarmd.store.view import View
 def find_other_targets(view: View, service: Service) -> dict[str, dict[int, Target]]:
     """Return the targets that differ from the current version's, by route address and version."""
     spec = view.spec(service)
-    found: dict[str, dict[int, Target]] = {}
-    for version, other in _list_other_versions(view, service):
+    targets: dict[str, dict[int, Target]] = {}
+    for version, other_spec in _list_other_versions(view, service):
         for route in routes_of(spec):
-            counterpart = _find_counterpart(route, spec, other)
+            counterpart = _find_counterpart(route, spec, other_spec)
             if counterpart and counterpart.port:
-                target = _list_targets(other)[counterpart.address]
+                target = _list_targets(other_spec)[counterpart.address]
                 if target != _list_targets(spec)[route.address]:
-                    found.setdefault(route.address, {})[version] = target
-    return found
+                    targets.setdefault(route.address, {})[version] = target
+    return targets
 
 
 def list_routed_ports(view: View, service: Service) -> tuple[int, ...]:
@@ -71,10 +71,10 @@ def _find_counterpart(route: Route, spec: ServiceSpec, other: ServiceSpec) -> Ro
     A route with a new host corresponds to a route that shares its port.  Failing that, if each spec
     uses only one port, any route of `other` corresponds.
     """
-    former = {candidate.address: candidate for candidate in routes_of(other)}
+    other_routes = {candidate.address: candidate for candidate in routes_of(other)}
     for sibling in (route, *routes_of(spec)):
-        if sibling.port == route.port and sibling.address in former:
-            return former[sibling.address]
+        if sibling.port == route.port and sibling.address in other_routes:
+            return other_routes[sibling.address]
     if all(len({candidate.port for candidate in routes_of(side)}) == 1 for side in (spec, other)):
         return routes_of(other)[0]
     return None
@@ -86,7 +86,8 @@ def _list_targets(spec: ServiceSpec) -> dict[str, Target]:
     routers = leading_routers(spec) if spec.reads_traefik and has_traefik_routers(spec) else {}
     targets = {}
     for route in routes_of(spec):
-        router = routers.get((route.host, route.path), [Router("")])[0]
+        candidates = routers.get((route.host, route.path), [Router("")])
+        router = candidates[0]
         protocol = router.choose_protocol(spec.labels.get(PROTOCOL, ""))
         targets[route.address] = Target(route.port, protocol == "h2c", protocol == "https")
     return targets
