@@ -23,7 +23,10 @@ _UNROUTED_HOSTS = {4: "192.0.2.1", 6: "2001:db8::1"}
 
 
 def placed(identity: Identity, network: Network) -> Identity:
-    """Return the identity with the address that the node has now."""
+    """Return the identity with the address that the node has now.
+
+    `identity.home` is the node's original address, if the node has moved away from it.
+    """
     if identity.home and network.is_own(identity.home):
         return msgspec.structs.replace(moved(identity, identity.home), home="")
     if network.is_own(identity.host):
@@ -32,7 +35,8 @@ def placed(identity: Identity, network: Network) -> Identity:
         return identity
     hosts = [split_address(Address(manager.address))[0] for manager in identity.managers]
     version = ipaddress.ip_address(identity.host).version
-    for host in (*(host for host in hosts if host != identity.host), _UNROUTED_HOSTS[version]):
+    other_managers = [host for host in hosts if host != identity.host]
+    for host in (*other_managers, _UNROUTED_HOSTS[version]):
         source = network.source_to(host)
         if source and _is_as_private(source, identity.host):
             return moved(identity, source)

@@ -65,7 +65,7 @@ def interfaces(links: Iterable[Link]) -> Interfaces:
 
 
 def cards(links: Iterable[Link]) -> Interfaces:
-    """Like `interfaces`, but without virtual ones such as bridges, tunnels and VPNs."""
+    """Return the network cards: `interfaces` without virtual ones such as bridges and VPNs."""
     return interfaces(link for link in links if not link.kind)
 
 
@@ -131,9 +131,9 @@ def resolve(
     if not is_everywhere:
         _check_reachable(listen_host, system, "listen")
     if advertise or default_advertise:
-        refusal = _BAD_ADVERTISE if advertise else _BAD_DEFAULT_ADVERTISE
-        host, advertised_port = _parse_host_port(advertise or default_advertise, port, refusal)
-        host = _check_specified(_resolve_host(host, system, refusal), refusal)
+        error_text = _BAD_ADVERTISE if advertise else _BAD_DEFAULT_ADVERTISE
+        host, advertised_port = _parse_host_port(advertise or default_advertise, port, error_text)
+        host = _check_specified(_resolve_host(host, system, error_text), error_text)
         _check_reachable(host, system, "advertise")
     else:
         host = listen_host
@@ -164,7 +164,7 @@ def resolve_data_path(wished: str, system: Interfaces) -> str:
     return host
 
 
-def _parse_host_port(text: str, port: int, refusal: str) -> tuple[str, int]:
+def _parse_host_port(text: str, port: int, error_text: str) -> tuple[str, int]:
     """Split `text` into host and port, which defaults to `port`.  IPv6 with a port needs brackets."""
     host = text
     colon = ""
@@ -178,14 +178,17 @@ def _parse_host_port(text: str, port: int, refusal: str) -> tuple[str, int]:
         is_well_formed = True
         if text.count(":") == 1:
             host, colon, number = text.partition(":")
-    if not is_well_formed or (colon and not (number.isdecimal() and 0 < int(number) < 1 << 16)):
-        raise BadRequestError(refusal)
+    if not is_well_formed:
+        raise BadRequestError(error_text)
+    is_valid_port = number.isdecimal() and 0 < int(number) < 1 << 16
+    if colon and not is_valid_port:
+        raise BadRequestError(error_text)
     return host, int(number or port)
 
 
-def _check_specified(host: str, refusal: str) -> str:
+def _check_specified(host: str, error_text: str) -> str:
     if ipaddress.ip_address(host).is_unspecified:
-        raise BadRequestError(refusal)
+        raise BadRequestError(error_text)
     return host
 
 
@@ -199,26 +202,28 @@ def _check_reachable(host: str, system: Interfaces, purpose: str) -> None:
     address = ipaddress.ip_address(host)
     is_unassignable = address.is_multicast or (address.version == 4 and address.is_reserved)
     is_own = any(host in addresses for addresses in system.values())
-    if is_unassignable or (address.is_link_local and (address.version == 6 or not is_own)):
+    is_unusable_link_local = address.is_link_local and (address.version == 6 or not is_own)
+    if is_unassignable or is_unusable_link_local:
         raise BadRequestError(
             f"other nodes cannot reach {purpose} address {host}: give one of this machine's that `ip "
             "address` shows with 'scope global', or one that a router forwards to it"
         )
 
 
-def _resolve_host(host: str, system: Interfaces, refusal: str) -> str:
+def _resolve_host(host: str, system: Interfaces, error_text: str) -> str:
     """Return an interface's only address, or an IP address as it is.  Raises BadRequestError."""
     if host not in system:
         try:
             return str(ipaddress.ip_address(host))
         except ValueError:
-            raise BadRequestError(refusal) from None
-    known = [
+            raise BadRequestError(error_text) from None
+    # Prefer the addresses that are not link-local, and among those the IPv4 ones.
+    routable = [
         address for address in system[host] if not ipaddress.ip_address(address).is_link_local
-    ] or system[host]
-    addresses = [
-        address for address in known if ipaddress.ip_address(address).version == 4
-    ] or known
+    ]
+    candidates = routable or system[host]
+    ipv4 = [address for address in candidates if ipaddress.ip_address(address).version == 4]
+    addresses = ipv4 or candidates
     if len(addresses) > 1:
         version = ipaddress.ip_address(addresses[0]).version
         raise BadRequestError(
@@ -241,16 +246,17 @@ def _find_only_address(system: Interfaces) -> str:
         if not address.is_link_local
     ]
     version = min((address.version for address, _ in usable), default=4)
-    found = [(str(address), name) for address, name in usable if address.version == version]
-    if not found:
+    candidates = [(str(address), name) for address, name in usable if address.version == version]
+    if not candidates:
         return ""
-    if len(found) > 1:
-        (first, interface), (second, other) = found[:2]
+    if len(candidates) > 1:
+        (first, interface), (second, other_interface) = candidates[:2]
         where = f"on interface {interface} ({first} and {second})"
-        if interface != other:
-            where = f"on different interfaces ({first} on {interface} and {second} on {other})"
+        if interface != other_interface:
+            where = f"on different interfaces ({first} on {interface} and {second} on {other_interface})"
         raise BadRequestError(
             "could not choose an IP address to advertise since this system has multiple addresses "
             + where
         ).with_code(ErrorCode.ADDRESS_NEEDED)
-    return found[0][0]
+    only_address, _ = candidates[0]
+    return only_address

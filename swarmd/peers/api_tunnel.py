@@ -33,8 +33,8 @@ _OLDER_NODE_REASON = (
 _ROLE_CHECK_INTERVAL_S: Seconds = 1.0
 #: The allowed starts of a node's answer.  Redirects are excluded, because a client would follow one
 #: with its rights on this manager.
-_ANSWER = re.compile(rb"HTTP/1\.[01] (101|[245][0-9][0-9]) ")
-_ANSWER_BYTES = len("HTTP/1.1 200 ")
+_ALLOWED_STATUS_LINE = re.compile(rb"HTTP/1\.[01] (101|[245][0-9][0-9]) ")
+_STATUS_LINE_START_BYTES = len("HTTP/1.1 200 ")
 _BAD_ANSWER_MESSAGE = "the node of this container answered with a redirect, or not in HTTP: run the command on that node"
 
 
@@ -77,6 +77,7 @@ class ApiTunnels:
         try:
             connection = await self._dial(node_id)
             try:
+                # The node's first frame is empty if it accepts, and otherwise says why it does not.
                 refusal = (await connection.receive()).decode(errors="replace")
             except ConnectionError:
                 refusal = _OLDER_NODE_REASON
@@ -153,14 +154,14 @@ async def _send(connection: Connection, reader: asyncio.StreamReader) -> None:
 
 
 async def _receive_answer(connection: Connection, writer: asyncio.StreamWriter) -> None:
-    first = b""
-    while len(first) < _ANSWER_BYTES and (frame := await connection.receive()):
-        first += frame
-    if _ANSWER.match(first):
-        writer.write(first)
+    start = b""
+    while len(start) < _STATUS_LINE_START_BYTES and (frame := await connection.receive()):
+        start += frame
+    if _ALLOWED_STATUS_LINE.match(start):
+        writer.write(start)
         await _receive(connection, writer)
     else:
-        writer.write(_build_error_response(_BAD_ANSWER_MESSAGE) if first else b"")
+        writer.write(_build_error_response(_BAD_ANSWER_MESSAGE) if start else b"")
         writer.write_eof()
 
 

@@ -24,6 +24,7 @@ from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import Seconds
 from swarmd.wire.packed import pack, unpack
 
+#: The timeout of an ordinary call.
 CALL_S: Seconds = 5.0
 #: The longer timeout of a report, which waits for a commit, and of a payload of up to a megabyte.
 SLOW_CALL_S: Seconds = 20.0
@@ -55,10 +56,9 @@ class RpcDispatcher:
 
     async def _receive_next(self, items: AsyncGenerator[bytes, None]) -> bytes | None:
         now = asyncio.get_running_loop().time()
+        deadline = now if self._is_given_up else None
         try:
-            async with asyncio.timeout_at(
-                now if self._is_given_up else None
-            ) as self._receive_timeout:
+            async with asyncio.timeout_at(deadline) as self._receive_timeout:
                 return await anext(items, None)
         except TimeoutError:
             if not self._is_given_up:

@@ -27,7 +27,12 @@ async def for_ready_nodes(
     chosen = view.nodes().values() if among is None else filter(None, map(view.node, sorted(among)))
     nodes = (node for node in chosen if node.status.state is NodeState.READY)
 
+    worker_count = _MAX_CONCURRENT_CALLS
+    if among is not None:
+        worker_count = min(worker_count, len(among))
+
     async def work() -> None:
+        # The workers share the generator `nodes`, so each node is asked once.
         for node in nodes:
             with contextlib.suppress(SwarmError, TimeoutError):
                 async with asyncio.timeout(each_s):
@@ -35,7 +40,5 @@ async def for_ready_nodes(
 
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(all_s), asyncio.TaskGroup() as group:
-            for _ in range(
-                _MAX_CONCURRENT_CALLS if among is None else min(_MAX_CONCURRENT_CALLS, len(among))
-            ):
+            for _ in range(worker_count):
                 group.create_task(work())

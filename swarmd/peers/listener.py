@@ -31,6 +31,7 @@ class PeerListener:
         self._ports = ports
         self._credentials = credentials
         self._serve = serve
+        #: Returns whether a peer has lost its authorization.  See `Trust.is_over`.
         self._is_over = is_over
         self._listener: Listener | None = None
         #: When each open connection was accepted, on the monotonic clock.
@@ -71,13 +72,15 @@ class PeerListener:
         """
         while True:
             await asyncio.sleep(JUDGE_S)
-            for number, (connection, since) in enumerate(self._connections.copy().items(), 1):
+            connections = list(self._connections.items())
+            for number, (connection, accepted_at) in enumerate(connections, 1):
                 if number % JUDGED_TOGETHER == 0:
                     await asyncio.sleep(JUDGE_S)
                 now = self._ports.clock.monotonic()
                 peer = connection.peer
-                is_stranger = not peer.node_id
-                is_over = now - since > STRANGER_S if is_stranger else self._is_over(peer)
-                if is_over and connection in self._connections:
+                has_certificate = bool(peer.node_id)
+                is_overdue = now - accepted_at > STRANGER_S
+                must_close = self._is_over(peer) if has_certificate else is_overdue
+                if must_close and connection in self._connections:
                     log.info("connection ended", extra={"node": peer.node_id, "host": peer.host})
                     connection.close()

@@ -30,11 +30,11 @@ from swarmd.wire.packed import pack, unpack
 
 log = logging.getLogger(__name__)
 
-#: The number of rounds over the live managers before a dead one is tried, which may be slow.
+#: The number of rounds over the live managers before a dead one is tried, as that try may be slow.
 ROUNDS_OF_LIVING = 3
 #: The timeout for asking a manager who the leader is, which it answers from memory.
 DIRECTORY_CALL_S: Seconds = 2.0
-_RENEWAL_CALL_S: Seconds = 3.0
+_RENEWAL_TIMEOUT_S: Seconds = 3.0
 
 
 class Directory(msgspec.Struct, frozen=True, kw_only=True):
@@ -75,7 +75,7 @@ class ManagerPicker:
         self._identity = identity
         self._manager = manager
         #: Called with the list of all managers whenever one of them has sent it.
-        self._learn = learn
+        self._on_managers_learned = learn
         #: The address of the manager that was last chosen, or empty before the first session.
         self.leader = ""
         self._client: RpcDispatcher | None = None
@@ -101,7 +101,7 @@ class ManagerPicker:
 
         async def ask(address: str) -> None:
             with contextlib.suppress(SwarmError, TimeoutError):
-                async with asyncio.timeout(_RENEWAL_CALL_S):
+                async with asyncio.timeout(_RENEWAL_TIMEOUT_S):
                     call = self._links.call(address, methods.RENEW_LEASES, payload, timeout_s=None)
                     answers.append(unpack(await call, int))
                 for task in tasks:
@@ -170,7 +170,7 @@ class ManagerPicker:
             )
             return ""
         if directory.managers:
-            self._learn(directory.managers)
+            self._on_managers_learned(directory.managers)
         return "" if self._is_dead(directory.leader) else directory.leader
 
     def _pick_next_manager(self) -> str:
@@ -179,7 +179,7 @@ class ManagerPicker:
             raise NoLeaderError
         living = [manager for manager in managers if manager.node_id not in self._dead]
         dead = [manager for manager in managers if manager.node_id in self._dead]
-        turns = [*living * ROUNDS_OF_LIVING, *dead]
+        turns = living * ROUNDS_OF_LIVING + dead
         address = turns[self._turn % len(turns)].address
         self._turn += 1
         return address

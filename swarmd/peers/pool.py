@@ -15,6 +15,7 @@ from swarmd.peers.addresses import port_of
 from swarmd.peers.methods import RPC
 from swarmd.ports import Address, Connection, Credentials, Network, Peer, Seconds
 
+#: The timeout for opening a connection.
 CONNECT_S: Seconds = 3.0
 
 #: A check of (peer, its address, the expected node id or ""), which raises NotPermittedError if the
@@ -37,12 +38,13 @@ class ConnectionPool:
     ) -> None:
         self._network = network
         self._credentials = credentials
-        self._judge = judge
+        self._check_peer = judge
         #: The connections that take new calls, by address.
         self._open: dict[str, RpcConnection] = {}
         #: The connections that only finish their open calls, with their addresses.
         self._retired: dict[RpcConnection, str] = {}
-        self._dialling: dict[str, asyncio.Lock] = {}
+        self._dial_locks: dict[str, asyncio.Lock] = {}
+        #: The connections that `run` has yet to serve, with their addresses.
         self._new: asyncio.Queue[tuple[str, RpcConnection]] = asyncio.Queue()
 
     async def run(self) -> None:
@@ -66,9 +68,8 @@ class ConnectionPool:
     def drop(self, address: str) -> None:
         """Close all connections to `address`, so that their calls fail now and can go elsewhere."""
         self.renew(address)
-        for link in [
-            link for link, link_address in self._retired.items() if link_address == address
-        ]:
+        links = [link for link, link_address in self._retired.items() if link_address == address]
+        for link in links:
             del self._retired[link]
             link.close()
 
@@ -131,7 +132,7 @@ class ConnectionPool:
 
     async def to(self, address: str) -> RpcConnection:
         """Return the connection to an address, dialling if needed.  Raises UnavailableError."""
-        async with self._dialling.setdefault(address, asyncio.Lock()):
+        async with self._dial_locks.setdefault(address, asyncio.Lock()):
             link = self._open.get(address)
             if link is None or not link.is_open or not self._is_still_trusted(link.peer, address):
                 self.renew(address)
@@ -141,11 +142,14 @@ class ConnectionPool:
             return link
 
     async def _dial_current(self, address: str) -> Connection:
-        """Dial, and again if our certificate was renewed meanwhile: the old may have another role."""
+        """Open a connection that presents our current certificate.
+
+        If the certificate is renewed while we dial, dial again: the old one may name another role.
+        """
         while True:
-            shown = self._credentials().certificate
+            presented = self._credentials().certificate
             connection = await self.dial(address, RPC)
-            if shown == self._credentials().certificate:
+            if presented == self._credentials().certificate:
                 return connection
             connection.close()
 
@@ -171,7 +175,7 @@ class ConnectionPool:
     def _is_still_trusted(self, peer: Peer, address: str) -> bool:
         """Whether the peer still passes the check.  It may have been demoted since it was dialled."""
         try:
-            self._judge(peer, address, "")
+            self._check_peer(peer, address, "")
         except NotPermittedError:
             return False
         return True
@@ -191,7 +195,7 @@ class ConnectionPool:
         except ConnectionError as error:  # Its message names the address.
             raise UnavailableError(str(error)).with_code(ErrorCode.UNREACHABLE) from error
         try:
-            self._judge(connection.peer, address, node_id)
+            self._check_peer(connection.peer, address, node_id)
         except NotPermittedError as error:
             connection.close()
             raise UnavailableError(f"{address}: {error}") from error

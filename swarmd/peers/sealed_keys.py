@@ -37,8 +37,8 @@ class _Keys(msgspec.Struct, frozen=True, array_like=True):
 
 async def save(identity: Identity, ports: Ports) -> None:
     """Write the identity durably, with its keys encrypted if autolock is on.  Raises OSError."""
-    written = at_rest(identity, ports.crypto, ports.random.token(NONCE_BYTES))
-    await ports.disk.run(partial(write, ports.disk, written))
+    stored = at_rest(identity, ports.crypto, ports.random.token(NONCE_BYTES))
+    await ports.disk.run(partial(write, ports.disk, stored))
 
 
 def at_rest(identity: Identity, crypto: Crypto, nonce: bytes) -> Identity:
@@ -48,7 +48,7 @@ def at_rest(identity: Identity, crypto: Crypto, nonce: bytes) -> Identity:
     keys = _Keys(
         identity.key, identity.raft_key, identity.former_raft_key, tuple(identity.gossip_keys)
     )
-    seal = crypto.seal(identity.lock.key, nonce, msgspec.msgpack.encode(keys))
+    ciphertext = crypto.seal(identity.lock.key, nonce, msgspec.msgpack.encode(keys))
     return _replace(
         identity,
         format=SEALED_FORMAT,
@@ -57,18 +57,18 @@ def at_rest(identity: Identity, crypto: Crypto, nonce: bytes) -> Identity:
         former_raft_key=b"",
         gossip_keys=(),
         lock=Lock(number=identity.lock.number),
-        sealed=nonce + seal,
+        sealed=nonce + ciphertext,
     )
 
 
 def opened(identity: Identity, key: bytes, crypto: Crypto) -> Identity:
     """Return the identity with its keys decrypted.  Raises WrongKeyError with Docker's message."""
     nonce = identity.sealed[:NONCE_BYTES]
-    seal = identity.sealed[NONCE_BYTES:]
+    ciphertext = identity.sealed[NONCE_BYTES:]
     if len(key) != KEY_BYTES:
         raise WrongKeyError(_WRONG_KEY_MESSAGE)
     try:
-        keys = msgspec.msgpack.decode(crypto.unseal(key, nonce, seal), type=_Keys)
+        keys = msgspec.msgpack.decode(crypto.unseal(key, nonce, ciphertext), type=_Keys)
     except (WireError, msgspec.DecodeError):
         raise WrongKeyError(_WRONG_KEY_MESSAGE) from None
     return _replace(

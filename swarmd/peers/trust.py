@@ -56,7 +56,8 @@ class Trust:
         Raises NotPermittedError, or NotManagerError for an API request that a demoted manager
         forwards.
         """
-        # The records of a former epoch of the swarm do not know who leads it now.
+        # A summons may come from the leader of a recovered or restored swarm.  Our records are
+        # older than that, and may not know this leader, so they are not consulted.
         standing = None if method == methods.SUMMON else self._read_peer_standing(peer)
         policy = self._get_policy()
         if method == methods.FORWARD and _was_manager(peer, policy, standing):
@@ -92,12 +93,10 @@ class Trust:
         expected_ids = [
             manager.node_id for manager in identity.managers if manager.address == address
         ]
-        # A manager that joined while this node was away may have the address of one that left.
-        if (
-            expected_ids
-            and peer.node_id not in expected_ids
-            and peer.valid_from <= self._own_valid_from()
-        ):
+        is_unexpected = expected_ids and peer.node_id not in expected_ids
+        # A manager that joined while this node was away may have the address of one that left.  So
+        # an unexpected manager is accepted if its certificate is newer than ours.
+        if is_unexpected and peer.valid_from <= self._own_valid_from():
             raise NotPermittedError(f"{peer.host} is node {peer.node_id}, not {expected_ids[0]}")
 
     def judge_node(self, peer: Peer, _address: str, node_id: str) -> None:
@@ -118,7 +117,8 @@ class Trust:
         view = self._view()
         demoted = self._identity().demoted
         cluster = view.cluster if view is not None else None
-        if self._policy_inputs[0] is not cluster or self._policy_inputs[1] is not demoted:
+        cached_cluster, cached_demoted = self._policy_inputs
+        if cached_cluster is not cluster or cached_demoted is not demoted:
             self._policy_inputs = (cluster, demoted)
             if cluster is not None:
                 self._policy = access_policy(methods.RULES, cluster, demoted)
@@ -137,9 +137,11 @@ class Trust:
 
     def _own_valid_from(self) -> Timestamp:
         certificate = self._identity().certificate
-        if certificate != self._own_validity[0]:
-            self._own_validity = (certificate, self._crypto.facts(certificate).not_before)
-        return self._own_validity[1]
+        cached_certificate, valid_from = self._own_validity
+        if certificate != cached_certificate:
+            valid_from = self._crypto.facts(certificate).not_before
+            self._own_validity = (certificate, valid_from)
+        return valid_from
 
 
 def _was_manager(peer: Peer, policy: AccessPolicy, standing: Standing | None) -> bool:
