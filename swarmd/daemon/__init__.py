@@ -8,12 +8,12 @@ or leaves a mark in the identity from which the next start undoes or resumes it.
 launch          prepares the process, then imports `main`
 footprint       keeps the process small
 import_guard    refuses modules that an upgrade has replaced
-main            real ports, signals, the API's sockets
+main            builds the real I/O ports, handles signals and serves the API's sockets
 preflight       checks before anything is changed
-daemon          the object behind the API
+daemon          the object on which the API's handlers act
 standing        what the daemon says about its own node
 deferred        loads the manager's code and the follower when they are first needed
-manager_code    lists that code
+manager_code    imports all the code that only managers need
 manager_api     puts the manager's handlers together
 node_runner     starts and stops the node
 logs            the format of the log, and its copy on disk

@@ -52,31 +52,32 @@ class DeferredHandlers:
     def __init__(self, daemon: Daemon, *parts: Mapping[str, Handler]) -> None:
         """The `parts` are the handlers that every node has."""
         self._daemon = daemon
-        self._parts = parts
-        self._loaded: Mapping[str, Handler] = {}
+        self._common_handlers = parts
+        #: The handlers by route name.  It is empty until a request needs the manager's code.
+        self._loaded_handlers: Mapping[str, Handler] = {}
         #: The routes that only the leader answers.  It is empty until the handlers are loaded.
         self.forwarded: set[str] = set()
 
     def make_router(self) -> RequestRouter:
         """Return a router for all routes."""
-        names = routes.names(routes.Kind.OURS).difference(*self._parts)
+        names = routes.names(routes.Kind.OURS).difference(*self._common_handlers)
         handlers: dict[str, Handler] = {name: partial(self._answer, name) for name in names}
         membership = SwarmHandlers(
             self._daemon, handlers["swarm_update"], partial(depart, lambda: self._daemon.node)
         )
         handlers |= {**membership.handlers(), **Backups(self._daemon).handlers()}
-        return RequestRouter(*self._parts, handlers)
+        return RequestRouter(*self._common_handlers, handlers)
 
     async def _answer(self, name: str, request: Request) -> Response:
-        if not self._loaded:
+        if not self._loaded_handlers:
             if not self._daemon.standing().has_log:
                 if name == "doctor":
                     return await self._examine_this_node(request)
                 self._daemon.require_manager()
             await load_manager_code()
-            self._loaded = self._loaded or self._make_handlers()
+            self._loaded_handlers = self._loaded_handlers or self._make_handlers()
             self.forwarded.update(self._daemon.nouns.forwarded)
-        return await self._loaded[name](request)
+        return await self._loaded_handlers[name](request)
 
     async def _examine_this_node(self, request: Request) -> Response:
         from swarmd.api.extensions import doctor_report  # noqa: PLC0415 - seldom used
@@ -89,7 +90,7 @@ class DeferredHandlers:
 
         daemon = self._daemon
         return merge_handlers(
-            *self._parts,
+            *self._common_handlers,
             *daemon.manager_api.list_handlers(),
             Doctor(daemon, daemon.crypto, daemon.nouns.handlers()["problem_list"]).handlers(),
             Backups(daemon).handlers(),

@@ -36,7 +36,7 @@ async def _run_process(job: FollowerJob, socket_path: Path) -> FollowerResult:
     output: list[bytes] = []
     with programs.in_memory(msgspec.json.encode(job)) as stdin:
         argv = (*_UNSHARE, *own_command("follower", str(socket_path)))
-        ended = await programs.run(argv, stdin=stdin.fileno(), stdout=output.append)
-    if ended.status:
-        raise ProgramError(ended.errors[-1] if ended.errors else f"the follower {ended.how}")
+        result = await programs.run(argv, stdin=stdin.fileno(), stdout=output.append)
+    if result.status:
+        raise ProgramError(result.errors[-1] if result.errors else f"the follower {result.how}")
     return msgspec.json.decode(b"".join(output), type=FollowerResult)

@@ -50,7 +50,7 @@ class ImportGuard:
         """Leave the module to the next finder.  Raises UnavailableError if it was replaced."""
         package = name.partition(".")[0]
         if package == "swarmd":
-            # An unknown module may have come with a new version.
+            # An unknown module may have come with a new version, so swarmd's own file decides.
             self._check(name if name in self._files else package)
             if name != package:
                 # A module is imported once, so its record can be freed.
@@ -64,9 +64,10 @@ class ImportGuard:
 
     def _check(self, name: str) -> None:
         if self._has_changed(name):
-            # A library would take an ImportError for a missing optional dependency.
+            # This is no ImportError, which a library would mistake for a missing optional dependency.
+            path, _ = self._files[name]
             error = UnavailableError(
-                f"{self._files[name][0]} has changed since swarmd started, and swarmd does not mix "
+                f"{path} has changed since swarmd started, and swarmd does not mix "
                 f"two versions: restart swarmd on {os.uname().nodename}"
             )
             self.on_refusal(error)

@@ -112,8 +112,8 @@ class _DiskHandler(logging.Handler):
 
     def note(self, level: int, event: str, error: Exception | None = None, **fields: str) -> None:
         """Write an event only to the files, because the service manager logs it in its own way."""
-        raised = (type(error), error, error.__traceback__) if error else None
-        record = logging.LogRecord(__name__, level, "", 0, event, None, raised)
+        exc_info = (type(error), error, error.__traceback__) if error else None
+        record = logging.LogRecord(__name__, level, "", 0, event, None, exc_info)
         vars(record).update(fields)
         self.handle(record)
 
@@ -141,17 +141,19 @@ def _truncate(text: str, max_chars: int) -> str:
 def keeping(state_dir: str) -> Iterator[None]:
     """Copy the log into the state directory, with the error that ends the block, if one does."""
     writer = LogWriter(state_dir)
-    copy = _DiskHandler(writer)
-    copy.note(logging.INFO, "swarmd starts", version=swarmd.__version__)
-    logging.getLogger().addHandler(copy)
+    disk_handler = _DiskHandler(writer)
+    disk_handler.note(logging.INFO, "swarmd starts", version=swarmd.__version__)
+    logging.getLogger().addHandler(disk_handler)
     try:
         yield
     except Exception as error:
         if all(isinstance(leaf, SwarmError | OSError) for leaf in leaves(error)):
-            copy.note(logging.ERROR, "swarmd ends", reason="; ".join(map(str, leaves(error))))
+            disk_handler.note(
+                logging.ERROR, "swarmd ends", reason="; ".join(map(str, leaves(error)))
+            )
         else:
-            copy.note(logging.ERROR, "swarmd ends with an internal error", error)
+            disk_handler.note(logging.ERROR, "swarmd ends with an internal error", error)
         raise
     finally:
-        logging.getLogger().removeHandler(copy)
+        logging.getLogger().removeHandler(disk_handler)
         writer.close()

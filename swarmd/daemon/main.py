@@ -102,6 +102,7 @@ class _Stop(asyncio.Event):
     def __init__(self) -> None:
         super().__init__()
         self.is_restart = False
+        #: Whether a restart would leave this manager locked, until somebody enters the unlock key.
         self.would_lock: Callable[[], bool] = lambda: False
         #: Whether a hang must be noticed quickly.  See `systemd.feed_watchdog`.
         self.is_urgent: Callable[[], bool] = lambda: False
@@ -130,12 +131,12 @@ def main(config: DaemonConfig, guard: ImportGuard | None = None) -> int:
     set_up(config.log_level, config.log_format)
     _allow_many_files()
     dump_no_core()
-    held: tuple[Inherited, ...] = ()
+    inherited: tuple[Inherited, ...] = ()
     try:
-        held = take(os.environ, os.getpid())
-        engine = _choose_engine_socket(config.engine, held)
+        inherited = take(os.environ, os.getpid())
+        engine = _choose_engine_socket(config.engine, inherited)
         config = msgspec.structs.replace(config, engine=engine)
-        is_restart = uvloop.run(run(config, held, guard))
+        is_restart = uvloop.run(run(config, inherited, guard))
         end_leftovers()
         if is_restart:
             return 1  # systemd starts the daemon again only after a failure.
@@ -145,23 +146,27 @@ def main(config: DaemonConfig, guard: ImportGuard | None = None) -> int:
                 raise
             where = {"state_dir": config.state_dir, "engine": config.engine}
             log.error(str(leaf), extra=where)  # noqa: TRY400  a sentence for the operator, no trace
-            # Clients of the front socket are left waiting, because something else takes them to the
-            # engine.
-            waiting = [listener for listener in held if listener.name != FRONT]
-            turn_away(waiting, f"swarmd does not run: {leaf}")
+            # The front socket is Docker's own path, which swarmd has taken over.  Its clients are
+            # left waiting, because they are passed on to the engine while swarmd does not run.
+            to_turn_away = [listener for listener in inherited if listener.name != FRONT]
+            turn_away(to_turn_away, f"swarmd does not run: {leaf}")
         return 1
     return 0
 
 
-def _choose_engine_socket(engine: str, held: Sequence[Inherited]) -> str:
-    """Return the engine's socket, by its own lasting path if swarmd has taken over Docker's."""
-    lasting = os.environ.get("SWARMD_ENGINE", "")
-    if lasting and any(listener.name == FRONT for listener in held):
+def _choose_engine_socket(engine: str, inherited: Sequence[Inherited]) -> str:
+    """Return the engine's socket.
+
+    If swarmd has taken over Docker's socket, use the path in `$SWARMD_ENGINE`, which always leads to
+    the engine.  That does not apply if `engine` names a different socket.
+    """
+    direct = os.environ.get("SWARMD_ENGINE", "")
+    if direct and any(listener.name == FRONT for listener in inherited):
         given_path = Path(engine.removeprefix("unix://"))
-        lasting_path = Path(lasting.removeprefix("unix://"))
+        direct_path = Path(direct.removeprefix("unix://"))
         # Docker's path is missing for a moment while it is being replaced.
-        if lasting_path.exists() and (not given_path.exists() or given_path.samefile(lasting_path)):
-            return lasting
+        if direct_path.exists() and (not given_path.exists() or given_path.samefile(direct_path)):
+            return direct
     return engine
 
 
@@ -184,10 +189,13 @@ async def run(
         importlib.import_module("swarmd.raft.syncobj")
     stop = _Stop()
     loop = asyncio.get_running_loop()
+
+    def on_import_refused(error: SwarmError) -> None:
+        if not loop.is_closed():
+            loop.call_soon_threadsafe(stop.request_restart, error)
+
     if guard is not None:
-        guard.on_refusal = lambda error: (
-            loop.is_closed() or loop.call_soon_threadsafe(stop.request_restart, error)
-        )
+        guard.on_refusal = on_import_refused
     async with asyncio.TaskGroup() as group:
         feeding = group.create_task(
             systemd.feed_watchdog(lambda: stop.is_urgent() and not stop.is_set())
@@ -203,7 +211,7 @@ async def run(
 
 
 async def _run(
-    config: DaemonConfig, held: Sequence[Inherited], disk: FileDisk, stop: _Stop
+    config: DaemonConfig, inherited: Sequence[Inherited], disk: FileDisk, stop: _Stop
 ) -> None:
     engine_path = _socket_path(config.engine)
     settings = NodeSettings(
@@ -213,11 +221,11 @@ async def _run(
             generic_resources=generic_resources(config.node_generic_resources),
             tunnel_port=config.encrypted_port,
             grants=config.grants,
-            held_socket=find_held_socket(held),
-            is_front=any(listener.name == FRONT for listener in held),
+            held_socket=find_held_socket(inherited),
+            is_front=any(listener.name == FRONT for listener in inherited),
         ),
         state_dir=config.state_dir,
-        api_socket=_find_api_socket([*config.hosts, *(listener.host for listener in held)]),
+        api_socket=_find_api_socket([*config.hosts, *(listener.host for listener in inherited)]),
         upstreams=nameservers(),
         agent=AgentConfig(api_folder=str(api_folder(config.state_dir))),
         kept_logs=config.kept_logs,
@@ -274,7 +282,7 @@ async def _run(
             if await _start_unless_stopped(daemon, stop):
                 await upstream.refresh(_ENGINE_VERSION_TIMEOUT_S)
                 async with relay.running():
-                    await _serve(config, daemon, upstream, stop, held, follower=follower)
+                    await _serve(config, daemon, upstream, stop, inherited, follower=follower)
     finally:
         await upstream.close()
         memory_files.close()
@@ -303,7 +311,7 @@ async def _serve(
     daemon: Daemon,
     upstream: Upstream,
     stop: asyncio.Event,
-    held: Sequence[Inherited],
+    inherited: Sequence[Inherited],
     *,
     follower: DeferredFollower,
 ) -> None:
@@ -343,7 +351,7 @@ async def _serve(
         upstream,
         remote_containers,
         guards,
-        held=held,
+        held=inherited,
         before_image_prune=partial(_restore_image_holders, daemon),
     )
     follower.make_protocol = server.protocols.for_token
@@ -416,10 +424,10 @@ def generic_resources(flags: tuple[str, ...]) -> tuple[GenericResource, ...]:
 
     Raises InvalidArgumentError.
     """
-    found = []
+    resources = []
     for flag in flags:
         kind, is_pair, value = flag.partition("=")
         if not (kind and is_pair and value):
             raise InvalidArgumentError(f"--node-generic-resource {flag}: give it as NAME=VALUE")
-        found.append(generic_resource(kind, int(value) if value.isdecimal() else value))
-    return tuple(found)
+        resources.append(generic_resource(kind, int(value) if value.isdecimal() else value))
+    return tuple(resources)

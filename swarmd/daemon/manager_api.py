@@ -44,13 +44,14 @@ class ManagerApi:
     """Holds the groups of handlers.  `managing` returns the node, or raises unless it is a manager."""
 
     def __init__(self, daemon: _Daemon, ports: Ports, managing: Callable[[], Node]) -> None:
-        self._managing = managing
+        self._get_manager_node = managing
         self._ports = ports
         self.usage = UsageHandlers(daemon.view, lambda: managing().collector)
         self.take_overs = TakeOverHandlers(daemon.view, lambda: managing().take_overs)
         self.volumes = VolumeHandlers(
             daemon.view, lambda: managing().volumes, Catalog(ports), daemon.now
         )
+        #: The handlers for the swarm's objects, such as services, nodes and secrets.
         self.nouns = ClusterHandlers(
             daemon,
             daemon,
@@ -87,14 +88,14 @@ class ManagerApi:
         return [group.handlers() for group in groups]
 
     async def _ask_host(self, node: NodeRecord, request: HostRequest) -> HostFacts:
-        local_node = self._managing()
+        local_node = self._get_manager_node()
         return await ask_host(self._ports, local_node.identity, local_node.peers, node, request)
 
     def _make_proxy_calls(self) -> ProxyCalls:
-        node = self._managing()
+        node = self._get_manager_node()
         local_handlers = {**node.planes.proxy.traffic.handlers, **node.entrance.handlers}
         return ProxyCalls(lambda: node.identity, node.peers, local_handlers)
 
     async def _proxy_reports(self, view: View) -> Mapping[NodeID, ProxyReport]:
-        node = self._managing()
+        node = self._get_manager_node()
         return await collect(view, node.identity, node.peers, node.planes.proxy.report)

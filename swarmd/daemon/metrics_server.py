@@ -25,12 +25,14 @@ from swarmd.ports import Seconds
 
 #: The port has no authentication.  Reusing a response for this long keeps its clients from stalling
 #: a leader.
-_FRESH_S: Seconds = 1.0
+_CACHE_LIFETIME_S: Seconds = 1.0
 #: Each connection takes a file descriptor and memory.  Beyond this, a new one evicts the oldest.
 _MAX_CONNECTIONS = 32
 
 
 class _Exporter:
+    """Answers scrapes.  It is also the collector that the Prometheus registry calls."""
+
     def __init__(self, daemon: Daemon) -> None:
         self._daemon = daemon
         self._clock = SystemClock()
@@ -38,10 +40,10 @@ class _Exporter:
         self._registry.register(self)
         ProcessCollector(registry=self._registry)
         self._body = b""
-        self._fresh_until = 0.0
+        self._cached_until = 0.0
         self._problems: Found | None = None
-        #: Counts grace times from the scrape that first saw a problem.  It is None unless this node
-        #: is the leader.
+        #: Tracks how long each problem has lasted since the scrape that first saw it.  It is None
+        #: unless this node is the leader.
         self._watch: Watch | None = None
 
     def collect(self) -> Iterator[Metric]:
@@ -78,10 +80,10 @@ class _Exporter:
             self._watch.look(self._problems, now)
 
     async def answer(self, _request: web.Request) -> web.Response:
-        if self._clock.monotonic() >= self._fresh_until:
+        if self._clock.monotonic() >= self._cached_until:
             await self.find_problems()
             self._body = generate_latest(self._registry)
-            self._fresh_until = self._clock.monotonic() + _FRESH_S
+            self._cached_until = self._clock.monotonic() + _CACHE_LIFETIME_S
         return web.Response(body=self._body, headers={"Content-Type": CONTENT_TYPE_PLAIN_0_0_4})
 
 
@@ -111,7 +113,8 @@ async def exporting(daemon: Daemon, address: str) -> AsyncIterator[None]:
 
     def accept() -> web.RequestHandler:
         assert runner.server is not None
-        for oldest in runner.server.connections[: 1 - _MAX_CONNECTIONS]:
+        newest_to_keep = _MAX_CONNECTIONS - 1  # This leaves room for the new connection.
+        for oldest in runner.server.connections[:-newest_to_keep]:
             if oldest.transport:
                 oldest.transport.abort()
         return runner.server()

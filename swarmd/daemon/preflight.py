@@ -34,9 +34,10 @@ from swarmd.wire.swarm import InitRequest, JoinRequest
 
 log = logging.getLogger(__name__)
 
-#: A dockerd that starts together with swarmd answers within this time on an idle machine.  On a
-#: busier one, systemd starts swarmd again.
+#: How long to wait for the engine.  A dockerd that starts together with swarmd answers within this
+#: time on an idle machine.  On a busier machine swarmd exits, and systemd starts it again.
 ENGINE_S: Seconds = 6.0
+#: The pause between two attempts to reach the engine.
 AGAIN_S: Seconds = 0.5
 
 SWARM_MODE = (

@@ -14,6 +14,7 @@ _URGENT_TIMEOUT_US = 7_000_000
 #: timeout grows in proportion.
 _USUAL_TIMEOUT_US = 60_000_000
 _PINGS_PER_TIMEOUT = 7
+#: A ping that is delayed by more than this shows that the host is busy.
 _LATE_PING_S = 2.0
 #: How long the host counts as busy after a late ping or a shortage of memory.
 _BUSY_S = 600.0
@@ -28,7 +29,9 @@ def tell(state: str) -> None:
     address = os.environ.get("NOTIFY_SOCKET", "")
     if address:
         with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as notice:
-            notice.sendto(state.encode(), f"\0{address[1:]}" if address[0] == "@" else address)
+            if address.startswith("@"):  # This is a socket in the abstract namespace.
+                address = f"\0{address[1:]}"
+            notice.sendto(state.encode(), address)
 
 
 def _is_thrashing() -> bool:
@@ -49,16 +52,21 @@ async def feed_watchdog(is_urgent: Callable[[], bool] = lambda: False) -> None:
     configured_us = os.environ.get("WATCHDOG_USEC", "")
     if not configured_us.isdecimal() or os.environ.get("WATCHDOG_PID", "") != str(os.getpid()):
         return
-    usual_us = timeout_us = int(configured_us)
+    usual_us = int(configured_us)
+    timeout_us = usual_us
     urgent_us = _URGENT_TIMEOUT_US * max(usual_us, _USUAL_TIMEOUT_US) // _USUAL_TIMEOUT_US
     loop = asyncio.get_running_loop()
     busy_until = 0.0
     while True:
-        is_short = is_urgent() and loop.time() >= busy_until
-        wanted_us = min(usual_us, urgent_us) if is_short else usual_us
-        tell("WATCHDOG=1" if wanted_us == timeout_us else f"WATCHDOG_USEC={wanted_us}\nWATCHDOG=1")
-        timeout_us = wanted_us
+        is_shortened = is_urgent() and loop.time() >= busy_until
+        next_timeout_us = min(usual_us, urgent_us) if is_shortened else usual_us
+        tell(
+            "WATCHDOG=1"
+            if next_timeout_us == timeout_us
+            else f"WATCHDOG_USEC={next_timeout_us}\nWATCHDOG=1"
+        )
+        timeout_us = next_timeout_us
         due_at = loop.time() + timeout_us / 1e6 / _PINGS_PER_TIMEOUT
         await asyncio.sleep(due_at - loop.time())
-        if loop.time() - due_at > _LATE_PING_S or (is_short and _is_thrashing()):
+        if loop.time() - due_at > _LATE_PING_S or (is_shortened and _is_thrashing()):
             busy_until = loop.time() + _BUSY_S

@@ -25,7 +25,10 @@ def api_folder(state_dir: str) -> Path:
 async def serve_tasks(
     daemon: Daemon, front: RequestRouter, upstream: Upstream, state_dir: str
 ) -> None:
-    """Serve until cancelled.  The socket is bound before the first `await`, so before any task."""
+    """Serve the socket until cancelled.
+
+    The socket is bound before the first `await`, so it exists before the node starts any container.
+    """
     networks = make_network_forwarder(daemon).handlers()["cluster_network_list"]
     daemon.discovery = Discovery(front, daemon, upstream, networks)
     server = TaskSocket(daemon.discovery.answer, upstream)

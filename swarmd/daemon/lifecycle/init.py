@@ -62,7 +62,7 @@ class Founding(msgspec.Struct, frozen=True, kw_only=True):
 def found(
     founding: Founding, ports: Ports, own_root: tuple[str, str] | None = None
 ) -> tuple[Identity, Cluster]:
-    """Return the first node's identity and the cluster record of a new swarm.  Nothing is written.
+    """Found a swarm: return its first node's identity and its cluster record.  Nothing is written.
 
     Raises InvalidArgumentError if `own_root`, the user's own certificate and key, is unusable.
     """
@@ -78,11 +78,12 @@ def found(
     now = ports.clock.wall()
     crypto = ports.crypto
     root = crypto.own_root(*own_root, now) if own_root else crypto.new_root(cluster_id, now)
+    root_certificate, root_key = root
     cluster = Cluster(
         id=cluster_id,
         spec=founding.spec,
-        root_certificate=root[0],
-        root_key=root[1],
+        root_certificate=root_certificate,
+        root_key=root_key,
         join_secrets=JoinSecrets(
             worker=new_secret(token(SECRET_BYTES)), manager=new_secret(token(SECRET_BYTES))
         ),
@@ -109,7 +110,7 @@ def found(
         role=Role.MANAGER,
         certificate=ports.crypto.issue(request, root, facts),
         key=key,
-        trusted=root[0],
+        trusted=root_certificate,
         listen_address=founding.listen_address,
         advertise_address=founding.advertise_address,
         data_path_address=founding.data_path_address,

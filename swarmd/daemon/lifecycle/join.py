@@ -28,6 +28,7 @@ from swarmd.ports.bundle import Ports
 from swarmd.wire.packed import pack, unpack
 from swarmd.wire.swarm import JoinRequest
 
+#: The timeout of each call to a manager, and also the time after which no retry begins.
 JOIN_CALL_S = 15.0
 #: The pause before managers that had no leader are asked again.
 JOIN_AGAIN_S = 0.5
@@ -130,8 +131,8 @@ async def _request_admission(
     answer = await unverified.call_once(address, methods.ROOT, b"", timeout_s=JOIN_CALL_S)
     root = answer.decode("ascii", "replace")
     check_root(token, root)
-    manager = _links_to_manager(root, ports)
-    answer = await manager.call_once(
+    verified = _links_to_manager(root, ports)
+    answer = await verified.call_once(
         address, methods.JOIN, pack(call), timeout_s=JOIN_CALL_S, is_write=True
     )
     return unpack(answer, Issued)

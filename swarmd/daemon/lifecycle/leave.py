@@ -26,6 +26,7 @@ from swarmd.wire.packed import unpack
 
 log = logging.getLogger(__name__)
 
+#: The timeout of each step that tells the other nodes of the leave.
 RETIRE_CALL_S: Seconds = 5.0
 #: The wait for a leader's answer, which is longer than an election.
 _LEADER_TIMEOUT_S: Seconds = 10.0
@@ -66,15 +67,21 @@ def _list_running_slots(node: Node) -> list[str]:
     return [f"{service}.{number}" for service, number in sorted(slots)]
 
 
-async def _ask_leader(node: Node, run: str) -> Departure:
-    """Ask for the departure's state.  Raises UnavailableError without a recent enough leader."""
+async def _ask_leader(node: Node, leave_id: str) -> Departure:
+    """Ask the leader for the departure's state.
+
+    Raises UnavailableError if no leader answers, or if its swarmd is too old for this call.
+    """
     try:
         async with asyncio.timeout(_LEADER_TIMEOUT_S):
             while True:
                 try:
                     if leader := node.manager_picker.leader:
                         answer = await node.links.call(
-                            leader, methods.DEPART, run.encode(), timeout_s=_LEADER_TIMEOUT_S / 2
+                            leader,
+                            methods.DEPART,
+                            leave_id.encode(),
+                            timeout_s=_LEADER_TIMEOUT_S / 2,
                         )
                         return unpack(answer, Departure)
                 except (SwarmError, ConnectionError) as error:
@@ -134,7 +141,9 @@ def _is_needed_for_quorum(node: Node) -> bool:
     if not status.is_voter:
         return False
     voters = [member for member in status.members if member.is_voter]
-    return sum(member.is_connected for member in voters) == len(voters) // 2 + 1
+    connected = sum(member.is_connected for member in voters)
+    majority = len(voters) // 2 + 1
+    return connected == majority
 
 
 def _build_locked_node(runner: NodeRunner) -> Node | None:

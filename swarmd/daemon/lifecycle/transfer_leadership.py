@@ -70,7 +70,8 @@ async def hand_over(runner: NodeRunner, to: NodeID | None = None) -> NodeID:
 async def hand_over_before_the_end(runner: NodeRunner) -> None:
     """Try to transfer leadership before the daemon stops, if another manager can take it.
 
-    Waits until the agent has a session with the new leader, which must receive its goodbye.
+    This waits until the agent has a session with the new leader, so that the agent can announce its
+    stop to that leader.
     """
     node = runner.node
     manager = node.manager if node is not None else None

@@ -17,11 +17,11 @@ log = logging.getLogger(__name__)
 #: After this time the tasks stop, and a slot that has not moved stays on this node.
 _MAX_MOVE_S: Seconds = 300.0
 #: How long one call of the command waits for the moves before it returns their count.
-_CALL_S = 15.0
+_MAX_WAIT_PER_CALL_S = 15.0
 #: The longest wait for the leader, which may have shut down already.
 _LEADER_TIMEOUT_S = 3.0
 #: Moves that have begun are awaited for this long without a leader.
-_ELECTION_S: Seconds = 15.0
+_MAX_LEADERLESS_S: Seconds = 15.0
 _POLL_INTERVAL_S: Seconds = 0.25
 
 
@@ -47,10 +47,10 @@ class Vacating:
         """See `api.extensions.vacate.Vacate`."""
         if (node := self._runner.node) is None:
             is_locked = self._runner.locked is not None
-            locked = "this manager is locked; run `swarmd swarm unlock` first"
-            return locked if is_locked else "this host is not in a swarm"
-        if not is_engine_only and (count := await self._move_slots(node)):
-            return count, count
+            locked_message = "this manager is locked; run `swarmd swarm unlock` first"
+            return locked_message if is_locked else "this host is not in a swarm"
+        if not is_engine_only and (moving_count := await self._move_slots(node)):
+            return moving_count, moving_count
         async with node.entrance.vacating(is_engine_only=is_engine_only):
             return await node.agent.vacate(is_engine_only=is_engine_only)
 
@@ -64,19 +64,20 @@ class Vacating:
         if not self._shutdown_id:
             self._shutdown_id = id_of(self._random.token(16))
             self._give_up_at = now() + _MAX_MOVE_S
-        answer_at = now() + _CALL_S
+        return_at = now() + _MAX_WAIT_PER_CALL_S
         while now() < self._give_up_at:
             try:
                 self._moving_count = await self._ask_leader(node)
                 self._leader_answered_at = now()
             except (SwarmError, OSError) as error:
-                if not self._moving_count or now() - self._leader_answered_at > _ELECTION_S:
+                leaderless_s = now() - self._leader_answered_at
+                if not self._moving_count or leaderless_s > _MAX_LEADERLESS_S:
                     reason = str(error) or "no leader answers"
                     log.warning("mirrored slots stay on this node", extra={"reason": reason})
                     break
             if not self._moving_count:
                 break
-            if now() >= answer_at:
+            if now() >= return_at:
                 return self._moving_count
             await asyncio.sleep(_POLL_INTERVAL_S)
         self._shutdown_id = ""
