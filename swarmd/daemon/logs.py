@@ -148,9 +148,8 @@ def keeping(state_dir: str) -> Iterator[None]:
         yield
     except Exception as error:
         if all(isinstance(leaf, SwarmError | OSError) for leaf in leaves(error)):
-            disk_handler.note(
-                logging.ERROR, "swarmd ends", reason="; ".join(map(str, leaves(error)))
-            )
+            reason = "; ".join(map(str, leaves(error)))
+            disk_handler.note(logging.ERROR, "swarmd ends", reason=reason)
         else:
             disk_handler.note(logging.ERROR, "swarmd ends with an internal error", error)
         raise

@@ -60,11 +60,10 @@ async def feed_watchdog(is_urgent: Callable[[], bool] = lambda: False) -> None:
     while True:
         is_shortened = is_urgent() and loop.time() >= busy_until
         next_timeout_us = min(usual_us, urgent_us) if is_shortened else usual_us
-        tell(
-            "WATCHDOG=1"
-            if next_timeout_us == timeout_us
-            else f"WATCHDOG_USEC={next_timeout_us}\nWATCHDOG=1"
-        )
+        if next_timeout_us == timeout_us:
+            tell("WATCHDOG=1")
+        else:
+            tell(f"WATCHDOG_USEC={next_timeout_us}\nWATCHDOG=1")
         timeout_us = next_timeout_us
         due_at = loop.time() + timeout_us / 1e6 / _PINGS_PER_TIMEOUT
         await asyncio.sleep(due_at - loop.time())

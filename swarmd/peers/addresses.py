@@ -253,7 +253,8 @@ def _find_only_address(system: Interfaces) -> str:
         (first, interface), (second, other_interface) = candidates[:2]
         where = f"on interface {interface} ({first} and {second})"
         if interface != other_interface:
-            where = f"on different interfaces ({first} on {interface} and {second} on {other_interface})"
+            both = f"{first} on {interface} and {second} on {other_interface}"
+            where = f"on different interfaces ({both})"
         raise BadRequestError(
             "could not choose an IP address to advertise since this system has multiple addresses "
             + where

@@ -93,9 +93,8 @@ def free_subnet(
         for low, high in ((start, end), (first, start)):
             gap_start = _find_gap(low, high, size, spans)
             if gap_start is not None:
-                return _make_config(
-                    ipaddress.ip_network(f"{ipaddress.ip_address(gap_start)}/{length}")
-                )
+                first_address = ipaddress.ip_address(gap_start)
+                return _make_config(ipaddress.ip_network(f"{first_address}/{length}"))
     return None
 
 

@@ -421,7 +421,7 @@ def allocate_node(view: View, node_id: NodeID, also: Sequence[NetworkID] = ()) -
 def _allocate_node_addresses(
     view: View, node: Node, network_ids: list[NetworkID], addresses: _AddressAllocator
 ) -> Iterator[Change]:
-    """Add the node's missing addresses in `needed`, and drop those in removed networks."""
+    """Add the node's missing addresses in these networks, and drop those in removed networks."""
     entries = [entry for entry in node.addresses if view.network(entry.network_id) is not None]
     attached = {entry.network_id for entry in entries}
     for network_id in dict.fromkeys(network_ids):

@@ -65,7 +65,8 @@ def awaiting(view: View, service: Service, status: UpdateStatus, share: int) -> 
         )
     elif verdict_period:
         awaits = Awaited.VERDICT
-        message = f"canary gets {share}% of requests for {duration_text(verdict_period)}, until its verdict"
+        duration = duration_text(verdict_period)
+        message = f"canary gets {share}% of requests for {duration}, until its verdict"
     return replace(status, awaits=awaits, message=message, is_held=False)
 
 

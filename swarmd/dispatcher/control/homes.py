@@ -232,9 +232,8 @@ def release_homes(view: View, service: Service, now: Timestamp) -> Step:
                 wake = earliest(wake, release_at)
             else:
                 label = home_label(service.name, task.slot)
-                changed_nodes[node.id] = remove_homes(
-                    view, changed_nodes.get(node.id, node), [label], now
-                )
+                latest = changed_nodes.get(node.id, node)
+                changed_nodes[node.id] = remove_homes(view, latest, [label], now)
                 updated_homes = (changed_nodes.get(home.id, home) for home in homes(view, task))
                 if not any(label in home.homes for home in updated_homes):
                     losses += record_loss(view, node, (service.name, task.slot), now)

@@ -94,9 +94,8 @@ def started_run(
     assert isinstance(put_service, PutService)
     job = next_run(service.job, now)
     if args:
-        template = with_ids(
-            spec, {old: new.id for old, new in newer_revisions.items()}
-        ).task_template
+        new_ids = {old: new.id for old, new in newer_revisions.items()}
+        template = with_ids(spec, new_ids).task_template
         assert template.container_spec is not None, service.id
         template = replace(template, container_spec=replace(template.container_spec, args=args))
         version = Version(next_version(view, service) + len(spec_changes))

@@ -174,9 +174,8 @@ def _begin_generation(
             return
     if record.node_id != node.id and _serves_other_slot(view, record, label):
         # Another slot still uses the current copy, so split the record.
-        own_record = _make_record(
-            view, KeptVolume(record.name, record.stack, None), label, node, now
-        )
+        volume = KeptVolume(record.name, record.stack, None)
+        own_record = _make_record(view, volume, label, node, now)
         for split_record in volume_record.split(record, label, own_record):
             yield from store_record(view, split_record)
         return

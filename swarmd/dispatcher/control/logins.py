@@ -22,11 +22,10 @@ def login_for(view: View, service: Service, registry: str) -> str:
     if service.registry_auth and registry_for(view, service) == registry:
         return service.registry_auth
     previous_version = previous(view, service)
-    if (
-        previous_version
-        and (service.previous_registry or registry_of(previous_version.spec.image)) == registry
-    ):
-        return service.previous_registry_auth or service.other_logins.get(registry, "")
+    if previous_version:
+        previous_registry = service.previous_registry or registry_of(previous_version.spec.image)
+        if previous_registry == registry and service.previous_registry_auth:
+            return service.previous_registry_auth
     return service.other_logins.get(registry, "")
 
 

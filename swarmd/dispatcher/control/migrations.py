@@ -44,11 +44,9 @@ def _describe_awaited_job(view: View, service: Service, target: StoredSpec) -> s
     for job in filter(None, jobs):
         is_newer = (view.current(job).proven_at or 0) > (target.proven_at or 0)
         rollback_target = way_back(view, job)
-        if (
-            is_newer
-            and rollback_target
-            and (risk := describe_completed_job(view, job, rollback_target))
-        ):
+        if not is_newer or rollback_target is None:
+            continue
+        if risk := describe_completed_job(view, job, rollback_target):
             return risk
     return describe_completed_job(view, service, target)
 
@@ -136,12 +134,8 @@ def describe_stack_risk(view: View, service: Service, restored: Sequence[StoredS
     own_restored = next((stored for stored in restored if stored.service_id == service.id), None)
     if own_restored == current or is_one_off(current.spec.labels):
         return ""
-    if (
-        own_restored
-        and not is_same_image(own_restored, current)
-        and rollback_target
-        and rollback_target.migrated_by
-    ):
+    restores_other_image = own_restored and not is_same_image(own_restored, current)
+    if restores_other_image and rollback_target and rollback_target.migrated_by:
         return (
             f"a one-off command has run the image {short_image(rollback_target.migrated_by)} on the "
             f"data of {service.name}, and may have migrated that data"

@@ -140,10 +140,8 @@ class Monitor:
         watched = (*self.tasks, *(task for task, _ in self._retries))
         failed_count = len({task.slot_key for task in watched if task.id in failed})
         subject = f"{failed_count} of {slot_count} new tasks" if slot_count > 1 else "its new task"
-        return Failure(
-            cause=f"{subject} {ending(last_failed) if last_failed else 'failed'}",
-            task_id=failed[-1],
-        )
+        outcome = ending(last_failed) if last_failed else "failed"
+        return Failure(cause=f"{subject} {outcome}", task_id=failed[-1])
 
     def _counts_as_failure(self, task: Task) -> bool:
         """Return whether the end of this task counts against the update."""

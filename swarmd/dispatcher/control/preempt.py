@@ -251,10 +251,8 @@ class _VictimSearch:
             return 0
         other_roster = roster(view, other)
         scaled = view.scaled_spec(other)
-        wanted_slots = other_roster.quiet_count + sum(
-            bool(slot.wanted) for slot in other_roster.slots.values()
-        )
-        minimum = min_running(
-            scaled.labels, scaled.replicas if scaled.mode.replicated else wanted_slots
-        )
+        unquiet_slots = [slot for slot in other_roster.slots.values() if slot.wanted]
+        wanted_slots = other_roster.quiet_count + len(unquiet_slots)
+        replicas = scaled.replicas if scaled.mode.replicated else wanted_slots
+        minimum = min_running(scaled.labels, replicas)
         return running_count(other_roster) - minimum if minimum else math.inf

@@ -42,11 +42,7 @@ def prove(view: View, service: Service, now: Timestamp) -> Step:
         return _mark_proven(current, now)  # the service has rolled back from those releases
     if good_version is current or level_of(view.cluster) < GOOD_VERSIONS_LEVEL:
         return NOTHING
-    if (
-        good_version is not None
-        and current.proven_at
-        and is_equivalent(good_version.spec, current.spec)
-    ):
+    if good_version and current.proven_at and is_equivalent(good_version.spec, current.spec):
         # This is a rollback of labels or replicas only, so no task has to prove it.
         return _mark_proven(current, now)
     status = service.update_status

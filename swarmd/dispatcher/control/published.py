@@ -283,7 +283,7 @@ def own_ports(view: View) -> Collection[tuple[str, int]]:
 def _iter_published_ports(
     view: View, ports: Collection[PortKey], excluding: ServiceID
 ) -> Iterator[tuple[Service, PortConfig]]:
-    """Yield the allocated and requested ports of the other services that have one of `wanted`."""
+    """Yield the allocated and requested ports of the other services that have one of `ports`."""
     others = {other for port in ports for other in view.publishers().get(port, ())}
     for other in sorted(others - {excluding}):
         service = view.services()[other]

@@ -63,9 +63,8 @@ def rebalance(view: View, service: Service, now: Timestamp) -> Step:
         moving_count = len(roster(view, service).slots)
         move = _find_best_move(view, service, now) if moving_count < budget else None
         if move is not None:
-            other_deadlines = list(
-                islice(_other_move_deadlines(view, service, now), budget - moving_count)
-            )
+            budget_left = budget - moving_count
+            other_deadlines = list(islice(_other_move_deadlines(view, service, now), budget_left))
             if moving_count + len(other_deadlines) >= budget:
                 return Step(wake_at=min(other_deadlines), is_waiting=True)
             old, node = move

@@ -53,9 +53,8 @@ def renew(view: View, service: Service, now: Timestamp) -> Step:
         due = max(due, now + SECOND)  # a client's update is on its way into the log
     if now < due:
         return Step(wake_at=due)
-    return Step(
-        changes=because(Reason(Cause.NEW_REVISION), renewed(view, service, newer_revisions, now))
-    )
+    changes = renewed(view, service, newer_revisions, now)
+    return Step(changes=because(Reason(Cause.NEW_REVISION), changes))
 
 
 def renewed(

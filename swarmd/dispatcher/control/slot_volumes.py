@@ -118,9 +118,8 @@ def _update_record(
     ]
     container = task.status.container
     remote_volumes = container.remote_volumes if container else None
-    record = record.record_run(
-        node, list(names_by_template.values()), own_names, remote_volumes, now
-    )
+    all_names = list(names_by_template.values())
+    record = record.record_run(node, all_names, own_names, remote_volumes, now)
     if has_home:
         record = record.forget_node()
     if has_home and not record.left:

@@ -96,9 +96,8 @@ def remove_successors(view: View, service: Service, _now: Timestamp) -> Step:
 def settle_spared(view: View, service: Service) -> list[Change]:
     """Stop the tasks whose successor has just been placed, and mark those on silent hosts."""
     wanted_tasks = [task for task in view.tasks_of(service.id).values() if task.is_wanted]
-    down_nodes = {
-        node_id for node_id in {task.node_id for task in wanted_tasks} if _is_down(view, node_id)
-    }
+    node_ids = {task.node_id for task in wanted_tasks}
+    down_nodes = {node_id for node_id in node_ids if _is_down(view, node_id)}
     if not down_nodes:
         return []
     slots = roster(view, service).slots

@@ -82,8 +82,8 @@ def shortage(view: View) -> str:
     if up_count >= wanted_count or standbys(view):
         return ""
     return (
-        f"{up_count} of the {wanted_count} managers that this swarm keeps are up, and no worker is on "
-        f"standby. To add one: swarmd node update --label-add {STANDBY}=yes NODE"
+        f"{up_count} of the {wanted_count} managers that this swarm keeps are up, and no worker is "
+        f"on standby. To add one: swarmd node update --label-add {STANDBY}=yes NODE"
     )
 
 

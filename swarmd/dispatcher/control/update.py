@@ -269,25 +269,18 @@ class _Update:
             why = f"because the image could not be pulled on {status.pull_error}"
             return self._fail(status, Reason(Cause.PULL_FAILED), why, now)
         failed_wait = next((wait for wait in self._dependency_waits if wait.failure), None)
-        if (
-            failed_wait
-            and self._is_held(work)
-            and level_of(self._view.cluster) >= GOOD_VERSIONS_LEVEL
-        ):
-            reason = Reason(Cause.DEPENDENCY_FAILED, failed_wait.name)
-            return self._fail(
-                status, reason, f"because {failed_wait.name} {failed_wait.failure}", now
-            )
+        can_store_hold = level_of(self._view.cluster) >= GOOD_VERSIONS_LEVEL
+        if failed_wait and self._is_held(work) and can_store_hold:
+            why = f"because {failed_wait.name} {failed_wait.failure}"
+            return self._fail(status, Reason(Cause.DEPENDENCY_FAILED, failed_wait.name), why, now)
         return None
 
     def _exceeds_failure_ratio(self, status: UpdateStatus) -> bool:
         if self._config.failure_action is FailureAction.CONTINUE or not status.failed_tasks:
             return False
-        slots = (
-            status.slots
-            if self._canary_share is None
-            else canary_count(self._canary_share, status.slots)
-        )
+        slots = status.slots
+        if self._canary_share is not None:
+            slots = canary_count(self._canary_share, slots)
         failure_ratio = len(status.failed_tasks) / max(1, slots)
         return failure_ratio > self._config.max_failure_ratio
 
@@ -419,13 +412,10 @@ class _Update:
         ]
         # A new task that fits on no node keeps its slot busy for ever.  That must not keep us from
         # replacing an untried version, so each such task lets us start one more of those slots.
-        unschedulable_count = len(
-            {task.slot_key for task in self._monitor.tasks if self._is_surplus(task)}
-        )
-        for slot in chain(
-            untried_slots, heapq.merge(proven_slots, map(alone, work.quiet), key=in_order)
-        ):
-            extra_capacity = unschedulable_count if any(map(self._is_untried, slot.wanted)) else 0
+        stuck_slots = {task.slot_key for task in self._monitor.tasks if self._is_surplus(task)}
+        later_slots = heapq.merge(proven_slots, map(alone, work.quiet), key=in_order)
+        for slot in chain(untried_slots, later_slots):
+            extra_capacity = len(stuck_slots) if any(map(self._is_untried, slot.wanted)) else 0
             if capacity + extra_capacity <= 0:
                 break
             stops_running_task = slot.is_running and not self._starts_first
