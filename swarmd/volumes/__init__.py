@@ -7,6 +7,18 @@ Until then a failure leaves the slot on the data that it had, and a switch that 
 slot stopped until it is finished or a user cancels it.  If the old home is down, the leader first
 waits for its lease to end (`_leases`).  `dispatcher` decides where a slot runs.
 
+Terms:
+
+    slot     one replica of a service, such as `db.1`; an operation's `subject` is that name
+    home     the node that has a slot's volumes, and on which the slot therefore runs
+    sharers  the services that share one home; one of them is its owner
+    switch   the last phase of a move, restore or import, which puts the new volumes in place
+    lease    how long a home may run a slot without hearing from the leader
+    fence    what cuts a slot off from the network when the lease ends
+    pool     the btrfs file system in which a node keeps mirrored volumes
+    trial    a restore into temporary volumes, which tests a backup or a mirror
+    save     a snapshot or backup taken before a release; an undo restores it
+
 Decide (no I/O):
 
     states      tells from the records who uses each volume, and which are left over
@@ -16,7 +28,7 @@ Decide (no I/O):
     archive_requests  finds the volume and the node of an import or export
     schedule    queues the backups, prunes and trial restores that are due
     passwords   saves generated secrets before the data that depends on them
-    lost_saves  keeps the records of saves true when a node deletes or renames their copies
+    lost_saves  updates the records of saves when a node deletes or renames their copies
     failover    grants leases, and queues the restore of a slot whose host has died
     recovery    forecasts how a slot's data comes back after a disaster
     _outages    computes when a home's outage began, and until when it has taken writes
@@ -31,8 +43,8 @@ Decide (no I/O):
     orders      builds the leader's orders for a node, and records the node's reports
     messages    defines the types of those orders and reports
     repository  locates the backups, and derives the password of each service
-    ancestry    tells the swarm's own backups from those of its twins
-    drains        finishes a drain with data
+    ancestry    tells the swarm's own backups from those of other swarms, also with the same id
+    drains        drains a node once all its slots have been moved away
     former_names  lets backups follow their volumes when a service is renamed
     status      describes an operation to users, and finds what is wrong with the backups
 
@@ -44,7 +56,7 @@ Act:
     steps       does a node's work in each phase
     _dumped_files  empties the parts of a restored volume that a dump is to fill
     images      fetches and holds the images of a slot that may come to this node
-    local       checks this node's volumes, creates new ones, and switches to those
+    local       checks this node's volumes, creates new volumes, and switches the slot to them
     anonymous   gives a task's anonymous volume a name
     transfer    copies volumes from one node to another
     archives    carries an import or export between a manager and the node

@@ -24,14 +24,18 @@ def empty_parts(parts: DumpedParts, volume: Tree) -> None:
 
 
 def list_unspared(parts: DumpedParts, volume: Tree) -> list[str]:
-    """Return those of `parts.spared` that are among a database's files, and so go with them."""
+    """Return the paths in `parts.spared` that must be deleted after all.
+
+    A path is normally spared because it is mounted for something else.  But if it is a database's
+    file, or lies in a database's directory, it is deleted with the other files of that database.
+    """
     unspared = []
     for path in parts.spared:
         parent, name = posixpath.split(path)
         head = volume.read(path, HEAD_BYTES)
-        around = (volume.list_names(outer) for outer in (*list_parents(path), ROOT))
+        parent_listings = (volume.list_names(outer) for outer in (*list_parents(path), ROOT))
         is_file = is_database_file(name, head, volume.list_names(parent or ROOT))
-        if is_file or any(map(is_database_directory, around)):
+        if is_file or any(map(is_database_directory, parent_listings)):
             unspared.append(path)
     return unspared
 
@@ -44,19 +48,19 @@ def has_filled_parts(parts: DumpedParts, volume: Tree) -> bool:
     )
 
 
-def _ensure_present(volume: Tree, path: str, name: str) -> Entry:
+def _ensure_present(volume: Tree, path: str, volume_name: str) -> Entry:
     """Return the entry at a path.  If the backup lacks it, make a directory as Compose would."""
-    made = Entry(EntryKind.DIRECTORY, mode=0o755)
-    for step in sort_paths([*list_parents(path), path]):
-        entry = volume.inspect(step)
+    new_directory = Entry(EntryKind.DIRECTORY, mode=0o755)
+    for partial_path in sort_paths([*list_parents(path), path]):
+        entry = volume.inspect(partial_path)
         if entry is None:
-            volume.put(step, made)
+            volume.put(partial_path, new_directory)
         elif entry.kind is EntryKind.LINK:
             raise PreconditionError(
-                f"{step} is a link in volume {name}, so the database's files cannot be told from "
+                f"{partial_path} is a link in volume {volume_name}, so the database's files cannot be told from "
                 "the others: mount the link's target instead, and restore again"
             )
-    return entry or made
+    return entry or new_directory
 
 
 def _list_dumped(volume: Tree, directory: str, spared: Collection[str]) -> Iterator[str]:

@@ -38,7 +38,10 @@ def is_source_fenced(view: View, restore: Operation) -> bool:
     if source is None or is_down_since_restore(view, source):
         return False
     fence = find_confirmed_fence(view, home_label(restore.service, restore.slot), source)
-    return fence is not None and 0 < _find_lease_end(view, restore) <= restore.since
+    if fence is None:
+        return False
+    lease_end = _find_lease_end(view, restore)
+    return 0 < lease_end <= restore.since
 
 
 def describe_lease_wait(view: View, operation: Operation, now: Timestamp) -> str:
@@ -83,7 +86,10 @@ def _find_lease_end(view: View, operation: Operation) -> Timestamp:
 
 
 def _find_awaited_lease(view: View, label: str, home: Node) -> Lease | None:
-    """Return the slot's lease if nothing but its end would show that the home has stopped the slot."""
+    """Return the lease that must end before the slot gets another home, or None.
+
+    Only a home that is down is waited for, because it cannot report that it has stopped the slot.
+    """
     if home.status.state is not NodeState.DOWN or home.status.has_left:
         return None
     lease = find_confirmed_fence(view, label, home) or leases_on(view, home).get(label)

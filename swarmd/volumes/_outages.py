@@ -17,8 +17,8 @@ from swarmd.store.entry import level_of
 from swarmd.store.losses import find_last_backup, find_mirror_copy
 from swarmd.store.view import View
 
-#: The time that the leader usually takes to notice a dead host.  It counts because the loss limit
-#: of a mirrored slot is short.
+#: The time that the leader usually takes to notice a dead host.  It is added to the age of a
+#: mirror's copy, because the loss limit of a mirrored slot is short enough for it to matter.
 _USUAL_DETECTION_TIME = 20 * SECOND
 #: The longest that a node waits before it reports that its pool has failed.
 _MAX_POOL_DETECTION_TIME = 60 * SECOND
@@ -44,9 +44,10 @@ def note_silence(
 ) -> Failover:
     """Update the record of a home that has a lease, and that this leader has not heard from yet.
 
-    A leader withdraws a lease when the copy gets too old.  The lease is still there, so no leader
-    has heard from the home after that time, however long the swarm was without one.  The home was
-    therefore fenced or off by then.
+    This sets `served_until` to the time at which the slot's copy became too old for a fail-over.
+    A leader that had heard from the home after that time would have withdrawn the lease.  The
+    lease is still there, so no leader has, however long the swarm was without a leader.  The home
+    was therefore fenced or off by then.
     """
     find_copy = find_mirror_copy if record.is_for_mirror else find_last_backup
     copy = find_copy(view, (record.service, record.slot))
@@ -60,9 +61,9 @@ def note_silence(
 def track_pool(view: View, record: Failover, home: Node, now: Timestamp) -> Failover:
     """Return the record with `pool_failed_at` set if the slot's pool has failed, or else cleared."""
     mirror = view.mirrors().get(record.id)
-    delay = home.description and home.description.pool_failure
+    detection_time = home.description and home.description.pool_failure
     is_pooled = mirror and mirror.copy and mirror.source == home.id
-    if not (delay and is_pooled) or level_of(view.cluster) < RENEWALS_LEVEL:
+    if not (detection_time and is_pooled) or level_of(view.cluster) < RENEWALS_LEVEL:
         return replace(record, pool_failed_at=0)
-    failed_at = now - min(max(delay, 0), _MAX_POOL_DETECTION_TIME)
+    failed_at = now - min(max(detection_time, 0), _MAX_POOL_DETECTION_TIME)
     return replace(record, pool_failed_at=record.pool_failed_at or failed_at)

@@ -39,7 +39,11 @@ def priority_key(operation: Operation) -> tuple[bool, bool, int, Timestamp, str]
 
 
 def has_waited_too_long(operation: Operation, error: WaitError, now: Timestamp) -> bool:
-    """Return whether the operation has held up a stack too long for something that may never come."""
+    """Return whether to give up an operation that a release or a stopped stack is waiting for.
+
+    Waiting for another operation does not count, because that operation will end.  What else an
+    operation waits for, such as a home that is down, may never come.
+    """
     is_stuck = operation.phase in (Phase.QUEUED, Phase.ONLINE) and not isinstance(error, TurnError)
     return bool(operation.revision) and is_stuck and now - operation.since > _MAX_STACK_WAIT
 
@@ -77,5 +81,5 @@ def check_undo(view: View, undo: Operation) -> None:
 
 def are_one_undo(first: Operation, second: Operation) -> bool:
     """Return whether one rollback has queued both operations, which must not wait for each other."""
-    keys = {(operation.revision, operation.queued_at) for operation in (first, second)}
-    return first.is_undo and second.is_undo and len(keys) == 1
+    is_same_rollback = first.revision == second.revision and first.queued_at == second.queued_at
+    return first.is_undo and second.is_undo and is_same_rollback

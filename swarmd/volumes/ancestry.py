@@ -124,11 +124,11 @@ def find_foreign_ids(ancestry: Ancestry, backups: Sequence[Backup]) -> set[str]:
     before this swarm's first backup do not count as foreign.  `backups` are oldest first.
     """
     foreign = set()
-    has_own = False
+    has_seen_own_backup = False
     for backup in backups:
         writer = ancestry.identify(backup.mark, backup.at)
-        has_own = has_own or writer in (Writer.SELF, Writer.ANCESTOR)
-        if writer is Writer.TWIN or (writer is Writer.OTHER and has_own):
+        has_seen_own_backup = has_seen_own_backup or writer in (Writer.SELF, Writer.ANCESTOR)
+        if writer is Writer.TWIN or (writer is Writer.OTHER and has_seen_own_backup):
             foreign.add(backup.id)
     return foreign
 

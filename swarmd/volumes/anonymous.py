@@ -26,8 +26,10 @@ async def name_volume(engine: Engine, files: VolumeFiles, order: NameOrder) -> s
     """Move the files to a named volume, and return its name.  Raises SwarmError or OSError."""
     volumes = {volume.name: volume for volume in await engine.list_volumes()}
     old = volumes.get(order.volume)
-    users = (*old.running, *old.stopped) if old else ()
-    if old is None or not any(user.endswith(f".{order.task_id}") for user in users):
+    container_names = (*old.running, *old.stopped) if old else ()
+    if old is None or not any(
+        container.endswith(f".{order.task_id}") for container in container_names
+    ):
         raise PreconditionError("the task no longer has that volume: run `swarmd up` again")
     if old.driver != "local" or old.options or await files.has_files(old.path) is None:
         raise PreconditionError(

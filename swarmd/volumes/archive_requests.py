@@ -64,16 +64,16 @@ def parse_undeployed(reference: str, volume: str) -> tuple[str, int]:
 def select_volume(view: View, reference: str, wanted: str, node: Node) -> SlotVolume:
     """Return the volume that a slot's reference names, or that its service mounts.
 
-    Raises SwarmError.
-
     `wanted` is a name or a mount's target, and may be empty if the service has one volume.
+    Raises SwarmError.
     """
     owner, slot = find_slot(view, reference)
     local = slot_volumes(view, owner, slot, node, writable_only=False, skip_binds=True)
     by_name = {volume.name: volume for volume in local}
-    if service := view.service_named(split_slot(reference)[0]):
+    service_name, named_slot = split_slot(reference)
+    if service := view.service_named(service_name):
         spec = view.spec(service)
-        slot = split_slot(reference)[1] or slot
+        slot = named_slot or slot
         mounts = {
             posixpath.normpath(mount.target): expanded(mount.source, spec, service, slot, node)
             for mount, _ in volume_mounts(spec)
@@ -98,9 +98,11 @@ def select_volume(view: View, reference: str, wanted: str, node: Node) -> SlotVo
 def check_whole(view: View, reference: str, wanted: str, volume: str) -> None:
     """Refuse an import that names a mount of only a part of the selected volume.
 
-    The arguments are those of `select_volume`, and its result.  A volume's name means all of it.
+    `reference` and `wanted` are as for `select_volume`, and `volume` is the name of its result.
+    An import that names the volume itself, and not a mount, means the whole volume.
     """
-    if service := view.service_named(split_slot(reference)[0]):
+    service_name, _ = split_slot(reference)
+    if service := view.service_named(service_name):
         for mount in view.spec(service).mounts:
             is_meant = not wanted or posixpath.normpath(wanted) == posixpath.normpath(mount.target)
             if is_meant and mount.source == volume:
@@ -142,9 +144,9 @@ def _place_undeployed(view: View, operation: Operation, constraints: Sequence[st
     draft.add(
         [PutSpec(record=untried(view, service_id, version, spec)), PutService(record=service)]
     )
-    prefix = operation.service.partition("_")[0] + "_"
+    stack_prefix = operation.service.partition("_")[0] + "_"
     for node in draft.after.nodes().values():
-        has_stack_data = any(home_service(label).startswith(prefix) for label in node.homes)
+        has_stack_data = any(home_service(label).startswith(stack_prefix) for label in node.homes)
         if has_stack_data and not (absence(node) or refusal(draft.after, service, 1, node)):
             return node
     return best_node(draft.after, service, 1, None)

@@ -109,7 +109,9 @@ class ArchiveConnections:
 
     async def wait_for(self, operation: Operation) -> Connection:
         """Wait for the operation's connection.  Raises UnavailableError if none comes."""
-        async with _detect_interruption(0 if operation.holds_slot else CONNECT_TIMEOUT_S):
+        # A stopped slot must not wait for a client to connect.
+        timeout_s = 0 if operation.holds_slot else CONNECT_TIMEOUT_S
+        async with _detect_interruption(timeout_s):
             await poll(lambda: operation.run in self._connections)
         return self._connections[operation.run]
 

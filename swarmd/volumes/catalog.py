@@ -43,6 +43,7 @@ class Catalog:
         """Create the repository of the swarm's state, or verify the password of the one there."""
         credentials = credentials_in(view, self._crypto, secret)
         location = LOCATION.parse(BACKUP_TO, location)
+        # A local directory must exist already: if it is missing, it may just not be mounted.
         landmark = location if location.startswith("/") else ""
         repository = msgspec.structs.replace(
             state_repository(location, credentials), landmark=landmark
@@ -51,10 +52,11 @@ class Catalog:
             await self._archive.open(repository, creates=True)
 
     async def backups(self, view: View, reference: str) -> tuple[str, list[Backup]]:
-        """Return the service that a reference names, and its or its slot's backups, oldest first.
+        """Return the service that a reference names, and its backups, oldest first.
 
-        The service may have been removed.  A service that shares a home stands for the home's
-        owner.  An empty reference means the swarm's state.
+        If the reference names a slot, only that slot's backups are returned.  The service may have
+        been removed.  A service that shares a home stands for the home's owner.  An empty
+        reference means the swarm's state.
         """
         service, slot = split_slot(reference)
         if existing := view.service_named(service):

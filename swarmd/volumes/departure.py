@@ -49,10 +49,12 @@ def plan_departure(
     `run` identifies one forced leave.  Without it, the answer is a forecast and nothing changes.
     """
     slots = list_stranded_slots(view, node)
-    if node.member and not any(n.member for n in view.nodes().values() if n is not node):
+    other_nodes = (other for other in view.nodes().values() if other is not node)
+    is_last_manager = node.member and not any(other.member for other in other_nodes)
+    if is_last_manager:
         names = ", ".join(map(_format_slot, slots))
-        kept = f"the data of {names} stays in this host's volumes"
-        return Departure(warnings=(kept,) if slots else ()), []
+        warning = f"the data of {names} stays in this host's volumes"
+        return Departure(warnings=(warning,) if slots else ()), []
     moves: list[str] = []
     warnings = list(_describe_mirror_copies(view, node))
     changes: list[Change] = []
@@ -66,11 +68,13 @@ def plan_departure(
             warnings.append(_describe_unmoved_slot(view, slot, move.problem if move else "", now))
         elif move.problem and _is_stalled(view, node, now):
             warnings.append(_describe_unmoved_slot(view, slot, move.problem, now))
-            changes += () if move.must_finish else failed(view, move, move.problem, now)
+            if not move.must_finish:
+                changes += failed(view, move, move.problem, now)
         else:
             target = view.node(move.node_id)
             moves.append(move.subject + (f" to {name_of(target)}" if target else ""))
-            changes += () if move.id in view.open_operations() else [PutOperation(record=move)]
+            if move.id not in view.open_operations():
+                changes.append(PutOperation(record=move))
     refusal = _describe_refusal(view, node, slots)
     departure = Departure(refusal=refusal, moves=tuple(moves), warnings=tuple(warnings))
     return departure, changes if run else []
@@ -86,24 +90,27 @@ def plan_evacuation(
         if mirror.source != node.id:
             continue
         move = view.operations().get(operation_id(mirror.service, mirror.slot, Action.MOVE))
-        own_run = id_from(run, mirror.service, mirror.slot)
+        evacuation_run = id_from(run, mirror.service, mirror.slot)
         if move and not move.has_ended:
             if move.has_stopped or now - move.queued_at <= _MAX_EVACUATION_COPY:
                 moves.append(move.subject)
                 changes += _interrupt_backups(view, move, now)
-            elif move.run == own_run:
+            elif move.run == evacuation_run:
                 reason = move.problem or "its host could wait no longer for the copy"
                 changes += failed(view, move, reason, now)
-        elif move and move.run == own_run:
-            continue
-        elif quick_move := _find_quick_move(view, mirror, own_run, now):
+        elif move and move.run == evacuation_run:
+            continue  # this evacuation has already tried to move the slot
+        elif quick_move := _find_quick_move(view, mirror, evacuation_run, now):
             moves.append(quick_move.subject)
             changes.append(PutOperation(record=quick_move))
     return Departure(moves=tuple(moves)), changes
 
 
 def _interrupt_backups(view: View, move: Operation, now: Timestamp) -> Iterator[Change]:
-    """End the slot's backup or prune that keeps its move waiting.  The shutdown would end it anyway."""
+    """End the slot's backup or prune that keeps its move waiting.
+
+    Nothing is lost by this, because the host's shutdown would end it anyway.
+    """
     if move.is_under_way or now - move.queued_at < _MAX_BACKUP_WAIT:
         return
     for other in view.open_operations().values():

@@ -33,13 +33,13 @@ def continue_drain(view: View, move_id: str, now: Timestamp) -> Iterator[Change]
     if not slots:
         drained = replace(node, spec=replace(node.spec, availability=Availability.DRAIN))
         yield PutNode(record=drained, reason=Reason(Cause.OPERATION, move.title))
-    others = {slot: view.operations().get(operation_id(*slot, Action.MOVE)) for slot in slots}
-    if any(other and _has_failed_since(other, move) for other in others.values()):
+    latest_moves = {slot: view.operations().get(operation_id(*slot, Action.MOVE)) for slot in slots}
+    if any(other and _has_failed_since(other, move) for other in latest_moves.values()):
         return
-    for slot, other in others.items():
+    for slot, other in latest_moves.items():
         if other is None or other.has_ended:
-            new = queued(view, Action.MOVE, *slot, id_from("drain", move.run, *slot), now)
-            yield PutOperation(record=replace(new, is_requested=True, is_for_drain=True))
+            next_move = queued(view, Action.MOVE, *slot, id_from("drain", move.run, *slot), now)
+            yield PutOperation(record=replace(next_move, is_requested=True, is_for_drain=True))
 
 
 def _has_failed_since(other: Operation, move: Operation) -> bool:

@@ -84,9 +84,10 @@ _COLD_START_DELAY = 5 * _MINUTE
 _RETRY_DELAY = _MINUTE
 #: The time between two checks of a home that the leader has not heard from.
 _SILENCE_INTERVAL = 2 * SECOND
-#: This is longer than the leader takes to mark a dead node down.
+#: Nodes that die together are all marked down within this time.
 _DETECTION_TIME = _MINUTE
-#: Other runtimes, such as gVisor and Kata, may bring a network stack of their own.
+#: The container runtimes under which a fence works.  Others, such as gVisor and Kata, may bring a
+#: network stack of their own.
 _FENCED_RUNTIMES = ("", "runc", "io.containerd.runc.v2", "crun", "nvidia")
 
 
@@ -140,7 +141,7 @@ def plan_failovers(
 
     `cold_start_at` is set only in the first pass after all managers were off.  `labels` limits the
     plan to the slots with these home labels, which is safe because no slot's plan depends on
-    another's.
+    another slot's.
     """
     if level_of(view.cluster) < FAILOVER_LEVEL:
         return Step()
@@ -180,8 +181,8 @@ def _store_records(
         else:
             yield Delete(kind=Kind.FAILOVER, id=label)
     for label, record in records.items():
-        kept = tuple(writes for writes in record.lost_writes if view.node(writes.node_id))
-        if (current := replace(record, lost_writes=kept)) != view.failovers().get(label):
+        lost_writes = tuple(writes for writes in record.lost_writes if view.node(writes.node_id))
+        if (current := replace(record, lost_writes=lost_writes)) != view.failovers().get(label):
             yield PutFailover(record=current)
 
 
@@ -204,24 +205,26 @@ def _plan_live_home(
     restore = find_restore(view, service, record.slot, home)
     if record.is_revoked and restore and not restore.has_ended:
         return record, Step()
-    tracked = replace(track_pool(view, record, home, now), served_until=0, cold_start_at=0)
-    if tracked.pool_failed_at != record.pool_failed_at:
-        return tracked, Step()  # commit this first: the forecast reads it from the store
+    updated = replace(track_pool(view, record, home, now), served_until=0, cold_start_at=0)
+    if updated.pool_failed_at != record.pool_failed_at:
+        return updated, Step()  # commit this first: the forecast reads it from the store
     prediction = forecast(view, service, record.slot, home, now)
     if prediction.backup is None:
         # The home may have died together with the others, and is only yet to be marked down.
         if prediction.lacks_nodes and record.node_id == home.id and _has_just_lost_node(view, now):
-            return tracked, Step()
-        return replace(tracked, node_id=home.id, lease=None), Step()
+            return updated, Step()
+        return replace(updated, node_id=home.id, lease=None), Step()
     copy = prediction.backup
-    limit = failover_max_loss(view.spec(service).labels) or 0
-    tracked = replace(tracked, is_for_mirror=copy.is_mirror)
+    max_loss = failover_max_loss(view.spec(service).labels) or 0
+    updated = replace(updated, is_for_mirror=copy.is_mirror)
     if record.pool_failed_at:
         step = _plan_evacuation(view, service, record, home, now)
-        return _give_lease(tracked, home, Lease(stop_after=0, kill_after=0), now), step
-    too_old_at = now + copy.at + limit - find_last_write(record, home, copy, now) + 1
+        revoked_lease = Lease(stop_after=0, kill_after=0)
+        return _give_lease(updated, home, revoked_lease, now), step
+    copy_age = find_last_write(record, home, copy, now) - copy.at
+    too_old_at = now + (max_loss - copy_age) + 1
     lease = _compute_lease(view, service, record.slot, copy)
-    return _give_lease(tracked, home, lease, now), Step(wake_at=too_old_at)
+    return _give_lease(updated, home, lease, now), Step(wake_at=too_old_at)
 
 
 def _give_lease(record: Failover, home: Node, lease: Lease, now: Timestamp) -> Failover:
@@ -229,6 +232,7 @@ def _give_lease(record: Failover, home: Node, lease: Lease, now: Timestamp) -> F
     if record.lease and record.node_id == home.id and replace(record.lease, fence_id="") == lease:
         return record
     fence_id = id_from("fence", record.id, now)
+    # Until the home confirms the new lease, it may enforce either, so the longer time counts.
     if former := record.find_enforced_lease(home):
         former = replace(former, kill_after=max(former.kill_after, lease.kill_after))
     lease = replace(lease, fence_id=fence_id)
@@ -277,10 +281,10 @@ def _plan_restore(view: View, service: Service, slot: int, home: Node, now: Time
     if prediction.obstacle:
         return Step()
     due_at = home.status.since + prediction.delay if home.status.state is NodeState.DOWN else now
-    if earlier := find_restore(view, service, slot, home):
-        if not earlier.has_ended:
+    if earlier_restore := find_restore(view, service, slot, home):
+        if not earlier_restore.has_ended:
             return Step()
-        due_at = max(due_at, earlier.since + _RETRY_DELAY)
+        due_at = max(due_at, earlier_restore.since + _RETRY_DELAY)
     if now < due_at:
         return Step(wake_at=due_at)
     run = id_from("failover", service.name, slot, now)
@@ -334,7 +338,8 @@ def forecast(view: View, service: Service, slot: int, home: Node, now: Timestamp
     has_failed_pool = record and record.pool_failed_at and home.status.state is not NodeState.DOWN
     if backup is None or has_failed_pool:  # only its mirror replaces a failed pool
         return from_mirror
-    # Restoring a backup takes far longer, so being newer by one round is not enough to prefer it.
+    # Restoring a backup takes far longer than restoring a mirror.  So the backup is preferred only
+    # if the mirror was already late when the backup was made.
     is_outdated = mirror is not None and mirror.is_late(backup.at)
     prefers_backup = is_outdated and not is_damaged(view, service.name, slot)
     if not (from_mirror.obstacle or prefers_backup):
@@ -455,10 +460,16 @@ def _find_gap(view: View, service: Service, slot: int, home: Node, backup: Backu
     """Return why the backup does not match the slot's current data, or "" if it does."""
     if not backup.is_mirror:
         for action in (Action.RESTORE, Action.IMPORT):
-            change = view.operations().get(operation_id(service.name, slot, action))
-            is_later = change and change.phase is Phase.DONE and change.since > backup.at
-            if change and is_later and not (change.backup and change.backup.id == backup.id):
-                return f"its last backup is from before the {change.title}"
+            replacement = view.operations().get(operation_id(service.name, slot, action))
+            is_later = (
+                replacement and replacement.phase is Phase.DONE and replacement.since > backup.at
+            )
+            if (
+                replacement
+                and is_later
+                and not (replacement.backup and replacement.backup.id == backup.id)
+            ):
+                return f"its last backup is from before the {replacement.title}"
     try:
         volumes = slot_volumes(view, service, slot, home, writable_only=True, skip_binds=True)
     except PreconditionError:
@@ -525,9 +536,11 @@ def record_lost_writes(view: View, restore: Operation) -> Iterator[Change]:
     if restore.has_last_round:
         yield PutFailover(record=record.without_home())
         return
-    # A user names a backup only by its id.
-    last = find_last_backup(view, slot)
-    copied_at = last.at if last and last.id == restore.backup.id else restore.backup.at
+    # A backup that a user has named has only an id, so its time is taken from the slot's record.
+    last_backup = find_last_backup(view, slot)
+    copied_at = (
+        last_backup.at if last_backup and last_backup.id == restore.backup.id else restore.backup.at
+    )
     if record.pool_failed_at:
         down_at = fenced_at = record.pool_failed_at
     elif lease := record.find_enforced_lease(source):

@@ -58,10 +58,21 @@ def inherit_backups(
         if not _has_other_data(view, operation.service, owner)
     ]
     volumes = _list_home_volumes(view, owner)
-    if matches := [pair for pair in candidates if volumes & _list_saved_volumes(pair[0])]:
-        former, backup = max(matches, key=lambda pair: (pair[1].at, len(pair[1].former_names)))
+    matches = [
+        (operation, backup)
+        for operation, backup in candidates
+        if volumes & _list_saved_volumes(operation)
+    ]
+    if matches:
+        former, backup = max(matches, key=_rank_by_recency)
         yield PutOperation(record=_make_inherited_record(former, backup, owner, now))
         yield from _transfer_loss(view, former, owner)
+
+
+def _rank_by_recency(candidate: tuple[Operation, Backup]) -> tuple[Timestamp, int]:
+    """Return a sort key that is highest for the newest backup, and then for the most renames."""
+    _, backup = candidate
+    return backup.at, len(backup.former_names)
 
 
 def _should_inherit(backup: Backup, current: Operation | None) -> bool:
@@ -82,10 +93,13 @@ def _should_inherit(backup: Backup, current: Operation | None) -> bool:
 def _make_inherited_record(
     former: Operation, backup: Backup, owner: Service, now: Timestamp
 ) -> Operation:
-    # The former name may itself have made no backup.
+    # The former owner may have inherited this backup too.  Then the backup is in the repository of
+    # an even earlier name, which is listed already.
     is_from_former = backup.id not in backup.former_names.values()
-    names = {**backup.former_names, **({former.service: backup.id} if is_from_former else {})}
-    kept = dict(list(names.items())[-_MAX_FORMER_NAMES:])
+    names = dict(backup.former_names)
+    if is_from_former:
+        names[former.service] = backup.id
+    latest_names = dict(list(names.items())[-_MAX_FORMER_NAMES:])
     return Operation(
         action=Action.BACKUP,
         service=owner.name,
@@ -96,7 +110,7 @@ def _make_inherited_record(
         since=min(backup.at, now),
         volumes=former.volumes,
         mode=backup.mode,
-        backup=replace(backup, former_names=kept),
+        backup=replace(backup, former_names=latest_names),
     )
 
 
@@ -126,8 +140,8 @@ def _has_other_data(view: View, name: str, owner: Service) -> bool:
     volumes = _list_home_volumes(view, owner)
     if service := view.service_named(name):
         labels = view.spec(service).labels
-        own_labels = view.spec(owner).labels
-        if labels.get(NAMESPACE_LABEL) != own_labels.get(NAMESPACE_LABEL):
+        owner_labels = view.spec(owner).labels
+        if labels.get(NAMESPACE_LABEL) != owner_labels.get(NAMESPACE_LABEL):
             return True
         if labels.get(SHARED_HOME) == owner.name:
             return False

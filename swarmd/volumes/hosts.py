@@ -92,23 +92,25 @@ async def answer_host(ports: Ports, _peer: Peer, payload: bytes) -> bytes:
 
 
 async def _prepare_pool(ports: Ports, request: HostRequest) -> HostFacts:
-    root = (await ports.engine.info()).root_dir
-    disk = await ports.meters.disk(root)
+    engine_root = (await ports.engine.info()).root_dir
+    disk = await ports.meters.disk(engine_root)
     if not (ports.pool and ports.pool_maker):
         return HostFacts(disk=disk, pool_problem="its swarmd mirrors nothing")
     if request.grows_pool:
         try:
-            return await _grow_pool(ports.pool, ports.pool_maker, root, request.size_bytes or None)
+            return await _grow_pool(
+                ports.pool, ports.pool_maker, engine_root, request.size_bytes or None
+            )
         except (SwarmError, OSError) as error:
             return HostFacts(disk=disk, pool_problem=str(error))
-    if pool := await ports.pool.inspect(root):
+    if pool := await ports.pool.inspect(engine_root):
         return HostFacts(disk=disk, pool=pool, pool_problem=pool.problem)
     try:
-        device_bytes = await ports.pool_maker.check(root, request.device)
+        device_bytes = await ports.pool_maker.check(engine_root, request.device)
         if request.creates_pool:
             grows = not (request.device or request.size_bytes)
             size = choose_first_size(disk) if grows else request.size_bytes
-            await ports.pool_maker.create(root, request.device, size, grows=grows)
+            await ports.pool_maker.create(engine_root, request.device, size, grows=grows)
     except (SwarmError, OSError) as error:
         return HostFacts(disk=disk, pool_problem=str(error))
     return HostFacts(disk=disk, device_bytes=device_bytes)

@@ -104,9 +104,8 @@ class StandbyImages:
                 await self._check()
                 delay_s = retry_s if self._missing else _MAX_PULL_RETRY_S
                 needs_no_registry = all(map(_needs_no_registry, self._missing))
-                retry_s = min(
-                    2 * retry_s, _MAX_COPY_RETRY_S if needs_no_registry else _MAX_PULL_RETRY_S
-                )
+                max_retry_s = _MAX_COPY_RETRY_S if needs_no_registry else _MAX_PULL_RETRY_S
+                retry_s = min(2 * retry_s, max_retry_s)
         finally:
             if self._holder:
                 self._holder.release(self._owner)
@@ -117,12 +116,14 @@ class StandbyImages:
         `report` takes the problem, or None if it is unknown, and returns the images to keep.
         """
         while True:
-            with contextlib.suppress(SwarmError):  # a leader before 0.6 gets this with each round
+            # A leader before 0.6 refuses this report, and learns the problem from each `Round`.
+            with contextlib.suppress(SwarmError):
                 self.update(await report(self.problem if self._is_checked else None))
             if not await self._report_bell.wait(_CHECK_INTERVAL_S):
-                known = self._missing
+                missing_before = self._missing
                 await self._check()
-                if not set(self._missing) <= set(known):
+                newly_missing = set(self._missing) - set(missing_before)
+                if newly_missing:
                     self._fetch_bell.ring()
 
     async def _fetch(self, pulls: Sequence[Pull]) -> str:
@@ -154,7 +155,7 @@ class StandbyImages:
             if problem != self.problem or not self._is_checked:
                 self._report_bell.ring()
             self.problem = problem
-            self._is_checked = images is self._images
+            self._is_checked = images is self._images  # `update` may have run meanwhile
 
     async def _list_present(self, pulls: Sequence[Pull]) -> set[Pull]:
         if self._holder is None:

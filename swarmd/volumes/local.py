@@ -1,4 +1,4 @@
-"""This node's volumes in an operation: checks them, makes new ones, and switches to those.
+"""This node's volumes in an operation: checks them, makes new ones, and switches over.
 
 The engine cannot rename a volume.  So a switch renames the directories below the volumes' names, or
 their links into the pool.
@@ -42,7 +42,7 @@ class LocalVolumes:
         """Return the slot's volumes, after checking that they exist and are usable.
 
         Only containers whose names begin with a prefix in `may_run` may be running with them.  If
-        `may_run` is None, no container may.
+        `may_run` is None, no container may; if it is `("",)`, any container may.
         """
         existing = await self._index_volumes()
         volumes = []
@@ -175,41 +175,43 @@ class LocalVolumes:
         existing = await self._index_volumes()
         if operation.adds_to_store:
             store = await self._engine.create_volume(operation.volumes[0].name, {})
-            _check_usable(store, ("",))
+            _check_usable(store, may_run=("",))  # any container may run with a store
             await self._files.edit([incoming[0].path, store.path], add_to_store)
             return ()
         renames: list[tuple[str, str]] = []
-        kept = []
+        kept_names = []
         for volume, new in zip(operation.volumes, incoming, strict=True):
             kept_name = _make_kept_name(operation, volume.name)
             has_files = await self._files.has_files(new.path)
-            if has_files is None and new.link and not await self._was_left_out(operation, new):
+            has_directory = has_files is not None
+            if not has_directory and new.link and not await self._was_left_out(operation, new):
                 raise PreconditionError(describe_missing_files(new))
-            # A dump does not restore a volume that it leaves empty.  A volume that was restored
-            # from files beside the dump is marked.
+            # If a dump has left a new volume empty, the dump does not cover that volume, and the
+            # present one stays.  An empty new volume replaces it only if it was restored from the
+            # files beside the dump, which marks it, or if this node has merely an old copy.
             is_restored = not operation.reads_dump or await self._files.is_marked(new.path)
             is_old_copy = operation.source != operation.node_id
-            if has_files or (has_files is not None and (is_restored or is_old_copy)):
+            if has_files or (has_directory and (is_restored or is_old_copy)):
                 live = existing.get(volume.name) or await self._engine.create_volume(
                     volume.name, volume.labels
                 )
-                _check_usable(live, None)
+                _check_usable(live, may_run=None)
                 if live.link or await self._files.has_files(live.path):
                     old_copy = existing.get(kept_name) or await self._engine.create_volume(
                         kept_name, {}
                     )
                     renames.append((live.mountpoint, old_copy.mountpoint))
-                    kept.append(kept_name)
+                    kept_names.append(kept_name)
                 renames.append((new.mountpoint, live.mountpoint))
                 await self._files.mark(new.path if new.link else live.mountpoint)
-            if kept_name in existing and kept_name not in kept:
-                kept.append(kept_name)
+            if kept_name in existing and kept_name not in kept_names:
+                kept_names.append(kept_name)
         await self._files.rename(renames)
         labels = {volume.name: volume.labels for volume in operation.volumes}
         for stamp in operation.new_stamps:
             live = await self._engine.create_volume(stamp.name, labels[stamp.name])
             await self._files.write_stamp(live.mountpoint, encode_stamp(stamp))
-        return tuple(kept)
+        return tuple(kept_names)
 
     async def _was_left_out(self, operation: Operation, new: Volume) -> bool:
         """Return whether a new volume in the pool has no files because the backup lacks it."""
@@ -239,8 +241,8 @@ def _make_kept_name(operation: Operation, name: str) -> str:
 
 def name_kept_copy(name: str, at: Timestamp) -> str:
     """Return the name for the old copy of a volume that is set aside at time `at`."""
-    stamp = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(at // SECOND))
-    return f"{name}-before-{stamp}"
+    timestamp = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(at // SECOND))
+    return f"{name}-before-{timestamp}"
 
 
 def _check_usable(volume: Volume, may_run: tuple[str, ...] | None) -> None:

@@ -11,7 +11,8 @@ from swarmd.store.find import refer_to_node
 from swarmd.store.marks import MANAGING
 from swarmd.store.view import View
 
-#: With fewer voters, one manager's death would stop the data on all other hosts too.
+#: With fewer voters, one manager's death ends the quorum.  No lease is then renewed, so the slots
+#: that have one stop on all other hosts too.
 _MIN_VOTERS = 3
 
 

@@ -116,7 +116,8 @@ class Operations:
         view = self._store.glance()
         undos = (find_data(view, stack).undo for stack in view.stacks())
         self._is_undoing = any(undo and undo.state is UndoState.RESTORING for undo in undos)
-        # This comes first, so that a crash in the schedules keeps no slot stopped.
+        # Open operations come first, so that a bug in the scheduling below cannot keep a slot
+        # stopped.
         if self._advance(self._store.view(), now):
             await self._commit(self._advance)
         if now >= self._due_at:
@@ -137,9 +138,8 @@ class Operations:
 
     async def _fail_over(self, now: Timestamp) -> None:
         time = self._store.time
-        is_cold = (
-            now - time.cold_start_at < _MINUTE
-        )  # otherwise this is a later term of the process
+        # An older cold start belongs to an earlier leadership term of this process.
+        is_cold = now - time.cold_start_at < _MINUTE
         plan = partial(
             plan_failovers,
             contact=self._contact,
@@ -149,14 +149,16 @@ class Operations:
             await self._carry_out(partial(plan, labels=labels))
         time.cold_start_at = 0
 
-    async def _split_into_turns(self, recorded: Iterable[str]) -> AsyncIterator[Sequence[str]]:
-        """Yield the nodes' home labels and the `recorded` ones, a few in each turn of the event loop.
+    async def _split_into_turns(
+        self, recorded_labels: Iterable[str]
+    ) -> AsyncIterator[Sequence[str]]:
+        """Yield the nodes' home labels and `recorded_labels`, a few in each turn of the event loop.
 
-        A change that happens in between makes another pass due.
+        The state may change between two turns.  Such a change makes another pass due.
         """
         nodes = self._store.glance().nodes().values()
-        bound = (label for node in nodes for label in node.homes)
-        labels = list(dict.fromkeys((*bound, *recorded)))
+        home_labels = (label for node in nodes for label in node.homes)
+        labels = list(dict.fromkeys((*home_labels, *recorded_labels)))
         for start in range(0, len(labels), _SLOTS_PER_TURN):
             if len(labels) > _SLOTS_PER_TURN:
                 await asyncio.sleep(0)
@@ -227,8 +229,8 @@ class Operations:
         node_id = NodeID(peer.node_id)
 
         def decide(view: View, now: Timestamp) -> Sequence[Change]:
-            forgotten = accept_removals(view, node_id, report.removed)
-            return [*accept_stamps(view, node_id, report, now), *forgotten]
+            save_changes = accept_removals(view, node_id, report.removed)
+            return [*accept_stamps(view, node_id, report, now), *save_changes]
 
         await self._commit(decide)
         return b""

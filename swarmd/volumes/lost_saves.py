@@ -1,4 +1,4 @@
-"""Keeps the records of saves true when a node deletes or renames their copies.  Pure."""
+"""Updates the records of saves when a node deletes or renames their copies.  Pure."""
 
 from collections.abc import Collection, Iterator, Sequence
 
@@ -63,13 +63,13 @@ def _add_warnings(view: View, node_id: str, report: LostSaves) -> Iterator[Chang
     for stack, revisions in view.stacks().items():
         homes = {save.revision: save.homes for save in find_data(view, stack).complete}
         for revision in revisions.values():
-            lost = [
+            new_warnings = [
                 f"the pool of {name_of(node)} {event} the saved data of {home.subject}"
                 for home in homes.get(revision.number, ())
                 if home.node_id == node_id and home.snapshot in snapshots
             ]
-            if lost:
-                warnings = (*revision.warnings, *lost)
+            if new_warnings:
+                warnings = (*revision.warnings, *new_warnings)
                 yield PutStackRevision(record=replace(revision, warnings=warnings))
 
 

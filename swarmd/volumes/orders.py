@@ -57,9 +57,10 @@ _KEEP_ALL = {"last": (1 << 31) - 1}
 def _find_pending(view: View, node_id: str, report: Report) -> Operation | None:
     """Return the report's operation, if it is waiting for this node in that phase."""
     operation = view.open_operations().get(report.id)
-    key = (report.run, report.phase, node_id)
-    is_same = operation is not None and (operation.run, operation.phase, operation.node_id) == key
-    return operation if operation and is_same and operation.awaits_node else None
+    if operation is None or operation.node_id != node_id:
+        return None
+    is_same_phase = operation.run == report.run and operation.phase == report.phase
+    return operation if is_same_phase and operation.awaits_node else None
 
 
 def order_for(view: View, crypto: Crypto, node_id: str, report: Report) -> Order:
@@ -82,8 +83,8 @@ def order_for(view: View, crypto: Crypto, node_id: str, report: Report) -> Order
         )
     service = view.service_named(operation.service)
     labels = view.spec(service).labels if service else {}
-    command = BACKUP_COMMAND if operation.action is Action.BACKUP else RESTORE_COMMAND
-    last = find_last_backup(view, (operation.service, operation.slot))
+    command_setting = BACKUP_COMMAND if operation.action is Action.BACKUP else RESTORE_COMMAND
+    last_backup = find_last_backup(view, (operation.service, operation.slot))
     keep = value(labels, BACKUP_KEEP)
     stack = labels.get(NAMESPACE_LABEL, "")
     if find_data(view, stack).complete and node.feature_level >= SAVES_LEVEL:
@@ -97,7 +98,7 @@ def order_for(view: View, crypto: Crypto, node_id: str, report: Report) -> Order
     return Order(
         ancestry=find_ancestry(view.cluster) if view.cluster and has_ancestry else None,
         repository=repository_of(view, crypto, operation.service),
-        command=value(labels, command) or (),
+        command=value(labels, command_setting) or (),
         keep=_KEEP_ALL if keeps_all else keep,
         stack=stack,
         dumped=list_dumped_volumes(view, service, operation.slot, node) if service else (),
@@ -108,7 +109,7 @@ def order_for(view: View, crypto: Crypto, node_id: str, report: Report) -> Order
         ),
         keeps_warnings=level_of(view.cluster) >= DUMP_FILES_LEVEL,
         former=_list_former_repositories(view, crypto, operation, node),
-        is_renamed=bool(last and last.former_names),
+        is_renamed=bool(last_backup and last_backup.former_names),
     )
 
 
@@ -126,17 +127,19 @@ def _list_former_repositories(
     view: View, crypto: Crypto, operation: Operation, node: Node
 ) -> tuple[FormerRepository, ...]:
     """List former repositories, only if the backup to read may be there.  Raises SwarmError."""
-    wanted = operation.backup if operation.action in (Action.RESTORE, Action.TRIAL) else None
-    last = find_last_backup(view, (operation.service, operation.slot))
-    if wanted is None or last is None:
+    backup_to_read = (
+        operation.backup if operation.action in (Action.RESTORE, Action.TRIAL) else None
+    )
+    last_backup = find_last_backup(view, (operation.service, operation.slot))
+    if backup_to_read is None or last_backup is None:
         return ()
     names = find_former_names(view, operation.service, operation.slot)
-    is_inherited = wanted.id in names.values()
+    is_inherited = backup_to_read.id in names.values()
     if is_inherited and node.feature_level < FORMER_NAMES_LEVEL:
         raise PreconditionError(
             "an older swarmd cannot read a backup from before a rename: upgrade this node"
         )
-    if wanted.id == last.id and not is_inherited:
+    if backup_to_read.id == last_backup.id and not is_inherited:
         return ()
     return tuple(
         FormerRepository(
@@ -160,6 +163,8 @@ def accepted(view: View, node_id: str, report: Report, now: Timestamp) -> Sequen
     if operation is None or node is None:
         return ()
     changes = _record_report(view, operation, node, report, now)
+    # An older node writes backups without the swarm's mark.  `unmarked_at` keeps them from being
+    # taken for a twin's: see `ancestry`.
     is_unmarked = operation.action is Action.BACKUP and node.feature_level < ANCESTRY_LEVEL
     if (
         is_unmarked
@@ -196,25 +201,30 @@ def _record_report(
         changed = msgspec.structs.replace(changed, warnings=tuple(texts))
     if report.has_last_round and operation.reads_mirror and is_source_fenced(view, operation):
         changed = msgspec.structs.replace(changed, has_last_round=True)
-    saved = report.backup
-    if saved and operation.mode and report.is_done and SNAPSHOT_ID.fullmatch(saved.id):
+    reported_backup = report.backup
+    if (
+        reported_backup
+        and operation.mode
+        and report.is_done
+        and SNAPSHOT_ID.fullmatch(reported_backup.id)
+    ):
         empty = tuple(
-            volume.name for volume in operation.volumes if volume.name not in saved.filled
+            volume.name for volume in operation.volumes if volume.name not in reported_backup.filled
         )
         backup = Backup(
-            id=saved.id,
+            id=reported_backup.id,
             mode=operation.mode,
             slot=operation.slot,
             at=operation.since,
             location=location_of(view),
-            size_bytes=_clamp_size(saved.size_bytes),
+            size_bytes=_clamp_size(reported_backup.size_bytes),
             filled=tuple(
-                volume.name for volume in operation.volumes if volume.name in saved.filled
+                volume.name for volume in operation.volumes if volume.name in reported_backup.filled
             ),
             empty=empty if level_of(view.cluster) >= FAILOVER_LEVEL else (),
             former_names=operation.backup.former_names if operation.backup else {},
             is_snapshot=operation.uses_snapshots,
-            twin_at=0 if operation.service else min(max(saved.twin_at, 0), now),
+            twin_at=0 if operation.service else min(max(reported_backup.twin_at, 0), now),
         )
         changed = msgspec.structs.replace(changed, backup=backup)
         if operation.mode is Mode.DUMP and (

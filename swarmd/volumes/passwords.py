@@ -21,8 +21,12 @@ def check_passwords_saved(view: View, operation: Operation) -> None:
     """Raise WaitError while a backup's secrets are unsaved; PreconditionError if saving failed."""
     if not _needs_unsaved_secret(view, operation):
         return
-    state = view.operations().get(_STATE_BACKUP_ID)
-    if state and state.phase is Phase.FAILED and state.queued_at >= operation.queued_at:
+    state_backup = view.operations().get(_STATE_BACKUP_ID)
+    if (
+        state_backup
+        and state_backup.phase is Phase.FAILED
+        and state_backup.queued_at >= operation.queued_at
+    ):
         raise PreconditionError(
             "its generated secrets are in no backup, because that of the swarm's state has failed: "
             "`swarmd status` tells an administrator why"
@@ -34,6 +38,8 @@ def are_passwords_due(view: View, state: Operation) -> bool:
     """Return whether the swarm's state should be saved now because of new generated secrets.
 
     After a failed attempt, that is true only if a backup has begun to wait for the secrets since.
+
+    `state` is the record of the last backup of the swarm's state.
     """
     if state.phase is not Phase.FAILED:
         return any(_find_unsaved_secrets(view))
@@ -60,8 +66,8 @@ def _needs_unsaved_secret(view: View, operation: Operation) -> bool:
 
 
 def _find_unsaved_secrets(view: View) -> Iterator[Secret]:
-    state = view.operations().get(_STATE_BACKUP_ID)
-    backup = last_good(view, state) if state else None
+    state_backup = view.operations().get(_STATE_BACKUP_ID)
+    backup = last_good(view, state_backup) if state_backup else None
     for secret in view.secrets().values():
         if secret.spec.generator and (backup is None or backup.at <= secret.meta.created_at):
             yield secret

@@ -177,10 +177,10 @@ def _advance_operation(
     if operation.phase is Phase.LOADING and not operation.container_id:
         yield PutOperation(record=_with_scratch_task(view, operation, now))
     elif operation.phase is Phase.STARTING:
-        verdict = trial.judge(view, operation, find_slot(view, operation.subject)[0], now)
-        if verdict.waits_for:
-            raise WaitError(verdict.waits_for)
-        judged = replace(operation, warnings=(*operation.warnings, *verdict.warnings))
+        trial_result = trial.judge(view, operation, find_slot(view, operation.subject)[0], now)
+        if trial_result.waits_for:
+            raise WaitError(trial_result.waits_for)
+        judged = replace(operation, warnings=(*operation.warnings, *trial_result.warnings))
         yield from _enter_next_phase(view, judged, now)
     elif operation.is_reported or (not operation.awaits_node and _has_stopped(view, operation)):
         yield from _enter_next_phase(view, operation, now)
@@ -220,8 +220,8 @@ def _begin(view: View, operation: Operation, leader: NodeID, now: Timestamp) -> 
 
 def _occupies_node(view: View, running: Operation, operation: Operation, now: Timestamp) -> bool:
     """Return whether the operation has to wait for one that is under way on one of its nodes."""
-    # A client sets the pace of an archive, so no other service waits for one.
-    # A mirror's copy is restored within a second, while clients wait.
+    # An import or export is as slow as its client, so no other service waits for it.  The restore
+    # of a mirror does not wait here either: it takes a second, and clients are waiting for it.
     if running.has_archive or operation.reads_mirror or operation.stays_on_node:
         return False
     runs_command = running.mode is Mode.DUMP or running.phase is Phase.LOADING
@@ -230,7 +230,8 @@ def _occupies_node(view: View, running: Operation, operation: Operation, now: Ti
     if running.is_reported and describe_lease_wait(view, running, now):
         return False  # its node is idle meanwhile
     is_same_kind = running.is_requested and running.action is operation.action
-    shared_nodes = {running.node_id, running.source} & {operation.node_id, operation.source} - {""}
+    needed_nodes = {operation.node_id, operation.source} - {""}
+    shared_nodes = {running.node_id, running.source} & needed_nodes
     return bool(shared_nodes and running.service) and (is_same_kind or not operation.is_requested)
 
 
@@ -291,8 +292,8 @@ def _check_preconditions(view: View, operation: Operation, now: Timestamp) -> No
         if not operation.is_reported and (problem := absence(node)):
             raise WaitError(f"{name_of(node)} {problem}, and may have switched some of the volumes")
         return
-    needed = (node, view.node(operation.source) if operation.action is Action.MOVE else None)
-    for participant in filter(None, needed):
+    participants = (node, view.node(operation.source) if operation.action is Action.MOVE else None)
+    for participant in filter(None, participants):
         if participant.status.state is NodeState.DOWN:
             raise _InterruptedError(f"{name_of(participant)} went down")
     limit = _choose_time_limit(operation)
@@ -319,7 +320,8 @@ def _check_home(view: View, operation: Operation) -> None:
     homes = homes_of(view, *slot)
     may_lack_home = operation.action is Action.RESTORE or operation.has_archive
     is_source_gone = may_lack_home and view.node(operation.source) is None
-    if [node.id for node in homes] != ([] if is_source_gone else [operation.source]):
+    expected_home_ids = [] if is_source_gone else [operation.source]
+    if [node.id for node in homes] != expected_home_ids:
         raise _InterruptedError(f"the home of {operation.subject} changed meanwhile")
     if operation.starts_services and operation_id(*slot, Action.RESTORE) in view.open_operations():
         raise PreconditionError("it has given way to a restore or a fail-over")
@@ -338,13 +340,13 @@ def _check_slot(view: View, operation: Operation) -> None:
         raise PreconditionError(f"service {operation.service} was removed")
     service, slot = find_slot(view, operation.subject)
     _check_home(view, operation)
-    sharing = set(sharer_names(view, service, slot))
-    if not sharing <= set(operation.sharers):
+    current_sharers = set(sharer_names(view, service, slot))
+    if not current_sharers <= set(operation.sharers):
         raise _InterruptedError(
             f"another service shares the home of {operation.subject} now: try again"
         )
     # The next task of a former sharer would run while the operation waits for it to stop.
-    if any(view.service_named(name) for name in set(operation.sharers) - sharing):
+    if any(view.service_named(name) for name in set(operation.sharers) - current_sharers):
         raise _InterruptedError(f"a service has left the home of {operation.subject}: try again")
     if operation.volumes and not operation.has_archive:
         names = {volume.name for volume in volumes_for(view, operation, service)}
@@ -454,7 +456,8 @@ def _stop_home_tasks(
             f"{operation.subject} could not start on {name_of(node)}, which {problem}"
         )
     if problem := _find_stop_obstacle(view, operation, service):
-        # If a scheduled operation waited here, nobody could restore the slot that it waits for.
+        # A scheduled operation fails instead of waiting.  While it waited, it would block the
+        # service's other operations, including a restore of the very slot that it waits for.
         raise WaitError(problem) if operation.is_requested else PreconditionError(problem)
     for member, slot in slots:
         yield from _stop_slot(view, operation, member, slot, now)
@@ -467,18 +470,18 @@ def _filter_placed(tasks: Sequence[Task]) -> list[Task]:
 def _stop_slot(
     view: View, operation: Operation, service: Service, slot: int, now: Timestamp
 ) -> Iterator[Change]:
-    wanted = [task for task in tasks_in(view, service, slot) if task.is_wanted]
-    placed = _filter_placed(wanted)
+    wanted_tasks = [task for task in tasks_in(view, service, slot) if task.is_wanted]
+    placed_tasks = _filter_placed(wanted_tasks)
     reason = Reason(Cause.OPERATION, operation.title)
     is_restored = operation.action is Action.RESTORE and service.name == operation.service
-    for task in placed:
+    for task in placed_tasks:
         yield PatchTask(id=task.id, desired_state=TaskState.SHUTDOWN, reason=reason)
     if is_one_off(view.spec(service).labels) or operation.is_undo:
         return
-    if placed and len(placed) == len(wanted):
-        old = max(placed, key=lambda task: task.created_at)
-        yield PutTask(record=successor(view, service, old, now), reason=reason)
-    elif not wanted and is_restored and slot <= view.scaled_spec(service).replicas:
+    if placed_tasks and len(placed_tasks) == len(wanted_tasks):
+        newest_task = max(placed_tasks, key=lambda task: task.created_at)
+        yield PutTask(record=successor(view, service, newest_task, now), reason=reason)
+    elif not wanted_tasks and is_restored and slot <= view.scaled_spec(service).replicas:
         # The restart policy had given up on the slot, so it needs a new task.
         yield PutTask(record=new_task(view, service, now, slot=slot), reason=reason)
 
@@ -491,13 +494,14 @@ def _find_stop_obstacle(view: View, operation: Operation, service: Service) -> s
     if operation.sharers:  # all tasks have this home, so waiting for others would not help
         return _describe_one_off(view, sharers(view, service, operation.slot))
     spec = view.scaled_spec(service)
-    wanted = [task for task in view.tasks_of(service.id).values() if task.is_wanted]
-    others = [task for task in wanted if task.slot != operation.slot]
+    wanted_tasks = [task for task in view.tasks_of(service.id).values() if task.is_wanted]
+    other_tasks = [task for task in wanted_tasks if task.slot != operation.slot]
     minimum = min_running(spec.labels, spec.replicas)
     if minimum is None:
-        minimum = int(any(task.node_id or not task.status.err for task in others))
-    is_running = any(task.is_ready for task in wanted if task.slot == operation.slot)
-    if is_running and sum(task.is_ready for task in others) < minimum:
+        can_another_run = any(task.node_id or not task.status.err for task in other_tasks)
+        minimum = 1 if can_another_run else 0
+    is_running = any(task.is_ready for task in wanted_tasks if task.slot == operation.slot)
+    if is_running and sum(task.is_ready for task in other_tasks) < minimum:
         return f"too few other tasks of {service.name} run to stop this one (--min-running)"
     return ""
 
@@ -521,19 +525,19 @@ def _rehome(view: View, operation: Operation, now: Timestamp) -> Iterator[Change
     source = view.node(operation.source)
     reason = Reason(Cause.OPERATION, operation.title)
     target = view.nodes()[operation.node_id]
-    names = [volume.name for volume in operation.volumes]
+    volume_names = [volume.name for volume in operation.volumes]
     if operation.source == target.id:
-        if (unmarked := unmark_old(target, names)) != target:
+        if (unmarked := unmark_old(target, volume_names)) != target:
             yield PutNode(record=unmarked, reason=reason)
         return
     label = home_label(operation.service, operation.slot)
     # A sharer may have had a home of its own there, to which a rollback would return it.
-    former = {home_label(name, 1) for name in operation.sharers}
-    moved = {label, *former.intersection(source.homes if source else ())}
+    sharer_labels = {home_label(name, 1) for name in operation.sharers}
+    moved_labels = {label, *sharer_labels.intersection(source.homes if source else ())}
     if operation.action is Action.IMPORT:
-        names = names[:1]
+        volume_names = volume_names[:1]
         yield from record_new_home(view, target, label)
     elif not operation.sharers and level_of(view.cluster) < LOSSES_LEVEL:
-        names = []  # an older leader would remove their labels only for a shared home
-    for node in switch_homes(view, source, target, moved, names, now):
+        volume_names = []  # an older leader would remove their labels only for a shared home
+    for node in switch_homes(view, source, target, moved_labels, volume_names, now):
         yield PutNode(record=node, reason=reason)

@@ -1,13 +1,14 @@
 """Forecasts how a slot's data comes back after a disaster.  Pure.
 
-`forecast_recovery` is the only judge of that.  `protect`, `status`, `whatif`, `service explain` and the
-console print its result.  Its invariant is:
+`forecast_recovery` makes all such forecasts.  `protect`, `status`, `whatif`, `service explain` and
+the console print its result.  Its invariant is:
 
     If a forecast names a copy and no risk, the slot returns from that copy by the named method,
     and lacks no more than `max_loss`.
 
-It promises a fail-over only if `failover.forecast` does, on which the leader acts.  A risk does not
-hold a fail-over back: a registry may answer again, and a failed trial may have been the trial's fault.
+It promises a fail-over only if `failover.forecast` does, because the leader acts on that function.
+A risk does not hold a fail-over back: a registry may answer again, and a failed trial may have been
+the trial's fault.
 """
 
 import contextlib
@@ -115,7 +116,7 @@ class Recovery(NamedTuple):
 
 
 class _Slot(NamedTuple):
-    """A slot with its home, in the order in which functions on slots take them after the view."""
+    """A slot with its home.  The order of the fields allows calls such as `f(view, *slot)`."""
 
     service: Service
     number: int
@@ -212,6 +213,7 @@ def _estimate_loss(view: View, slot: _Slot, copy: Backup, now: Timestamp) -> int
 
 
 def _describe_copy_failure(view: View, slot: _Slot, copy: Backup) -> str:
+    """Return what has failed so that the slot may not come back from the copy, or ""."""
     members = sharers(view, slot.service, slot.number)
     lost_images = filter(None, (describe_lost_image(view, member) for member in members))
     if copy.is_mirror:
@@ -224,6 +226,7 @@ def _describe_copy_failure(view: View, slot: _Slot, copy: Backup) -> str:
 
 
 def _describe_copy_limit(view: View, slot: _Slot, copy: Backup) -> str:
+    """Return what in the services' setup may keep them from coming back from the copy, or ""."""
     if copy.is_mirror:
         return ""
     members = sharers(view, slot.service, slot.number)
@@ -243,7 +246,8 @@ def _list_mirror_failures(view: View, slot: _Slot, copy: Backup) -> Iterator[str
         yield f"its mirror is on {place}"
     for name in _list_missing_volumes(view, slot, copy):
         yield f"its mirror lacks volume {name}"
-    if problem := mirror.image_problem if mirror.target == node.id else mirror.copy.image_problem:
+    problem = mirror.image_problem if mirror.target == node.id else mirror.copy.image_problem
+    if problem:
         yield f"on {name_of(node)}, which has its mirror, {problem}"
     if full_pool := describe_full_pool(view, node.id):
         yield f"{full_pool}, and has its mirror"

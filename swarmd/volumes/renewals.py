@@ -1,8 +1,9 @@
 """Renews a node's leases without a session: by way of another manager, or before it stops.  Pure.
 
-Only the leader grants a renewal, and it does so in a commit.  If the renewal makes the leases last
-longer than the node's being down implies, it is stored in `NodeStatus.renewed_at`, so that every
-later leader waits for it too.
+Only the leader grants a renewal, and it does so in a commit.  Normally, a leader counts a node's
+leases from the time at which the node was marked down.  They last longer if the node is down
+already when it renews them, or gets an extension for a planned stop.  Such a renewal is stored in
+`NodeStatus.renewed_at`, so that every later leader waits for it too.
 """
 
 from collections.abc import Sequence
@@ -66,6 +67,7 @@ def _compute_extension(view: View, node: Node, now: Timestamp) -> int:
     for service, slot, home in list_failover_slots(view):
         if home.id == node.id and (lease := find_fence(view, service, slot, home)):
             copy = forecast(view, service, slot, home, now).backup
-            limit = failover_max_loss(view.spec(service).labels) or 0
-            extension = min(extension, copy.at + limit - now - lease.kill_after if copy else 0)
+            max_loss = failover_max_loss(view.spec(service).labels) or 0
+            spare_time = copy.at + max_loss - now - lease.kill_after if copy else 0
+            extension = min(extension, spare_time)
     return max(extension, 0)

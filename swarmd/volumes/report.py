@@ -89,20 +89,20 @@ class VolumeReports:
         An older node is listed with no slots.
         """
         identity = self._identity()
-        found = dict[NodeID, Sequence[str]]()
+        slots_by_node = dict[NodeID, Sequence[str]]()
 
         async def ask(node: Node) -> None:
             if not node.pool or node.feature_level < DISK_LEVEL:
-                found[node.id] = ()
+                slots_by_node[node.id] = ()
             elif node.id == identity.node_id:
-                found[node.id] = await self._list_local_slots()
+                slots_by_node[node.id] = await self._list_local_slots()
             else:
                 link = await self._peers.to_node(node, identity.advertise_address)
                 answer = await link.call(methods.SNAPSHOT_SLOTS, b"", timeout_s=None)
-                found[node.id] = unpack(answer, list[str])
+                slots_by_node[node.id] = unpack(answer, list[str])
 
         await for_ready_nodes(view, ask, each_s=_NODE_TIMEOUT_S, all_s=_COLLECT_TIMEOUT_S)
-        return found
+        return slots_by_node
 
     async def _answer_slots(self, _peer: Peer, _payload: bytes) -> bytes:
         return pack(await self._list_local_slots())
@@ -178,8 +178,8 @@ class VolumeReports:
         for volume in await self._engine.list_volumes():
             if volume.name != name:
                 continue
-            for user in volume.stopped:
-                container = await self._engine.inspect_container(user)
+            for container_name in volume.stopped:
+                container = await self._engine.inspect_container(container_name)
                 if (
                     container is not None
                     and container.status in ("created", "exited", "dead")

@@ -183,8 +183,8 @@ def repository_of(view: View, crypto: Crypto, service: str) -> Repository:
 def make_repository(location: str, credentials: Mapping[str, str], service: str) -> Repository:
     """Build the repository of a service at any location, as `repository_of` does at the swarm's."""
     state = state_repository(location, credentials)
-    # The landmark must exist.  Without that check, a host that lacks the mount would fill its own
-    # disk with backups that nobody finds.
+    # The landmark is a file that must exist before restic is run.  Without that check, a host that
+    # lacks the mount would fill its own disk with backups that nobody finds.
     landmark = f"{state.location}/config" if location.startswith("/") else ""
     if not service:
         return Repository(location=state.location, environment=credentials, landmark=landmark)
@@ -207,23 +207,24 @@ def tags_of(mode: Mode, stack: str, disk_bytes: int) -> list[str]:
     The size on disk is among them, because restic's own size counts the holes of sparse files.
     """
     is_plain = re.fullmatch(r"[\w.-]+", stack, re.ASCII)
-    disk = [f"disk={disk_bytes}"] if disk_bytes else []
-    return [f"{MODE_TAG}{mode}", *disk, *([f"stack={stack}"] if is_plain else [])]
+    disk_tags = [f"disk={disk_bytes}"] if disk_bytes else []
+    stack_tags = [f"stack={stack}"] if is_plain else []
+    return [f"{MODE_TAG}{mode}", *disk_tags, *stack_tags]
 
 
 def backups_among(snapshots: Sequence[Snapshot], service: str) -> Iterator[Backup]:
     """Yield the complete backups that swarmd has made among a repository's snapshots."""
-    files = index_files_by_dump(snapshots)
+    files_by_dump = index_files_by_dump(snapshots)
     for snapshot in snapshots:
-        if WITH_FILES_TAG in snapshot.tags and snapshot.id not in files:
+        if WITH_FILES_TAG in snapshot.tags and snapshot.id not in files_by_dump:
             continue
         number = re.search(r"\.([0-9]{1,9})$", snapshot.host)
         slot = int(number[1]) if number else 0
         mode = next((mode for mode in Mode if f"{MODE_TAG}{mode}" in snapshot.tags), None)
         if mode and snapshot.host == host_of(service, slot) and SNAPSHOT_ID.fullmatch(snapshot.id):
             size = _read_size(snapshot)
-            if snapshot.id in files:
-                size += _read_size(files[snapshot.id])
+            if snapshot.id in files_by_dump:
+                size += _read_size(files_by_dump[snapshot.id])
             yield Backup(
                 id=snapshot.id,
                 mode=mode,
@@ -300,4 +301,6 @@ def find_fragments(snapshots: Sequence[Snapshot], host: str) -> list[str]:
         for snapshot in snapshots
         if snapshot.host == host and WITH_FILES_TAG in snapshot.tags
     }
-    return sorted([*(dumps - files.keys()), *(files[key].id for key in files.keys() - dumps)])
+    dumps_without_files = dumps - files.keys()
+    files_without_dump = [files[dump_id].id for dump_id in files.keys() - dumps]
+    return sorted([*dumps_without_files, *files_without_dump])

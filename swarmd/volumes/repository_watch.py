@@ -35,8 +35,8 @@ from swarmd.volumes.repository import (
 
 log = logging.getLogger(__name__)
 
-#: The time between two rounds of probes.  With the next delay, it leaves time for a probe within
-#: the minute in which a failure must become known.
+#: The time between two rounds of probes.  A failure must become known within a minute, so this,
+#: `_CONFIRMATION_DELAY_S` and one probe have to fit into that minute.
 _INTERVAL_S: Seconds = 30.0
 #: The time after which a new failure is probed again, before it is stored.
 _CONFIRMATION_DELAY_S: Seconds = 15.0
@@ -68,15 +68,15 @@ class RepositoryWatch:
 
     async def run(self) -> None:
         """Run until cancelled."""
-        settings = Bell()
-        with self._store.ringing(Kind.CLUSTER, settings.ring):
+        settings_changed = Bell()
+        with self._store.ringing(Kind.CLUSTER, settings_changed.ring):
             while True:
-                began = self._clock()
+                started_at = self._clock()
                 await self._run_round()
                 if location_of(self._store.glance()):
-                    await asyncio.sleep(max(began + _INTERVAL_S - self._clock(), 0))
+                    await asyncio.sleep(max(started_at + _INTERVAL_S - self._clock(), 0))
                 else:
-                    await settings.wait()
+                    await settings_changed.wait()
 
     async def _run_round(self) -> None:
         view = self._store.view()
@@ -96,29 +96,35 @@ class RepositoryWatch:
         except SwarmError as error:  # the next round finds the same
             log.info("could not store the state of the repositories", extra={"reason": str(error)})
 
-    async def _probe_and_confirm(self, view: View, used: set[str]) -> dict[str, str]:
+    async def _probe_and_confirm(self, view: View, used_repositories: set[str]) -> dict[str, str]:
         """Probe some repositories, and return the problem of each, or "" for one that works.
 
         A new problem counts only if a second probe fails too.
         """
-        known = find_repository_failures(view)
-        services = self._choose_services(used - {_STATE}, known)
-        began = self._clock()
-        first = await self._probe_all(view, services)
-        if not any(problem and name not in known for name, problem in first.items()):
-            return first
-        await asyncio.sleep(max(began + _CONFIRMATION_DELAY_S - self._clock(), 0))
-        second = await self._probe_all(view, services)
-        return {name: problem for name, problem in second.items() if not problem or first.get(name)}
+        known_failures = find_repository_failures(view)
+        services = self._choose_services(used_repositories - {_STATE}, known_failures)
+        started_at = self._clock()
+        first_answers = await self._probe_all(view, services)
+        if not any(
+            problem and name not in known_failures for name, problem in first_answers.items()
+        ):
+            return first_answers
+        await asyncio.sleep(max(started_at + _CONFIRMATION_DELAY_S - self._clock(), 0))
+        second_answers = await self._probe_all(view, services)
+        return {
+            name: problem
+            for name, problem in second_answers.items()
+            if not problem or first_answers.get(name)
+        }
 
-    def _choose_services(self, services: set[str], known: Mapping[str, str]) -> list[str]:
+    def _choose_services(self, services: set[str], known_failures: Mapping[str, str]) -> list[str]:
         """Choose the services that have waited longest for a probe.
 
         The failed ones have a queue of their own, so that their recovery is noticed soon.
         """
         self._probed_at = {name: self._probed_at.get(name, -math.inf) for name in sorted(services)}
-        failed = [name for name in self._probed_at if name in known]
-        healthy = [name for name in self._probed_at if name not in known]
+        failed = [name for name in self._probed_at if name in known_failures]
+        healthy = [name for name in self._probed_at if name not in known_failures]
         chosen = [
             name
             for queue in (failed, healthy)
@@ -183,16 +189,17 @@ def _record_answers(view: View, access: str, answers: Mapping[str, str]) -> Sequ
     if view.cluster is None or access != find_access(view):
         return ()
     location = location_of(view)
-    used = _list_used_repositories(view)
-    known = find_repository_failures(view)
+    used_repositories = _list_used_repositories(view)
+    known_failures = find_repository_failures(view)
     problems = {}
-    for name, problem in {**known, **answers}.items():
-        if not (problem and name in used):
+    for name, problem in {**known_failures, **answers}.items():
+        if not (problem and name in used_repositories):
             continue
-        # The wording of one failure may differ each time, as by the id of the request.
-        former = known.get(name, problem)
-        is_same = is_key_refusal(location, former) == is_key_refusal(location, problem)
-        problems[name] = former if is_same else problem
+        # The wording of one failure may differ each time, as by the id of the request.  So keep
+        # the stored text, unless the failure has changed to or from a refusal of the keys.
+        known_problem = known_failures.get(name, problem)
+        is_same = is_key_refusal(location, known_problem) == is_key_refusal(location, problem)
+        problems[name] = known_problem if is_same else problem
     failures = RepositoryFailures(access=access, problems=problems) if problems else None
     if failures == view.cluster.repository_failures:
         return ()

@@ -100,12 +100,12 @@ def queued(
         operation = msgspec.structs.replace(operation, earlier_problem=earlier.failure)
     if action is Action.PRUNE and level_of(view.cluster) >= REPOSITORY_CHECKS_LEVEL:
         operation = _add_check(operation, earlier)
-    last = view.operations().get(operation_id(service, slot, Action.BACKUP))
+    last_backup = view.operations().get(operation_id(service, slot, Action.BACKUP))
     if action is Action.BACKUP:
-        owed_since = (last and last.owed_since) or now
+        owed_since = (last_backup and last_backup.owed_since) or now
         operation = msgspec.structs.replace(operation, owed_since=owed_since)
-    if last and action in (Action.BACKUP, Action.TRIAL):
-        backup = last.backup if action is Action.BACKUP else last_good(view, last)
+    if last_backup and action in (Action.BACKUP, Action.TRIAL):
+        backup = last_backup.backup if action is Action.BACKUP else last_good(view, last_backup)
         operation = msgspec.structs.replace(operation, backup=backup)
     return operation
 
@@ -118,7 +118,8 @@ def _add_check(prune: Operation, last: Operation | None) -> Operation:
     replace = msgspec.structs.replace
     if last and last.check_part and last.phase is not Phase.DONE:
         return replace(prune, check_part=last.check_part, has_found_damage=last.has_found_damage)
-    return replace(prune, check_part=(last.check_part if last else 0) % CHECK_PARTS + 1)
+    last_part = last.check_part if last else 0
+    return replace(prune, check_part=last_part % CHECK_PARTS + 1)
 
 
 def requested(view: View, request: Request, run: str, now: Timestamp) -> Operation:
@@ -174,12 +175,12 @@ def _request_archive(view: View, request: Request, run: str, now: Timestamp) -> 
         raise InvalidArgumentError(f"an {request.action} takes no backup and no dump: leave it out")
     reference = KEPT_SUFFIX.sub("", request.slot) if is_export else request.slot
     if request.undeployed:
-        unmounted = request.volume
-        name, slot = archive_requests.parse_undeployed(reference, unmounted)
+        unmounted_volume = request.volume
+        name, slot = archive_requests.parse_undeployed(reference, unmounted_volume)
     else:
         service, slot = find_slot(view, reference)
         name = service.name
-        unmounted = "" if reference == request.slot else request.slot
+        unmounted_volume = "" if reference == request.slot else request.slot
     operation = msgspec.structs.replace(
         queued(view, request.action, name, slot, run, now),
         is_requested=True,
@@ -187,16 +188,16 @@ def _request_archive(view: View, request: Request, run: str, now: Timestamp) -> 
         mode=(request.mode or Mode.STOPPED) if is_export else None,
         may_replace=request.replace,
         total_bytes=request.size_bytes,
-        is_unmounted=bool(unmounted),
+        is_unmounted=bool(unmounted_volume),
     )
     _check_no_conflict(view, operation)
     node = archive_requests.select_node(view, operation, request.constraints)
     volume = (
-        SlotVolume(name=unmounted)
-        if unmounted
+        SlotVolume(name=unmounted_volume)
+        if unmounted_volume
         else archive_requests.select_volume(view, reference, request.volume, node)
     )
-    if not (is_export or unmounted):
+    if not (is_export or unmounted_volume):
         archive_requests.check_whole(view, reference, request.volume, volume.name)
     operation = msgspec.structs.replace(operation, node_id=node.id, volumes=(volume,))
     if archive_requests.reads_old_copy(view, operation):
@@ -330,7 +331,7 @@ def _plan_mirror_restore(view: View, operation: Operation) -> Operation:
 
 
 def _use_snapshots(view: View, operation: Operation, service: Service) -> Operation:
-    """Enable snapshots if the mirror has shown that the home can take one of these volumes."""
+    """Enable snapshots if the mirror has shown that the home can snapshot these volumes."""
     mirror = view.mirrors().get(home_label(operation.service, operation.slot))
     copied = mirror.copy.volumes if mirror and mirror.copy else ()
     missing = [volume.name for volume in operation.volumes if volume.name not in copied]
@@ -504,13 +505,13 @@ def volumes_for(view: View, operation: Operation, service: Service) -> tuple[Slo
         raise PreconditionError().with_advice(advice)
     nodes = filter(None, (view.node(operation.node_id), view.node(operation.source)))
     uses_backup = action is not Action.MOVE or operation.is_in_place
-    volumes, *at_source = (
+    volumes, *source_volumes = (
         slot_volumes(view, service, slot, node, writable_only=uses_backup, skip_binds=uses_backup)
         for node in nodes
     )
     if operation.mode is Mode.DUMP:
         return volumes
-    if action is Action.MOVE and at_source != [volumes]:
+    if action is Action.MOVE and source_volumes != [volumes]:
         raise PreconditionError(
             f"the volumes of {operation.subject} have other names on another node: remove .Node "
             "from their sources"

@@ -117,8 +117,8 @@ class _ReadErrors(deque[str]):
     skipped = ""
 
     def append(self, line: str) -> None:
-        if found := _SKIPPED_VOLUME.fullmatch(line):
-            self.skipped = found[1]
+        if match := _SKIPPED_VOLUME.fullmatch(line):
+            self.skipped = match[1]
         if "no such file or directory" not in line or '"during"' not in line:
             self.has_unreadable |= '"message_type":"error"' in line
             super().append(line)
@@ -204,6 +204,7 @@ class Restic:
         filename_option = f"--stdin-filename={_DUMP}"
         volumes = content if isinstance(content, tuple) else ()
         if volumes:
+            # Each volume is named by its last two components, `NAME/_data`.
             args += ["--", *(str(Path(*Path(path).parts[-2:])) for path in volumes)]
         elif isinstance(content, Command):
             args += [
@@ -297,7 +298,8 @@ class Restic:
             with os.fdopen(writing, "wb"):
                 args = ("dump", "--no-lock", snapshot_id, f"/{_DUMP}")
                 dumped = await self._run(repository, *args, stdout=writing)
-        if dumped.status > 0:  # a signal only means that the command has ended early
+        # A negative status is a signal, which restic gets if the command stops reading early.
+        if dumped.status > 0:
             _raise_on_failure(repository, dumped)
         if loaded[0].status or dumped.status:
             raise ProgramError(" ".join(loaded[0].errors) or "the command did not read the dump")
@@ -337,7 +339,7 @@ class Restic:
         ended = await self._run(repository, *args, wrapper=_LOW_PRIORITY)
         text = "\n".join(ended.errors)
         if ended.status == 1 and "repository contains errors" in text:
-            detail = f" ({found[0][:200]})" if (found := _DAMAGE.search(text)) else ""
+            detail = f" ({match[0][:200]})" if (match := _DAMAGE.search(text)) else ""
             raise DamagedRepositoryError(f"a part of {repository.location} cannot be read{detail}")
         _raise_on_failure(repository, ended)
 
@@ -361,7 +363,8 @@ class Restic:
         )
 
     async def _remove_stale_locks(self, repository: Repository) -> None:
-        if _make_lock_hostname() or await self._is_safe_to_unlock(repository):
+        has_unique_hostname = bool(_make_lock_hostname())
+        if has_unique_hostname or await self._is_safe_to_unlock(repository):
             _raise_on_failure(
                 repository, await self._run_with_timeout(repository, OPEN_S, "unlock")
             )
@@ -472,9 +475,9 @@ class Restic:
             return
         lines: list[bytes] = []
         await programs.run(("restic", "version"), stdout=lines.append)
-        found = re.match(rb"restic (\d+)\.(\d+)\.(\d+)", b"".join(lines))
+        match = re.match(rb"restic (\d+)\.(\d+)\.(\d+)", b"".join(lines))
         self._has_supported_version = bool(
-            found and tuple(map(int, found.groups())) >= _MIN_VERSION
+            match and tuple(map(int, match.groups())) >= _MIN_VERSION
         )
         if not self._has_supported_version:
             oldest = ".".join(map(str, _MIN_VERSION))
@@ -558,13 +561,13 @@ def _raise_on_failure(repository: Repository, ended: programs.Ended) -> None:
 def _check_listing(repository: Repository, errors: Sequence[str]) -> None:
     """Raise if the listing is incomplete.  `restic snapshots` exits with 0 even then."""
     text = "\n".join(errors)
-    if found := re.search("could not load snapshots: (.*)", text):
+    if match := re.search("could not load snapshots: (.*)", text):
         raise ProgramError(
-            f"{repository.location} cannot be listed ({found[1]}): check the storage, and try again"
+            f"{repository.location} cannot be listed ({match[1]}): check the storage, and try again"
         )
-    if found := re.search(r'Ignoring "(\w+)": (.*)', text):
+    if match := re.search(r'Ignoring "(\w+)": (.*)', text):
         raise UnreadableSnapshotError(
-            f"the file snapshots/{found[1]} of {repository.location} cannot be read ({found[2]}): "
+            f"the file snapshots/{match[1]} of {repository.location} cannot be read ({match[2]}): "
             "if it is damaged, replace it from a copy, or move it out of the repository"
         )
 

@@ -90,7 +90,7 @@ class Runner:
         self._bell = Bell()
         self._cleanup_bell = Bell()
         #: the operations whose first phase this process has completed
-        self._prepared: set[str] = set()
+        self._prepared_runs: set[str] = set()
 
     def follow_session(self, message: SessionMessage) -> None:
         """Pass the leader's latest message to every component that works on this node's volumes."""
@@ -121,19 +121,21 @@ class Runner:
                     for operation in self._operations or ()
                     if operation.node_id == self._node_id
                 ]
-                wanted = {
+                pending_phases = {
                     (operation.run, operation.phase): operation
                     for operation in assigned
                     if operation.awaits_node
                 }
-                if ended := [tasks.pop(key) for key in list(tasks) if key not in wanted]:
-                    for task in ended:
+                if obsolete_tasks := [
+                    tasks.pop(key) for key in list(tasks) if key not in pending_phases
+                ]:
+                    for task in obsolete_tasks:
                         task.cancel()
-                    await asyncio.wait(ended)  # its programs may still write
+                    await asyncio.wait(obsolete_tasks)  # their programs may still be writing
                     continue
-                for key in (key for key in wanted if key not in tasks):
-                    tasks[key] = group.create_task(self._run_and_report(wanted[key]))
-                self._prepared &= {operation.run for operation in assigned}
+                for key in (key for key in pending_phases if key not in tasks):
+                    tasks[key] = group.create_task(self._run_and_report(pending_phases[key]))
+                self._prepared_runs &= {operation.run for operation in assigned}
                 self._cleanup_bell.ring()
                 await self._bell.wait()
 
@@ -145,7 +147,8 @@ class Runner:
             await self._cleanup_bell.wait(None if is_done else _LOCAL_RETRY_INTERVAL_S)
             if self._operations is not None:
                 try:
-                    is_done = not await local.tidy(self._is_open)
+                    still_in_use = await local.tidy(self._is_open)
+                    is_done = not still_in_use
                 except EngineError as error:
                     is_done = False
                     log.debug("could not remove unused volumes", extra={"reason": str(error)})
@@ -166,7 +169,7 @@ class Runner:
                 "could not finish the work on a slot's data", extra=extra | {"reason": error}
             )
         else:
-            self._prepared.add(operation.run)
+            self._prepared_runs.add(operation.run)
         step.update(is_done=not error, error=error)
         while True:
             with contextlib.suppress(SwarmError):
@@ -178,7 +181,7 @@ class Runner:
         """Run the phase, retrying if it must finish.  Returns its error, or ""."""
         is_final_copy = operation.action is Action.MOVE and operation.phase is Phase.OFFLINE
         needs_earlier_phase = is_final_copy or operation.phase is Phase.LOADING
-        if needs_earlier_phase and operation.run not in self._prepared:
+        if needs_earlier_phase and operation.run not in self._prepared_runs:
             step.update(is_interrupted=True)
             return _RESTARTED
         while True:

@@ -50,13 +50,13 @@ def due(view: View, now: Timestamp) -> list[Change]:
         for service, slot, _ in bound_slots(view)
         if follows_schedule(view, service, slot)
     }
-    wanted = [
+    due_actions = [
         (action, name, slot)
         for (name, slot), service in slots.items()
         for action in _list_due_for_slot(view, service, slot, now)
     ]
-    wanted += [(action, "", 0) for action in _list_due_for_state(view, now)]
-    new = (_queue(view, action, name, slot, now) for action, name, slot in wanted)
+    due_actions += [(action, "", 0) for action in _list_due_for_state(view, now)]
+    new_operations = (_queue(view, action, name, slot, now) for action, name, slot in due_actions)
     obsolete = (
         operation
         for operation in view.operations().values()
@@ -68,7 +68,7 @@ def due(view: View, now: Timestamp) -> list[Change]:
     return [
         *(
             PutOperation(record=operation)
-            for operation in new
+            for operation in new_operations
             if operation.id not in view.open_operations()
         ),
         *(
@@ -125,11 +125,11 @@ def _list_due_for_slot(view: View, service: Service, slot: int, now: Timestamp) 
     if schedule.last_due(now) > since or _is_retry_due(view, backup, now):
         yield Action.BACKUP
     elif backup and backup.phase is Phase.DONE and last_good(view, backup):
-        trials = backup_schedule(labels, BACKUP_TRIAL)
+        trial_schedule = backup_schedule(labels, BACKUP_TRIAL)
         # After a failed trial, the next backup is tried too.
-        if trials and (
+        if trial_schedule and (
             trial is None
-            or trials.last_due(now) > trial.queued_at
+            or trial_schedule.last_due(now) > trial.queued_at
             or (trial.phase is Phase.FAILED and backup.since > trial.since + RETRY)
             or _has_failed_for_former_keys(view, trial)
         ):
@@ -187,7 +187,8 @@ def _lacks_deployment(
     times = (
         time for service in filter(None, services) for time in _list_change_times(view, service)
     )
-    return any(state.queued_at < time <= now - now % _MINUTE for time in times)
+    minute_start = now - now % _MINUTE
+    return any(state.queued_at < time <= minute_start for time in times)
 
 
 def _list_change_times(view: View, service: Service) -> Iterator[Timestamp]:
@@ -213,7 +214,7 @@ def _is_of_former_epoch(view: View, state: Operation) -> bool:
 def _has_saved(state: Operation) -> bool:
     """Return whether a state backup added a snapshot.
 
-    One that failed for lack of an image did too.
+    A backup that has failed only because an image was missing has added its snapshot too.
     """
     is_new = state.backup is not None and state.backup.at >= state.queued_at
     return state.phase is Phase.DONE or (state.phase is Phase.FAILED and is_new)

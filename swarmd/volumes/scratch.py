@@ -83,10 +83,10 @@ def build_spec(view: View, operation: Operation, service: Service) -> ServiceSpe
         placement=Placement(constraints=(f"node.id == {operation.node_id}",)),
         networks=(NetworkAttachmentConfig(target="none"),),
     )
-    shared = {key: text for key, text in current.spec.labels.items() if key == SHARE_IMAGE}
+    sharing_labels = {key: text for key, text in current.spec.labels.items() if key == SHARE_IMAGE}
     return ServiceSpec(
         name=operation.scratch_name,
-        labels={OPERATION_LABEL: operation.run, TOLERATE: "*", **shared},
+        labels={OPERATION_LABEL: operation.run, TOLERATE: "*", **sharing_labels},
         task_template=template,
         mode=ServiceMode(replicated=Replicated(replicas=1)),
     )

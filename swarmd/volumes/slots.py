@@ -78,8 +78,8 @@ def bound_slots(view: View, nodes: Sequence[Node] = ()) -> Iterator[tuple[Servic
     """
     for node in nodes or view.nodes().values():
         for label in node.homes:
-            if found := _find_labelled_slot(view, label):
-                yield *found, node
+            if service_and_slot := _find_labelled_slot(view, label):
+                yield *service_and_slot, node
 
 
 def select_bound_slots(
@@ -90,14 +90,15 @@ def select_bound_slots(
         yield from bound_slots(view)
         return
     for label in labels:
-        if found := _find_labelled_slot(view, label):
-            service, slot = found
+        if service_and_slot := _find_labelled_slot(view, label):
+            service, slot = service_and_slot
             for node in homes_of(view, service.name, slot):
                 yield service, slot, node
 
 
 def _find_labelled_slot(view: View, label: str) -> tuple[Service, int] | None:
-    name, slot = split_slot(home_service(label) + label[label.rindex(".") :])
+    slot_suffix = label[label.rindex(".") :]
+    name, slot = split_slot(home_service(label) + slot_suffix)
     service = view.service_named(name) if slot else None
     labels = view.spec(service).labels if service and service.name == name else {}
     if service and is_sticky(labels) and home_slot(labels, name, slot) == (name, slot):
@@ -134,7 +135,10 @@ def find_slot(view: View, reference: str) -> tuple[Service, int]:
     if not (matches or service):
         hint = "name a slot of a sticky service, such as db.1. If it was removed, deploy it first"
         raise NotFoundError("slot", reference, hint=hint)
-    return (service, 1) if service and not matches else matches.popitem()[1]
+    if service and not matches:
+        return service, 1
+    _, only_match = matches.popitem()
+    return only_match
 
 
 def _find_home_owner(view: View, service: Service, name: str) -> Service:
@@ -186,10 +190,10 @@ def list_replicas(view: View, service: Service, slot: int) -> list[int]:
     if not (has_replica_volumes and spec.labels.get(SHARED_HOME)):
         return [slot]
     tasks = view.tasks_of(service.id).values()
-    wanted = {task.slot for task in tasks if task.is_wanted} or set(range(1, spec.replicas + 1))
+    slots = {task.slot for task in tasks if task.is_wanted} or set(range(1, spec.replicas + 1))
     if any(task.is_wanted and task.is_running for task in tasks):
-        wanted &= {task.slot for task in tasks if task.status.container}
-    return sorted(wanted) or [slot]
+        slots &= {task.slot for task in tasks if task.status.container}
+    return sorted(slots) or [slot]
 
 
 def tasks_in(view: View, service: Service, slot: int) -> list[Task]:
@@ -229,17 +233,18 @@ def _volume_names(spec: ServiceSpec, service: Service, slot: int, node: Node) ->
 def list_covering_slots(
     view: View, service: Service, slot: int, node: Node
 ) -> list[tuple[Service, int]]:
-    """Return the other slots of the stack whose homes on the node have all that this one writes to.
+    """Return the stack's other slots on the node that have every volume which this slot writes to.
 
-    A renamed service covers its former self, for as long as that stays as an orphan.
+    For example, after a service is renamed, its former self may stay as an orphan.  The renamed
+    service then covers it.
     """
 
     def list_names(holder: Service, number: int) -> set[str]:
         try:
-            found = slot_volumes(view, holder, number, node, writable_only=True, skip_binds=True)
+            volumes = slot_volumes(view, holder, number, node, writable_only=True, skip_binds=True)
         except PreconditionError:  # nothing can copy such a slot
             return set()
-        return {volume.name for volume in found}
+        return {volume.name for volume in volumes}
 
     names = list_names(service, slot)
     stack = view.spec(service).labels.get(NAMESPACE_LABEL)
@@ -285,12 +290,12 @@ def slot_volumes(
         other.id: list_replicas(view, other, slot) for other in sharers(view, service, slot)
     }
     # Many tasks have the same spec object, which is looked at only once.
-    for member, spec in {id(pair[1]): pair for pair in _list_specs(view, service, slot)}.values():
+    distinct_specs = {id(spec): (member, spec) for member, spec in _list_specs(view, service, slot)}
+    for member, spec in distinct_specs.values():
         for (mount, volume), number in product(volume_mounts(spec), replicas[member.id]):
             is_persistent = volume._replace(is_writable=True).keeps_data
-            is_written = volume.is_writable or is_folder_volume(
-                volume.name
-            )  # a folder is written by its node
+            # A folder's volume is written by its node, even if it is mounted read-only.
+            is_written = volume.is_writable or is_folder_volume(volume.name)
             if not (is_persistent and volume.is_local and (is_written or not writable_only)):
                 continue
             name = expanded(volume.name, spec, member, number, node)
@@ -302,8 +307,8 @@ def slot_volumes(
                     "leaves alone: use a volume without driver options"
                 )
             labels = mount.volume_options.labels if mount.volume_options else {}
-            plain = {key: text for key, text in labels.items() if "{{" not in text}
-            volumes[name] = SlotVolume(name=name, labels=plain)
+            plain_labels = {key: text for key, text in labels.items() if "{{" not in text}
+            volumes[name] = SlotVolume(name=name, labels=plain_labels)
     return tuple(volumes[name] for name in sorted(volumes))
 
 
@@ -405,18 +410,18 @@ def list_new_homes(view: View, service: Service, slot: int, home: Node | None) -
     keeps that data together.
     """
     mirror = view.mirrors().get(home_label(service.name, slot))
-    targets = [other.target for other in view.mirrors().values()]
+    mirror_targets = [other.target for other in view.mirrors().values()]
     find_refusal = _make_placement_check(view, service, slot, None)
-    incoming = [operation.node_id for operation in view.open_operations().values()]
+    operation_targets = [operation.node_id for operation in view.open_operations().values()]
     lost_name = home.hostname if home and home.status.state is NodeState.DOWN else None
-    project = find_project_homes(view, service) if lost_name is None and home else set()
+    project_home_ids = find_project_homes(view, service) if lost_name is None and home else set()
 
     def rank(node: Node) -> tuple[bool, bool, bool, int, int, str]:
-        slots = len(node.homes) + incoming.count(node.id)
-        is_preferred = node.hostname == lost_name or node.id in project
+        slots = len(node.homes) + operation_targets.count(node.id)
+        is_preferred = node.hostname == lost_name or node.id in project_home_ids
         has_copy = bool(mirror and mirror.copy and mirror.copy.node_id == node.id)
         lacks_pool = mirror is not None and node.pool is not PoolState.READY
-        load = slots + targets.count(node.id)
+        load = slots + mirror_targets.count(node.id)
         return not has_copy, lacks_pool, not is_preferred, load, view.usage(node.id).active, node.id
 
     others = _list_other_nodes(view, home)
@@ -479,8 +484,8 @@ def _make_placement_check(
         for filters, member, counts in pipelines:
             needs = Needs.of(view.spec(member))
             option = candidate(fork, fork.nodes()[node.id], needs, own=counts.get(node.id, 0))
-            if (first := first_no(filters, option)) is not None:
-                text = filters[first].tell(option).text
+            if (failed_index := first_no(filters, option)) is not None:
+                text = filters[failed_index].tell(option).text
                 return text if member is service else f"{text} ({member.name})"
         return _describe_old_engine(node, members) or _find_name_conflict(view, service, slot, node)
 

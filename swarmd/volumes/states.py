@@ -105,22 +105,27 @@ def node_volumes(
     Unlike other ended tasks, `exited_servers` still have their anonymous volumes.
     """
     index = _VolumeIndex(view)
-    saved = _index_backup_times(view)
-    stamps = {(key, volume.name): volume.stamp for key in found for volume in found[key]}
+    backup_times = _index_backup_times(view)
+    stamps = {
+        (reporter_id, volume.name): volume.stamp
+        for reporter_id in found
+        for volume in found[reporter_id]
+    }
     for node_id, volumes in found.items():
         node = view.nodes()[node_id]
         for volume in volumes:
             references = list(index.find_references(node, volume))
             state, used_by = _classify(view, node, volume, references, exited_servers)
             containers = sorted((*volume.running, *volume.stopped))
-            if (name := KEPT_SUFFIX.sub("", volume.name)) != volume.name:
+            if (original_name := KEPT_SUFFIX.sub("", volume.name)) != volume.name:
                 references += index.find_references(
-                    node, msgspec.structs.replace(volume, name=name)
+                    node, msgspec.structs.replace(volume, name=original_name)
                 )
             has_lost_writes = state is State.OLD_COPY and _has_lost_writes(view, node, volume.name)
             has_loss = has_lost_writes or any(reference.has_loss for reference in references)
-            if state is State.OLD_COPY and not has_loss:
-                has_loss = _lacks_successor(view, node, name, stamps)
+            is_old = state is State.OLD_COPY
+            if is_old and not has_loss:
+                has_loss = _lacks_successor(view, node, original_name, stamps)
             yield NodeVolume(
                 name=volume.name,
                 node_id=node_id,
@@ -130,16 +135,14 @@ def node_volumes(
                 state=state,
                 used_by=tuple(sorted(set(used_by))),
                 is_anonymous=bool(_ANONYMOUS.fullmatch(volume.name)),
-                last_backup=saved.get((node_id, volume.name)),
+                last_backup=backup_times.get((node_id, volume.name)),
                 foreign_containers=tuple(filterfalse(_TASK_CONTAINER.fullmatch, containers)),
                 has_loss=has_loss,
                 has_lost_writes=has_lost_writes,
                 target=volume.target,
                 option_names=tuple(sorted(volume.options)),
                 stack=_find_owner(view, node, volume),
-                old_since=_find_old_since(view, node, volume.name)
-                if state is State.OLD_COPY
-                else None,
+                old_since=_find_old_since(view, node, volume.name) if is_old else None,
                 tasks=dict(_find_last_tasks(view, volume)),
             )
 
@@ -165,11 +168,13 @@ def _lacks_successor(
 ) -> bool:
     """Return whether an old copy has a record, but no node has just shown a copy with its data."""
     record = find_record_on(view, name, node.id)
-    own = parse_stamp(name, stamps.get((node.id, name)))
+    local_sighting = parse_stamp(name, stamps.get((node.id, name)))
     if record and (copy := record.find_copy(node.id)) and copy.has_own_writes:
         return True
-    if record and own.stamp and own.stamp.role is CopyRole.CURRENT:
-        return own.stamp.generation > record.generation or not _was_seen(view, record, stamps)
+    if record and local_sighting.stamp and local_sighting.stamp.role is CopyRole.CURRENT:
+        return local_sighting.stamp.generation > record.generation or not _was_seen(
+            view, record, stamps
+        )
     records = [record] if record else view.volumes_named(name)
     return bool(records) and not any(_was_seen(view, record, stamps) for record in records)
 
@@ -177,6 +182,7 @@ def _lacks_successor(
 def _was_seen(
     view: View, record: VolumeRecord, stamps: Mapping[tuple[NodeID, str], bytes | None]
 ) -> bool:
+    """Return whether the record's node has just reported the current copy of the volume."""
     node = find_current_node(view, record)
     key = (record.node_id, record.name)
     if node is None or key not in stamps or has_open_loss(view, record):
@@ -190,7 +196,8 @@ def _was_seen(
 def _has_lost_writes(view: View, node: Node, name: str) -> bool:
     """Return whether the volume has writes that a fail-over left behind.
 
-    If the slot has returned to the node since, they were set aside under another name.
+    If the slot has returned to the node since, they were set aside under another name.  Such names
+    end in a timestamp, so comparing them compares their times.
     """
     original = KEPT_SUFFIX.sub("", name)
     return any(
@@ -207,12 +214,12 @@ def _find_last_tasks(view: View, volume: Volume) -> Iterator[tuple[str, TaskID]]
         return
     for container in (*volume.running, *volume.stopped):
         if task := view.task(TaskID(container.rpartition(".")[2])):
-            ran = (
+            started_tasks = (
                 other
                 for other in view.tasks_of(task.service_id).values()
                 if other.place_name == task.place_name and other.running_at
             )
-            last = max(ran, key=lambda other: other.created_at, default=None)
+            last = max(started_tasks, key=lambda other: other.created_at, default=None)
             is_last = last.id == task.id if last else container in volume.running
             if is_last:
                 yield _task_name(view, container), task.id
@@ -230,8 +237,8 @@ def _index_backup_times(view: View) -> dict[tuple[NodeID, str], str]:
     """
     times = {}
     for service, slot, node in bound_slots(view):
-        last = view.operations().get(operation_id(service.name, slot, Action.BACKUP))
-        saved = {
+        backup_record = view.operations().get(operation_id(service.name, slot, Action.BACKUP))
+        saved_volumes = {
             expanded(volume.name, view.spec(sharer), sharer, number, node)
             for sharer in sharers(view, service, slot)
             for number in list_replicas(view, sharer, slot)
@@ -239,11 +246,11 @@ def _index_backup_times(view: View) -> dict[tuple[NodeID, str], str]:
             if volume.keeps_data and volume.is_local and not volume.device
         }
         if (
-            last
-            and (backup := last_good(view, last))
-            and (backup.mode is not Mode.DUMP or len(saved) == 1)
+            backup_record
+            and (backup := last_good(view, backup_record))
+            and (backup.mode is not Mode.DUMP or len(saved_volumes) == 1)
         ):
-            for name in saved:
+            for name in saved_volumes:
                 times[node.id, name] = rfc3339(backup.at)
     return times
 
@@ -298,7 +305,7 @@ class _VolumeIndex:
 
     def __init__(self, view: View) -> None:
         self._view = view
-        self._plain: dict[str, list[Service]] = {}
+        self._services_by_volume: dict[str, list[Service]] = {}
         self._templated: list[tuple[str, Service]] = []
         for service in view.services().values():
             for source in filter(None, (volume.name for volume in volumes_of(view.spec(service)))):
@@ -307,15 +314,15 @@ class _VolumeIndex:
                 if "{{" in name:
                     self._templated.append((name, service))
                 else:
-                    self._plain.setdefault(name, []).append(service)
-        self._labels = {label for node in view.nodes().values() for label in node.homes}
-        self._labels.update(view.losses())
-        self._lost = {loss.id for loss in view.losses().values() if not loss.is_accepted}
-        self._with_homes = set(map(home_service, self._labels))
+                    self._services_by_volume.setdefault(name, []).append(service)
+        self._home_labels = {label for node in view.nodes().values() for label in node.homes}
+        self._home_labels.update(view.losses())
+        self._lost_labels = {loss.id for loss in view.losses().values() if not loss.is_accepted}
+        self._services_with_homes = set(map(home_service, self._home_labels))
 
     def find_references(self, node: Node, volume: Volume) -> Iterator[_Reference]:
         """Yield the services and slots whose tasks would mount this volume on this node."""
-        for service in self._plain.get(volume.name, ()):
+        for service in self._services_by_volume.get(volume.name, ()):
             yield self._make_service_reference(node, volume, service)
         if not _ANONYMOUS.fullmatch(volume.name):
             for template, service in self._templated:
@@ -341,19 +348,19 @@ class _VolumeIndex:
             if not slot or ".Slot" not in template:
                 return [self._make_service_reference(node, volume, service)]
             label = home_label(*home_slot(spec.labels, service.name, slot))
-            has_moved = label in self._labels and self._has_moved(
+            has_moved = label in self._home_labels and self._has_moved(
                 node, volume, service, label.__eq__
             )
-            return [_Reference(f"{service.name}.{slot}", has_moved, label in self._lost)]
+            return [_Reference(f"{service.name}.{slot}", has_moved, label in self._lost_labels)]
         return []
 
     def _make_service_reference(self, node: Node, volume: Volume, service: Service) -> _Reference:
         """Build the reference for a volume name that all slots of the service share."""
         owner, _ = home_slot(self._view.spec(service).labels, service.name, 1)
-        has_moved = owner in self._with_homes and self._has_moved(
+        has_moved = owner in self._services_with_homes and self._has_moved(
             node, volume, service, lambda label: home_service(label) == owner
         )
-        return _Reference(service.name, has_moved, owner in map(home_service, self._lost))
+        return _Reference(service.name, has_moved, owner in map(home_service, self._lost_labels))
 
     def _has_moved(
         self, node: Node, volume: Volume, service: Service, is_user: Callable[[str], bool]

@@ -141,6 +141,10 @@ def shown_mirror(view: View, mirror: Mirror, now: Timestamp) -> ShownMirror:
     state = "late" if copy else "no copy yet"
     if mirror.has_conflict:
         state = "has writes that the home lacks"
+    if mirror.is_late(now) or mirror.has_conflict:
+        text = f"{state}: see `swarmd service explain {mirror.service}`"
+    else:
+        text = f"copied every {duration_text(mirror.interval)}"
     return ShownMirror(
         slot=mirror.subject,
         node=node.hostname if node else "",
@@ -148,9 +152,7 @@ def shown_mirror(view: View, mirror: Mirror, now: Timestamp) -> ShownMirror:
         is_late=mirror.is_late(now),
         needs_move=mirror.needs_move,
         is_newest=bool(newest and newest.is_mirror and not describe_unreachable_mirror(view, slot)),
-        text=f"{state}: see `swarmd service explain {mirror.service}`"
-        if mirror.is_late(now) or mirror.has_conflict
-        else f"copied every {duration_text(mirror.interval)}",
+        text=text,
     )
 
 
@@ -162,6 +164,8 @@ def shown(view: View, operation: Operation) -> ShownOperation:
     """Convert an operation to its API form."""
     source = view.node(operation.source)
     node = view.node(operation.node_id)
+    switches_volumes = operation.action in (Action.MOVE, Action.RESTORE, Action.IMPORT)
+    needs_stop = switches_volumes or operation.mode is Mode.STOPPED
     return ShownOperation(
         id=operation.run,
         action=operation.action,
@@ -176,11 +180,7 @@ def shown(view: View, operation: Operation) -> ShownOperation:
         kept=operation.kept,
         sharers=operation.sharers,
         backup=shown_backup(operation.service, operation.backup) if operation.backup else None,
-        stops_task=not operation.is_unmounted
-        and (
-            operation.action in (Action.MOVE, Action.RESTORE, Action.IMPORT)
-            or operation.mode is Mode.STOPPED
-        ),
+        stops_task=not operation.is_unmounted and needs_stop,
         warnings=operation.warnings,
         is_retried=operation.is_retried or msgspec.UNSET,
         is_for_drain=operation.is_for_drain or msgspec.UNSET,
@@ -254,9 +254,13 @@ def list_unsaved_services(view: View) -> list[Service]:
     """Return the owners of homes with volumes of which no backup exists, and none is scheduled."""
     services: dict[str, Service] = {}
     for service, slot, node in bound_slots(view):
-        last = view.operations().get(operation_id(service.name, slot, Action.BACKUP))
+        backup_record = view.operations().get(operation_id(service.name, slot, Action.BACKUP))
         is_scheduled = location_of(view) and view.spec(service).labels.get(BACKUP)
-        if service.name in services or is_scheduled or (last and last_good(view, last)):
+        if (
+            service.name in services
+            or is_scheduled
+            or (backup_record and last_good(view, backup_record))
+        ):
             continue
         with contextlib.suppress(PreconditionError):  # no backup could save such a volume
             if slot_volumes(view, service, slot, node, writable_only=True, skip_binds=True):
@@ -283,9 +287,9 @@ def data_lines(view: View, service: str, now: Timestamp) -> tuple[str, ...]:
         for operation, text in problems(view, now)
         if operation.service == service
     }
-    for operation in (
-        operation for operation in view.operations().values() if operation.service == service
-    ):
+    for operation in view.operations().values():
+        if operation.service != service:
+            continue
         if not operation.has_ended:
             lines.setdefault(operation.id, f"{operation.title}: {status_text(operation)}")
         elif operation.action is Action.BACKUP and (backup := last_good(view, operation)):

@@ -194,7 +194,8 @@ class Step:
         async def receive() -> AsyncIterator[bytes]:
             async for chunk in archives.receive_chunks(connection):
                 self.update(done_bytes=self.report.done_bytes + len(chunk))
-                if self.report.done_bytes % _ROOM_CHECK_BYTES < len(chunk):
+                has_crossed_checkpoint = self.report.done_bytes % _ROOM_CHECK_BYTES < len(chunk)
+                if has_crossed_checkpoint:
                     await self._local.check_room(path, _ROOM_CHECK_BYTES)
                 yield chunk
 
@@ -264,18 +265,20 @@ class Step:
                 content = await stack.enter_async_context(pool.freeze(backup.subject, volumes))
                 tags.append(SNAPSHOT_TAG)
             progress = self._track_progress()
-            saved = await self._archive.save(repository, content, progress, host=host, tags=tags)
+            snapshot = await self._archive.save(repository, content, progress, host=host, tags=tags)
         self.update(unsaved=artifacts.error, warnings=artifacts.warnings)
         # The files are saved after the dump, so that no row in it names an upload that the backup
         # lacks.
-        files_bytes = await self._save_files(repository, saved, undumped, order) if undumped else 0
-        size = saved.size_bytes + files_bytes
+        files_bytes = (
+            await self._save_files(repository, snapshot, undumped, order) if undumped else 0
+        )
+        size = snapshot.size_bytes + files_bytes
         for path in paths:
             await self._files.mark(path)
-        made = Backup(
-            id=saved.id, mode=backup.mode, size_bytes=size, filled=filled, twin_at=twin_at
+        new_backup = Backup(
+            id=snapshot.id, mode=backup.mode, size_bytes=size, filled=filled, twin_at=twin_at
         )
-        self.update(backup=made)
+        self.update(backup=new_backup)
 
     async def _look_for_twin(self, repository: Repository, ancestry: Ancestry | None) -> Timestamp:
         """Return when another swarm has last written here during this epoch, or 0."""
@@ -353,15 +356,19 @@ class Step:
             await self._check(repository, snapshots, order.ancestry)
         deletable = list_deletable_snapshots(order.ancestry, snapshots)
         if self._operation.is_check_only:
-            own = [item for item in deletable if item.host == host and _RELEASE_TAG in item.tags]
-            if old := [
-                item.id for item in own if own[-1].at - item.at > (KEPT_DAYS + 1) * 24 * HOUR
-            ]:
-                rest = [snapshot for snapshot in deletable if snapshot.id not in old]
-                await self._archive.delete(repository, [*old, *find_fragments(rest, host)])
+            # Without a schedule, only the backups from before releases expire.  Their age is
+            # counted from the newest of them.
+            saves = [item for item in deletable if item.host == host and _RELEASE_TAG in item.tags]
+            max_age = (KEPT_DAYS + 1) * 24 * HOUR
+            expired_ids = [save.id for save in saves if saves[-1].at - save.at > max_age]
+            if expired_ids:
+                rest = [snapshot for snapshot in deletable if snapshot.id not in expired_ids]
+                await self._archive.delete(repository, [*expired_ids, *find_fragments(rest, host)])
             return
-        # Do this first too: a dump without its files must not count as a complete backup.
+        # Delete fragments before the retention policy is applied, so that it does not count a dump
+        # without its files as a complete backup.
         await self._delete_fragments(repository, deletable, host)
+        # If another swarm writes here too, prune only the snapshots with this swarm's tag.
         if order.ancestry and len(deletable) < len(snapshots):
             await self._archive.prune(repository, host, order.keep, order.ancestry.tag)
         else:
@@ -370,7 +377,8 @@ class Step:
         deletable = list_deletable_snapshots(order.ancestry, snapshots)
         await self._delete_fragments(repository, deletable, host)
         if self._artifacts:
-            # A twin saves its artifacts before the state that needs them.
+            # A twin saves its artifacts before the state that needs them.  So they may seem unused
+            # for a while, and must be spared.
             spared_ids = {item.id for item in snapshots} - {item.id for item in deletable}
             await self._artifacts.prune(repository, snapshots, spared_ids)
 
@@ -378,9 +386,9 @@ class Step:
         self, repository: Repository, snapshots: Sequence[Snapshot], ancestry: Ancestry | None
     ) -> None:
         """Read a part of the repository, and this swarm's newest state in it."""
-        foreign = list_foreign_snapshots(ancestry, snapshots) if ancestry else []
-        own = [snapshot for snapshot in snapshots if snapshot not in foreign]
-        states = [] if self._operation.service else list(backups_among(own, ""))
+        foreign_snapshots = list_foreign_snapshots(ancestry, snapshots) if ancestry else []
+        own_snapshots = [snapshot for snapshot in snapshots if snapshot not in foreign_snapshots]
+        states = [] if self._operation.service else list(backups_among(own_snapshots, ""))
         try:
             await self._archive.check(repository, self._operation.check_part, CHECK_PARTS)
             for state in states[-1:]:
@@ -398,16 +406,16 @@ class Step:
     async def _find_backup(self, order: Order) -> tuple[Repository, Backup, Snapshot | None]:
         """Return the repository, the backup to restore, and the snapshot of its volumes if any."""
         operation = self._operation
-        wanted = self._operation.backup
-        assert wanted is not None
+        requested = self._operation.backup
+        assert requested is not None
         async with contextlib.aclosing(self._read_repositories(order)) as repositories:
             async for repository, snapshots, backups in repositories:
                 for backup in backups:
-                    is_wanted = backup.id == wanted.id and backup.mode == wanted.mode
+                    is_wanted = backup.id == requested.id and backup.mode == requested.mode
                     if is_wanted and backup.slot == operation.slot:
                         return repository, backup, find_files(snapshots, backup)
         raise PreconditionError(
-            f"{operation.subject} has no backup {wanted.id[:8]}: see "
+            f"{operation.subject} has no backup {requested.id[:8]}: see "
             f"`swarmd volume backups {operation.subject}`"
         )
 
@@ -472,9 +480,9 @@ class Step:
             raise PreconditionError("; ".join([f"{lacking}: choose another with --at", *unmounted]))
         if missing and not order.keeps_warnings:
             raise PreconditionError(f"{lacking}: to restore the others, upgrade all managers")
-        # On a new home, a volume with a missing name is an old copy, which the switch must replace
-        # with an empty volume.  Also, a store's record must not describe other files than its
-        # volume has.
+        # A volume that the backup lacks normally stays as it is.  In two cases, the switch must
+        # replace it with an empty volume.  On a new home, a volume of that name is an old copy.
+        # And if a store's volume is restored, the store's record would describe the wrong files.
         is_new_home = operation.source != operation.node_id
         emptied = tuple(
             volume
@@ -483,8 +491,8 @@ class Step:
             and (is_new_home or volume.name.removesuffix(STORE_SUFFIX) not in missing)
         )
         if emptied:
-            part = msgspec.structs.replace(operation, volumes=emptied)
-            await self._local.prepare(part, 0, may_run=_ANY_CONTAINER)
+            partial_restore = msgspec.structs.replace(operation, volumes=emptied)
+            await self._local.prepare(partial_restore, 0, may_run=_ANY_CONTAINER)
         gaps = _describe_gaps([name for name in missing if not is_store(name)], (), ())
         self.update(warnings=(*gaps, *unmounted))
 
@@ -517,41 +525,46 @@ class Step:
         repository, backup, files = await self._find_backup(order)
         await self._archive.load(repository, backup.id, self._make_dump_command(order))
         incoming = await self._local.incoming(operation, may_run=(f"{operation.scratch_name}.",))
-        loaded = []
-        missing = []
-        saved = list_saved_volumes(files)
-        emptied = {parts.volume: parts for parts in order.divided if parts.paths}
+        loaded_volumes = []
+        missing_volumes = []
+        saved_volumes = list_saved_volumes(files)
+        emptied_parts = {parts.volume: parts for parts in order.divided if parts.paths}
         is_any_filled = False
         omissions: list[str] = []
         for volume, new in zip(operation.volumes, incoming, strict=True):
-            if parts := emptied.get(volume.name):
+            if parts := emptied_parts.get(volume.name):
                 work = functools.partial(has_filled_parts, parts)
                 is_any_filled |= await self._files.edit([new.path], work)
                 unspared = await self._files.edit(
                     [new.path], functools.partial(list_unspared, parts)
                 )
-                if volume.name in saved:
+                if volume.name in saved_volumes:
                     omissions += _describe_emptied(parts, unspared, order)
                 continue
             if await self._files.is_marked(new.path):
-                continue
+                continue  # `_restore_beside_dump` has restored it from files
             if await self._files.has_files(new.path):
-                loaded.append(volume.name)
-            elif files and volume.name in saved:
+                loaded_volumes.append(volume.name)
+            elif files and volume.name in saved_volumes:
                 await self._restore_volume(repository, files.id, volume.name, new.path)
             else:
-                missing.append(volume.name)
-        if not (loaded or is_any_filled) and (order.dumped != () or emptied):
+                missing_volumes.append(volume.name)
+        if not (loaded_volumes or is_any_filled) and (order.dumped != () or emptied_parts):
             raise PreconditionError(
                 "loading the dump wrote to none of its volumes: check --restore-command, and that "
                 "the database's directory is a named volume without options"
             )
-        is_plain_dump = order.dumped is None and len(loaded) == 1 and loaded[0] not in saved
-        doubtful = (
-            [] if is_plain_dump else [name for name in loaded if name not in (order.dumped or ())]
+        is_plain_dump = (
+            order.dumped is None
+            and len(loaded_volumes) == 1
+            and loaded_volumes[0] not in saved_volumes
         )
-        doubtful += [name for name in emptied if name not in saved]
-        gaps = _describe_gaps(missing, doubtful, saved)
+        # These volumes now hold only what the dump has brought, but may have held more.
+        doubtful_volumes = []
+        if not is_plain_dump:
+            doubtful_volumes = [name for name in loaded_volumes if name not in (order.dumped or ())]
+        doubtful_volumes += [name for name in emptied_parts if name not in saved_volumes]
+        gaps = _describe_gaps(missing_volumes, doubtful_volumes, saved_volumes)
         self.update(warnings=(*gaps, *omissions, *self._describe_unmounted(files)))
 
 

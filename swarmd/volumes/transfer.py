@@ -84,7 +84,11 @@ class Transfers:
     def _find_move(self, run: str, receiver: str) -> Operation | None:
         moves = [operation for operation in self._operations() if operation.action is Action.MOVE]
         now = self._clock.monotonic()
-        self._offers = {key: offer for key, offer in self._offers.items() if offer[1] > now}
+        self._offers = {
+            key: (move, expires_at)
+            for key, (move, expires_at) in self._offers.items()
+            if expires_at > now
+        }
         moves += (move for move, _ in self._offers.values())
         return next((move for move in moves if (move.run, move.node_id) == (run, receiver)), None)
 

@@ -152,17 +152,17 @@ def _build_isolated_spec(
         # Some programs store their data under the hostname.
         hostname=hostname_of(task, origin, view.nodes()[trial.node_id]),
     )
-    names = [alias for network in origin.task_template.networks for alias in network.aliases]
-    names += [origin.name, short_name(origin), container_name(origin, trial.slot)]
+    aliases = [alias for network in origin.task_template.networks for alias in network.aliases]
+    aliases += [origin.name, short_name(origin), container_name(origin, trial.slot)]
     network = NetworkAttachmentConfig(
-        target=_make_network_id(trial.run), aliases=tuple(dict.fromkeys(filter(None, names)))
+        target=_make_network_id(trial.run), aliases=tuple(dict.fromkeys(filter(None, aliases)))
     )
     labels = {
         key: text for key, text in origin.labels.items() if key in (START_DEADLINE, PULL_POLICY)
     }
     awaited = (name for name in dependencies(origin) if name in selected)
-    if waits := ",".join(_name_copy(trial, name) for name in awaited):
-        labels[DEPENDS_ON] = waits
+    if depends_on := ",".join(_name_copy(trial, name) for name in awaited):
+        labels[DEPENDS_ON] = depends_on
     return replace(
         spec,
         name=_name_copy(trial, origin.name),
@@ -215,10 +215,10 @@ def judge(view: View, trial: Operation, owner: Service, now: Timestamp) -> Verdi
     for name in sorted(copies, key=lambda name: (name not in members, name)):
         display_name = name.removeprefix(prefix)
         tasks = view.tasks_of(copies[name].id).values()
-        ready = next((task for task in tasks if task.is_wanted and task.is_ready), None)
-        if ready and now - ready.running_at >= _STEADY_TIME:
+        ready_task = next((task for task in tasks if task.is_wanted and task.is_ready), None)
+        if ready_task and now - ready_task.running_at >= _STEADY_TIME:
             if name in members:
-                started_at = max(started_at, ready.running_at)
+                started_at = max(started_at, ready_task.running_at)
             continue
         is_late = now - trial.since > _START_TIMEOUT
         if name not in members and not waiting:
@@ -252,11 +252,11 @@ def _describe_withheld(view: View, name: str, copies: Mapping[str, Service]) -> 
     if (origin := view.service_named(name)) is None:
         return ""
     spec = view.spec(origin)
-    kept = {mount.target for mount in view.spec(copies[name]).mounts}
-    lacking = [other for other in dependencies(spec) if other not in copies]
+    mounted_targets = {mount.target for mount in view.spec(copies[name]).mounts}
+    withheld = [other for other in dependencies(spec) if other not in copies]
     needed = (mount for mount in spec.mounts if not is_store(mount.source))
-    lacking += [mount.target for mount in needed if mount.target not in kept]
-    return f", which had to do without {', '.join(lacking)}," if lacking else ""
+    withheld += [mount.target for mount in needed if mount.target not in mounted_targets]
+    return f", which had to do without {', '.join(withheld)}," if withheld else ""
 
 
 def _has_check(spec: ServiceSpec) -> bool:

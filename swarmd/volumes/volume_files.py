@@ -182,8 +182,8 @@ class HostVolumeFiles:
                 "before Linux 5.10, the files of a running container cannot be copied safely: "
                 "stop the containers, and try again"
             )
-        began = time.time_ns()
-        done = 0
+        started_at = time.time_ns()
+        done_bytes = 0
         old_kernel = OldKernel.REFUSE if is_live else OldKernel.RUN
         run = functools.partial(
             programs.run,
@@ -193,9 +193,9 @@ class HostVolumeFiles:
         )
 
         def count(line: bytes) -> None:
-            nonlocal done
-            done += int(line) if line.isdigit() else 0
-            progress(done)
+            nonlocal done_bytes
+            done_bytes += int(line) if line.isdigit() else 0
+            progress(done_bytes)
 
         if is_live:
             synced = await programs.run(("sync", "--file-system", source))
@@ -205,14 +205,14 @@ class HostVolumeFiles:
             with programs.in_memory(b"") as names:
                 await run(_FIND_PATCHABLE, stdout=names.fileno())
                 names.seek(0)
-                large = os.fsdecode(names.read()).split("\0")[:-1]
-            await patch_files(source, path, large, old_kernel)
+                large_files = os.fsdecode(names.read()).split("\0")[:-1]
+            await patch_files(source, path, large_files, old_kernel)
         operands = (source, f"./{file_name}") if file_name else (f"{source}/", "./")
         ended = await run(("rsync", *OPTIONS, "--out-format=%b", *operands), stdout=count)
         if ended.status and not (is_live and ended.status in _CHANGED_MEANWHILE):
             raise _make_error("rsync", ended)
         if is_live:
-            await _outdate_recent_files(path, began)
+            await _outdate_recent_files(path, started_at)
         await self.sync(path)
 
     async def pack(
@@ -291,7 +291,8 @@ def _resolve(path: Path) -> str:
 
 def _make_error(name: str, ended: programs.Ended) -> ProgramError:
     """Build the error of a program from its first line.  rsync's later lines are consequences."""
-    return ProgramError(f"{name} failed: {next(iter(ended.errors), f'it {ended.how}')}")
+    reason = next(iter(ended.errors), f"it {ended.how}")
+    return ProgramError(f"{name} failed: {reason}")
 
 
 def _has_files(path: Path) -> bool | None:

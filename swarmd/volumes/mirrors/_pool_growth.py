@@ -66,12 +66,15 @@ class PoolGrowth:
         shortage = Shortage.ERROR if self._error else find_shortage(info)
         if info.space.free_bytes < SPARE_BYTES:
             shortage = shortage or Shortage.ERROR
-        limit = _GROWING_FAULT_PERCENT if info.file and info.file.grows else _FIXED_FAULT_PERCENT
+        fault_percent = (
+            _GROWING_FAULT_PERCENT if info.file and info.file.grows else _FIXED_FAULT_PERCENT
+        )
         if self._is_filling:
-            limit -= _RECOVERY_PERCENT
+            fault_percent -= _RECOVERY_PERCENT
         used = info.space.used_bytes
         total = info.space.total_bytes
-        self._is_filling = bool(shortage) and 100 * used >= limit * (total - SPARE_BYTES)
+        usable = total - SPARE_BYTES
+        self._is_filling = bool(shortage) and 100 * used >= fault_percent * usable
         if not (shortage and self._is_filling and info.is_separate):
             return
         detail = f"{size_text(info.space.free_bytes)} are free"

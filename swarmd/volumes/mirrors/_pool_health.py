@@ -49,7 +49,7 @@ class PoolHealth:
         self.is_silent = False
         #: why the pool counts as failed; empty if it does not
         self.problem = ""
-        #: see `NodeDescription.pool_failure`
+        #: the nanoseconds that it took to notice the pool's failure, or 0 if the pool works
         self.failure = 0
         self._failing_since: Seconds | None = None
         self._logged_error = ""
@@ -85,7 +85,7 @@ class PoolHealth:
         now = self._ports.clock.monotonic
         loop = asyncio.get_running_loop()
         started_at = now()
-        counts = list[int]()
+        previous_writes: int | None = None
         set_timer = partial(
             loop.call_later, _MAX_SILENCE_S, self._note_silence, started_at, on_change
         )
@@ -95,8 +95,10 @@ class PoolHealth:
                 await asyncio.sleep(_PROBE_INTERVAL_S)
                 with contextlib.suppress(SwarmError, OSError):
                     await pool.probe(path, should_write=False)  # a frozen pool blocks this too
-                counts = [*counts[-1:], await pool.count_disk_writes(path)]
-                if counts[0] != counts[-1] and now() - started_at < _MAX_BUSY_S:
+                writes = await pool.count_disk_writes(path)
+                is_disk_busy = previous_writes is not None and writes != previous_writes
+                previous_writes = writes
+                if is_disk_busy and now() - started_at < _MAX_BUSY_S:
                     timer.cancel()
                     timer = set_timer()
         finally:
@@ -129,7 +131,9 @@ class PoolHealth:
 
 def _is_scrub_due(last: Scrub, now: Timestamp) -> bool:
     """Return whether to scrub now.  A damaged pool is scrubbed daily, to notice a repair soon."""
-    return not 0 <= now - last.at < (_DAY if last.has_found_damage else _SCRUB_INTERVAL)
+    interval = _DAY if last.has_found_damage else _SCRUB_INTERVAL
+    age = now - last.at
+    return age < 0 or age >= interval  # a negative age means that the clock was set back
 
 
 class PoolScrubs:

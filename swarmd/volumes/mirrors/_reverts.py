@@ -28,12 +28,12 @@ class RevertCheck:
         self._engine = ports.engine
         self._ask_leader = ask_leader
         #: the runs of the mirrors whose volumes were given new ids
-        self._renewed: set[str] = set()
+        self._renewed_runs: set[str] = set()
 
     async def find_conflict(
         self, pool: LocalPool, mirror: Mirror, received: Sequence[Snapshot] = ()
     ) -> str:
-        """Return why the slot's data on this node must not be used, or "" if nothing says so.
+        """Return why the slot's data on this node must not be used, or "" if it may be used.
 
         `received` are the snapshots that the node with the mirror's copy has just reported.  They
         may be later than the leader's record, because the leader's disk may have been reverted too.
@@ -41,18 +41,20 @@ class RevertCheck:
         """
         if mirror.copy is None:
             return ""  # another node's copy may be of data that was replaced on purpose
-        taken = await _list_taken(pool, mirror.subject)
-        copied = [*received, *filter(None, [parse_snapshot(mirror.copy.snapshot)])]
-        lacks_copy = bool(copied) and all(snapshot < max(copied) for snapshot in taken)
+        local_snapshots = await _list_local_snapshots(pool, mirror.subject)
+        mirrored_snapshots = [*received, *filter(None, [parse_snapshot(mirror.copy.snapshot)])]
+        lacks_copy = bool(mirrored_snapshots) and all(
+            snapshot < max(mirrored_snapshots) for snapshot in local_snapshots
+        )
         if not (lacks_copy or mirror.has_conflict):
             if received:  # the rounds go on, so a later revert needs new ids again
-                self._renewed.discard(mirror.run)
+                self._renewed_runs.discard(mirror.run)
             return ""
-        if mirror.run not in self._renewed:
+        if mirror.run not in self._renewed_runs:
             log.warning("the pool lacks the mirror's last snapshot", extra={"slot": mirror.subject})
             await self._renew_volume_ids(pool, mirror)
-            self._renewed.add(mirror.run)
-        if not (taken or received or mirror.has_conflict):
+            self._renewed_runs.add(mirror.run)
+        if not (local_snapshots or received or mirror.has_conflict):
             # The mirror may have ended, and a restored state may have brought its record back.
             # The next round shows whether the copy exists.
             return ""
@@ -74,7 +76,7 @@ class RevertCheck:
                 await pool.renew_volume_id(volume.path)
 
 
-async def _list_taken(pool: LocalPool, subject: str) -> list[Snapshot]:
+async def _list_local_snapshots(pool: LocalPool, subject: str) -> list[Snapshot]:
     """List the slot's snapshots on this node, including incomplete ones.
 
     Before 0.6, a power cut could undo the rename that marks a snapshot as complete.

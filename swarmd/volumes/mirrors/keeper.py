@@ -104,6 +104,7 @@ class MirrorKeeper:
         self._receiving = WeakValueDictionary[str, asyncio.Lock]()
         #: The pool is mounted only once after a start, so that an administrator can unmount it.
         self._may_mount = True
+        #: by mirror id: how many streams in a row could not be applied; see `_MAX_FAILURES`
         self._failures: dict[str, int] = {}
         #: held while volumes are relocated, and while the pool is cleaned up
         self.rearranging = asyncio.Lock()
@@ -190,20 +191,24 @@ class MirrorKeeper:
             group.create_task(self._scrubs.run())
             group.create_task(self._growth.run())
             while True:
-                standby = self._list_standby_mirrors()
-                for mirror_id in sorted(standby_images.keys() - standby):
-                    standby_images.pop(mirror_id)[1].cancel()
-                for mirror_id in sorted(standby - standby_images.keys()):
+                standby_ids = self._list_standby_mirrors()
+                for mirror_id in sorted(standby_images.keys() - standby_ids):
+                    _, task = standby_images.pop(mirror_id)
+                    task.cancel()
+                for mirror_id in sorted(standby_ids - standby_images.keys()):
                     images = StandbyImages(self._pre_pull, self._image_holder, mirror_id)
                     task = group.create_task(self._keep_images(mirror_id, images))
                     standby_images[mirror_id] = images, task
-                wanted = {(mirror.id, mirror.run) for mirror in self._list_incoming_mirrors()}
-                for key in [key for key in rounds if key not in wanted or rounds[key].done()]:
+                incoming_runs = {
+                    (mirror.id, mirror.run) for mirror in self._list_incoming_mirrors()
+                }
+                for key in [
+                    key for key in rounds if key not in incoming_runs or rounds[key].done()
+                ]:
                     rounds.pop(key).cancel()
-                for key in sorted(wanted - rounds.keys()):
-                    rounds[key] = group.create_task(
-                        self._run_rounds(key[0], standby_images[key[0]][0])
-                    )
+                for mirror_id, run in sorted(incoming_runs - rounds.keys()):
+                    images, _ = standby_images[mirror_id]
+                    rounds[mirror_id, run] = group.create_task(self._run_rounds(mirror_id, images))
                 await self._bell.wait()
 
     def _list_incoming_mirrors(self) -> list[Mirror]:
@@ -294,14 +299,18 @@ class MirrorKeeper:
         """Release the slot's snapshots, unless this node still takes part in copying the slot."""
         mirror = next((other for other in self._mirrors or () if other.subject == subject), None)
         if not (self.is_busy(subject) or (mirror and self._node_id in mirror.node_ids)):
-            superseded = mirror.copy.volume_ids if mirror and mirror.copy else ()
-            # The home is known to have the writes up to this snapshot, and may have lost later ones.
+            superseded_ids = mirror.copy.volume_ids if mirror and mirror.copy else ()
+            # The current copy is known to include the writes up to the snapshot that the leader
+            # has recorded for this node.  A later snapshot here may have writes that the home has
+            # lost since, so it must not count as superseded.
             recorded = parse_snapshot(
                 mirror.former_snapshots.get(self._node_id, "") if mirror else ""
             )
-            if recorded and any(own > recorded for own in await pool.list_snapshots(subject)):
-                superseded = ()
-            await Retention(self._ports, pool, subject).end(superseded)
+            if recorded and any(
+                snapshot > recorded for snapshot in await pool.list_snapshots(subject)
+            ):
+                superseded_ids = ()
+            await Retention(self._ports, pool, subject).end(superseded_ids)
 
     async def list_slots(self) -> Sequence[str]:
         """Return the slots that have snapshots here, or none if the pool cannot be read."""
@@ -364,6 +373,7 @@ class MirrorKeeper:
                 answer = await self._ask_leader(methods.REPORT_ROUND, pack(report))
                 is_recorded = not report.problem
                 images.update(unpack(answer, Order).images)
+            # Sleep in short steps, because the mirror's interval may be changed meanwhile.
             while True:
                 remaining_s = (
                     started_at + self._get_interval_s(mirror_id, is_recorded) - clock.monotonic()
@@ -373,10 +383,7 @@ class MirrorKeeper:
                     break
 
     def _get_interval_s(self, mirror_id: str, is_recorded: bool) -> Seconds:
-        """Return the time from one round's start to the next.
-
-        The interval may change meanwhile.
-        """
+        """Return the time from one round's start to the next.  A failed round is retried soon."""
         intervals = (mirror.interval for mirror in self._mirrors or () if mirror.id == mirror_id)
         interval_s = next(intervals, 0) / SECOND
         return interval_s if is_recorded else min(interval_s, _RETRY_INTERVAL_S)
@@ -402,6 +409,7 @@ class MirrorKeeper:
                 # keeps it sparse and may fit.
                 self._failures[mirror.id] = _MAX_FAILURES
             elif isinstance(error, ProgramError) or source.is_whole:
+                # After a full stream has failed, the count starts again at 1.
                 self._failures[mirror.id] = failures % _MAX_FAILURES + 1
             problem = str(error) or type(error).__name__
             needs_move = isinstance(error, OutsidePoolError)
@@ -454,7 +462,8 @@ class MirrorKeeper:
         may_run = None if is_move else operation.task_prefixes
         await local.check_unused(operation, may_run=may_run)
         async with self._get_lock(operation.subject):
-            for _ in range(_MAX_COPIES if is_move else 0):
+            max_fetches = _MAX_COPIES if is_move else 0  # a restore reads the copy that is here
+            for _ in range(max_fetches):
                 started_at = clock.monotonic()
                 await fetch_snapshot(self._ports, self._peers, source, progress)
                 if is_final or clock.monotonic() - started_at < _SHORT_COPY_S:

@@ -60,26 +60,30 @@ def plan_mirrors(view: View, now: Timestamp, labels: Sequence[str] | None = None
     if level_of(view.cluster) < MIRROR_LEVEL:
         return []
     changes: list[Change] = []
-    wanted = set()
+    mirrored_labels = set()
     for service, slot, home in select_bound_slots(view, labels):
         if mirror_interval(view.spec(service).labels) is None:
             continue
         label = home_label(service.name, slot)
-        wanted.add(label)
-        is_certain = len(homes_of(view, label)) == 1 and not doubt(view, service, slot)
-        if is_certain and label not in view.losses() and not absence(home):
+        mirrored_labels.add(label)
+        is_home_certain = len(homes_of(view, label)) == 1 and not doubt(view, service, slot)
+        if is_home_certain and label not in view.losses() and not absence(home):
             mirror = _update_mirror(view, service, slot, home, now)
             changes += [PutMirror(record=mirror)]
             changes += _move_into_pool(view, service, mirror, home, now)
         elif existing := view.mirrors().get(label):
-            is_same = is_certain and existing.source == home.id and label not in view.losses()
+            has_same_home = (
+                is_home_certain and existing.source == home.id and label not in view.losses()
+            )
             mirror = _forget_departed(view, existing)
-            changes += [PutMirror(record=mirror if is_same else replace(mirror, target=NO_NODE))]
+            changes += [
+                PutMirror(record=mirror if has_same_home else replace(mirror, target=NO_NODE))
+            ]
     if labels is None:
         labels = list(view.mirrors())
     for label in labels:
         former = view.mirrors().get(label)
-        if former is None or label in wanted:
+        if former is None or label in mirrored_labels:
             continue
         if _has_last_copy(view, former):
             changes.append(PutMirror(record=replace(former, target=NO_NODE)))
@@ -161,8 +165,9 @@ def _begin_run(mirror: Mirror, home_id: NodeID, now: Timestamp) -> Mirror:
 
     A former home shares a snapshot with the new one, so it is the preferred target.
     """
+    target = mirror.source if mirror.target == home_id else mirror.target
     return replace(
-        _set_target(mirror, mirror.source if mirror.target == home_id else mirror.target),
+        _set_target(mirror, target),
         run=id_from("mirror", mirror.run, now),
         source=home_id,
         copy=None,
@@ -234,7 +239,7 @@ def _move_into_pool(
         return
     earlier = find_move_into_pool(view, mirror)
     if earlier and (earlier.phase is Phase.FAILED and earlier.has_stopped):
-        return  # each attempt is an outage
+        return  # do not try again automatically, because each attempt is an outage
     if earlier and now - earlier.since < _MOVE_RETRY_DELAY and is_repetition(view, mirror, earlier):
         return
     for member, slot in slots_at_home(view, service, mirror.slot):
@@ -247,9 +252,10 @@ def _move_into_pool(
 
 
 def is_repetition(view: View, mirror: Mirror, earlier: Operation) -> bool:
-    """Return whether another move into the pool would only repeat this one, and so is delayed.
+    """Return whether another move into the pool would only repeat `earlier`, and so is delayed.
 
-    It would not if the slot has got a new volume since, as by an import into one of several.
+    It is no repetition if the slot has got a new volume since the `earlier` move, for example by
+    an import into one of its volumes.
     """
     if earlier.phase is not Phase.DONE:
         return True
@@ -350,4 +356,5 @@ def _choose_next_target(view: View, mirror: Mirror) -> NodeID:
         return NO_NODE
     candidates = list_new_homes(view, service, mirror.slot, home)
     others = {node.id for node in candidates if node.pool is PoolState.READY} - {mirror.target}
+    # Take the next higher id, or else wrap around to the lowest.
     return min(others, key=lambda node_id: (node_id < mirror.target, node_id), default=NO_NODE)

@@ -169,10 +169,10 @@ class LocalPool:
     async def find_tree(self, volumes: Sequence[Volume]) -> Tree:
         """Return the tree that holds all these volumes.  Raises OutsidePoolError if none does."""
         tree = await self._find_common_tree(volumes)
-        users = {name for volume in volumes for name in volume.running}
+        containers = {name for volume in volumes for name in volume.running}
         names = {volume.name for volume in volumes}
         for other in await self._engine.list_volumes():
-            is_foreign = other.name not in names and not users.issuperset(other.running)
+            is_foreign = other.name not in names and not containers.issuperset(other.running)
             if is_foreign and find_own_tree(other) == tree:
                 raise OutsidePoolError(f"volume {other.name} of another service is among them")
         return tree
@@ -188,7 +188,8 @@ class LocalPool:
         lineage = snapshot.lineage if snapshot else tree_id
         tree = self.locate_tree(Tree(operation.subject, lineage, tree_id))
         paths = [make_volume_path(tree, name) for name in incoming]
-        # The links come first, so that the engine removes whatever a crash leaves.
+        # Link the engine's volumes before anything is created in the pool.  Whatever a crash leaves
+        # there then belongs to a volume, and is removed with it.
         for path, volume in zip(paths, incoming.values(), strict=True):
             await self.port.link(volume.path, path)
         source = operation.snapshot and self.locate_save(operation.snapshot)
@@ -210,13 +211,18 @@ class LocalPool:
         The caller must keep containers from starting with them meanwhile.
         """
         volumes = await self._engine.list_volumes()
+        # Prefer a tree that holds one of these volumes already.
         trees = sorted(
             (volume.name not in names, tree)
             for volume in volumes
             if (tree := find_own_tree(volume)) and tree.subject == subject
         )
         tree_id = self.make_id()
-        tree_path = self.locate_tree(trees[0][1] if trees else Tree(subject, tree_id, tree_id))
+        if trees:
+            _, slot_tree = trees[0]
+        else:
+            slot_tree = Tree(subject, tree_id, tree_id)
+        tree_path = self.locate_tree(slot_tree)
         used_paths = {volume.path for volume in volumes}
         for volume in (volume for volume in volumes if volume.name in names):
             path = make_volume_path(tree_path, volume.name)
@@ -248,7 +254,7 @@ class LocalPool:
     ) -> AsyncIterator[tuple[str, ...]]:
         """Take a temporary snapshot, and yield the volumes' paths in it.
 
-        The paths are the same each time, for restic's sake.
+        The paths are the same each time, so that restic can compare the files with its last backup.
         """
         # Only these paths are read, so another service's volume may still be in the tree.
         tree = await self._find_common_tree(volumes)

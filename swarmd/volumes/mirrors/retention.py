@@ -83,13 +83,17 @@ class Retention:
             source = self._pool.locate_snapshot(self._subject, snapshot)
             await self._port.clone(source, tree_path, volumes)
         for name in volumes:
-            kept = await self._link_old_copy(
+            old_copy_name = await self._link_old_copy(
                 name, make_volume_path(tree_path, name), snapshot.number
             )
-            log.info("a mirror's last copy is kept as an old copy", extra={"volume": kept})
+            log.info("a mirror's last copy is kept as an old copy", extra={"volume": old_copy_name})
 
     async def _link_old_copy(self, name: str, path: str, first_second: int) -> str:
-        """Link `path` to the first free old-copy name from `first_second` on, and return it."""
+        """Link `path` to the first free old-copy name from `first_second` on, and return it.
+
+        The name contains a time in seconds, which is counted up until the name is free.  A name
+        that links to `path` already, from an attempt before a crash, is used again.
+        """
         for second in itertools.count(first_second):
             volume = await self._engine.create_volume(name_kept_copy(name, second * SECOND), {})
             is_plain = volume.driver == "local" and not (volume.options or volume.link)

@@ -36,10 +36,12 @@ async def omit_new_volumes(ports: Ports, save: Operation) -> Operation:
     """
     if not save.is_save:
         return save
-    known = {volume.name for volume in await ports.engine.list_volumes()}
-    known |= {stamp.name for stamp in save.source_stamps}
-    known |= set(save.backup.filled if save.backup else ())
-    return replace(save, volumes=tuple(volume for volume in save.volumes if volume.name in known))
+    existing_names = {volume.name for volume in await ports.engine.list_volumes()}
+    existing_names |= {stamp.name for stamp in save.source_stamps}
+    existing_names |= set(save.backup.filled if save.backup else ())
+    return replace(
+        save, volumes=tuple(volume for volume in save.volumes if volume.name in existing_names)
+    )
 
 
 async def save_in_pool(ports: Ports, save: Operation, progress: Progress) -> None:
@@ -93,10 +95,12 @@ async def restore_from_pool(ports: Ports, undo: Operation, progress: Progress) -
     # A clone has the id of the saved volume.  If the data has been given another id since, as on a
     # reverted disk, the clone must not replace the copies that other nodes have under the former
     # id.
-    current = {await pool.read_volume_id(volume.path) for volume in present if volume.name in names}
+    current_ids = {
+        await pool.read_volume_id(volume.path) for volume in present if volume.name in names
+    }
     for name, path in zip(names, paths, strict=True):
         is_clone = undo.is_pooled and name in saved
-        if is_clone and current and await pool.read_volume_id(path) not in current:
+        if is_clone and current_ids and await pool.read_volume_id(path) not in current_ids:
             await pool.renew_volume_id(path)
     return tuple(
         f"Volume {name} was not saved, and {'stays as it was' if name in sources else 'is empty'}."
@@ -156,15 +160,15 @@ async def tidy_saves(
 
     pool = await LocalPool.open(ports)
     names = await pool.port.list_names(f"{pool.path}/{SAVED}")
-    used = {run for operation in operations for run in (operation.run, operation.snapshot)}
-    idle = [name for name in names if name not in used]
-    deleted = [name for name in idle if name not in wanted]
-    if is_full and not deleted:
-        deleted = [run for run in wanted if run in idle][:1]
-        if deleted:
+    runs_in_use = {run for operation in operations for run in (operation.run, operation.snapshot)}
+    idle = [name for name in names if name not in runs_in_use]
+    to_delete = [name for name in idle if name not in wanted]
+    if is_full and not to_delete:
+        to_delete = [run for run in wanted if run in idle][:1]
+        if to_delete:
             log.warning("the pool is full, and gives up data from before a release")
-            await report(LostSaves(snapshots=tuple(deleted), is_for_room=True))
-    for name in deleted:
+            await report(LostSaves(snapshots=tuple(to_delete), is_for_room=True))
+    for name in to_delete:
         await pool.port.delete(f"{pool.path}/{SAVED}/{name}")
         if is_full:
             await pool.port.reclaim(pool.path)

@@ -50,13 +50,14 @@ class TaskStarts:
         if local is None or not volumes_of(local.spec) or not await self._has_pool(local):
             yield
             return
-        subject = "{}.{}".format(*home_slot(local.spec.labels, local.spec.name, local.task.slot))
+        owner, slot = home_slot(local.spec.labels, local.spec.name, local.task.slot)
+        subject = f"{owner}.{slot}"
         # The task's labels may be older than its service's, so only the session decides.
         wait_s = _SESSION_TIMEOUT_S if mirror_interval(local.spec.labels) else 0
         mirror = await self._keeper.find_mirror(subject, wait_s)
         async with self._keeper.rearranging:
-            # The stamps normally catch this, but a volume may have been removed before it got its
-            # first stamp.
+            # The check of the stamps normally notices a removed volume.  It cannot if the volume
+            # was removed before it got its first stamp.
             conditions = {copy.condition for copy in local.task.copies}
             if mirror and (not conditions or Condition.NEW in conditions):
                 await self._check_volumes(local, mirror)

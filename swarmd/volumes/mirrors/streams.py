@@ -127,14 +127,14 @@ class SnapshotSender:
         self._local = LocalVolumes(ports)
         self._locks = WeakValueDictionary[str, asyncio.Lock]()
         #: by slot and receiver: the snapshot that the receiver had, and the last one sent to it
-        self._needed = defaultdict[str, dict[str, list[Snapshot]]](dict)
+        self._needed_snapshots = defaultdict[str, dict[str, list[Snapshot]]](dict)
         #: the slots whose last snapshot has failed, or is being taken
-        self._unfinished: set[str] = set()
+        self._unfinished_slots: set[str] = set()
 
     def is_struggling(self) -> bool:
         """Return whether the last snapshot of a slot that is still here has failed or is pending."""
-        self._unfinished &= {work.subject for work in self._list_work()}
-        return bool(self._unfinished)
+        self._unfinished_slots &= {work.subject for work in self._list_work()}
+        return bool(self._unfinished_slots)
 
     async def serve(self, connection: Connection, node_id: NodeID) -> None:
         """Take a snapshot and stream it to one receiver.  `node_id` is this node's."""
@@ -210,47 +210,63 @@ class SnapshotSender:
         """Take a snapshot, choose its parent for an incremental stream, and prune older ones."""
         volumes, absent = await self._list_volumes(work, is_final=request.is_final)
         tree = await pool.find_tree(volumes)
-        local = await pool.list_snapshots(work.subject)
-        known = list(filter(None, map(parse_snapshot, request.known)))
-        await self._refuse_if_reverted(pool, work, receiver, known)
-        common = [old for old in local if old in known and old.lineage == tree.lineage]
-        parent = [] if request.is_whole else common[-1:]
+        local_snapshots = await pool.list_snapshots(work.subject)
+        receiver_snapshots = list(filter(None, map(parse_snapshot, request.known)))
+        await self._refuse_if_reverted(pool, work, receiver, receiver_snapshots)
+        common = [
+            old
+            for old in local_snapshots
+            if old in receiver_snapshots and old.lineage == tree.lineage
+        ]
+        parent = common[-1] if common and not request.is_whole else None
         present = tuple(volume.name for volume in volumes)
-        self._unfinished.add(work.subject)
-        if request.takes_unchanged and parent and parent == known[-1:] and isinstance(work, Mirror):
-            last = pool.locate_snapshot(work.subject, parent[0])
-            if not await pool.port.has_changed(pool.locate_tree(tree), last):
-                self._unfinished.discard(work.subject)
-                name = str(parent[0])
+        self._unfinished_slots.add(work.subject)
+        may_skip_stream = request.takes_unchanged and isinstance(work, Mirror)
+        if may_skip_stream and parent is not None and parent == receiver_snapshots[-1]:
+            parent_path = pool.locate_snapshot(work.subject, parent)
+            if not await pool.port.has_changed(pool.locate_tree(tree), parent_path):
+                self._unfinished_slots.discard(work.subject)
+                name = str(parent)
                 return SnapshotAnswer(name=name, present=present, absent=absent, is_unchanged=True)
+        # A snapshot's number is the time in seconds, but always higher than those before.
         now_s = self._ports.clock.wall() // SECOND
-        numbers = (old.number + 1 for old in (*local, *known) if old.number < _MAX_SNAPSHOT_NUMBER)
+        numbers = (
+            old.number + 1
+            for old in (*local_snapshots, *receiver_snapshots)
+            if old.number < _MAX_SNAPSHOT_NUMBER
+        )
         number = max(now_s, *numbers, 0)
         snapshot = Snapshot(number, tree.lineage, pool.make_id())
-        for subject in self._needed.keys() - {work.subject for work in self._list_work()}:
-            del self._needed[subject]
-        needed = self._needed[work.subject]
+        for subject in self._needed_snapshots.keys() - {work.subject for work in self._list_work()}:
+            del self._needed_snapshots[subject]
+        needed = self._needed_snapshots[work.subject]
         receivers = set(map(_find_receiver, self._list_work()))
-        needed[receiver] = [*common[-1:], snapshot]  # a full stream may fail, too
+        # Keep the common snapshot even for a full stream, because that stream may fail too.
+        needed[receiver] = [*common[-1:], snapshot]
         kept = {old for node, snapshots in needed.items() if node in receivers for old in snapshots}
         path = pool.locate_snapshot(work.subject, snapshot)
         await pool.port.take_snapshot(pool.locate_tree(tree), path)
-        self._unfinished.discard(work.subject)
+        self._unfinished_slots.discard(work.subject)
         if not self._find_work(work.run, work.source, receiver):
             # A frozen pool has delayed the snapshot.  This node may be receiving the slot's newer
             # data by now.
             await pool.port.delete(path)
             raise PreconditionError("the data has left this node meanwhile")
-        # After a restart, it is not known which snapshot another receiver has.
-        kept |= set(() if parent else local[-1:])
+        if parent is None:
+            # Another receiver may need the newest snapshot as its parent.  After a restart of
+            # swarmd, `_needed_snapshots` does not show that.
+            kept |= set(local_snapshots[-1:])
         await Retention(self._ports, pool, work.subject).prune(kept)
         files = self._ports.volume_files
+        size_bytes = 0
+        if parent is None:
+            size_bytes = sum([await files.size(volume.path) for volume in volumes])
         return SnapshotAnswer(
             name=str(snapshot),
-            parent="".join(map(str, parent)),
+            parent="" if parent is None else str(parent),
             present=present,
             absent=absent,
-            size_bytes=0 if parent else sum([await files.size(volume.path) for volume in volumes]),
+            size_bytes=size_bytes,
             is_checked=self._reverts is not None,
         )
 
@@ -284,11 +300,11 @@ async def _fetch(
     ports: Ports, peers: ConnectionPool, source: Source, *, progress: Progress, is_urgent: bool
 ) -> Received:
     pool = await LocalPool.open(ports)
-    known = await pool.list_snapshots(source.subject)
+    local_snapshots = await pool.list_snapshots(source.subject)
     retention = Retention(ports, pool, source.subject)
     request = SnapshotRequest(
         run=source.run,
-        known=tuple(map(str, known)),
+        known=tuple(map(str, local_snapshots)),
         is_final=source.is_final,
         is_whole=source.is_whole,
         takes_unchanged=not is_urgent,  # finding that out flushes the whole pool
@@ -307,12 +323,17 @@ async def _fetch(
 
             connection.send(pack(request))
             answer = unpack(await connection.receive(), SnapshotAnswer)
-            snapshot = _check_answer(source, answer, known)
+            snapshot = _check_answer(source, answer, local_snapshots)
             if not answer.is_unchanged:
-                if known and _may_lack_writes(source, answer, snapshot, known[-1]):
-                    await retention.keep(known[-1])
+                if local_snapshots and _may_lack_writes(
+                    source, answer, snapshot, local_snapshots[-1]
+                ):
+                    await retention.keep(local_snapshots[-1])
                 await retention.prune(
-                    [*known[-1:], *(old for old in known if str(old) == answer.parent)]
+                    [
+                        *local_snapshots[-1:],
+                        *(old for old in local_snapshots if str(old) == answer.parent),
+                    ]
                 )
                 await make_room(ports, answer.size_bytes + SPARE_BYTES)
                 path = pool.locate_snapshot(source.subject, snapshot)
@@ -351,6 +372,8 @@ def _check_answer(source: Source, answer: SnapshotAnswer, known: Sequence[Snapsh
         is_offered = snapshot is not None and all(old < snapshot for old in known)
     if snapshot is None or not (answer.present and is_offered):
         raise PreconditionError("the data's home has offered no new snapshot")
-    if others := sorted({*answer.present, *answer.absent} - {*source.volumes}):
-        raise PreconditionError(f"the data's home has offered another volume, {others[0]}")
+    if unexpected_volumes := sorted({*answer.present, *answer.absent} - {*source.volumes}):
+        raise PreconditionError(
+            f"the data's home has offered another volume, {unexpected_volumes[0]}"
+        )
     return snapshot

@@ -91,6 +91,7 @@ def group_by_data(view: View, services: Sequence[Service]) -> list[list[Service]
         for spec in specs
         for mount in list_kept_mounts(spec)
     }
+    # These are the edges of a graph.  The edge to itself gives a lone service a group of its own.
     links = [(spec.name, spec.name) for spec in specs]
     for spec in specs:
         names = (name for name in list_local_volumes(spec) & written if ".Service." not in name)
@@ -111,12 +112,12 @@ def list_homes(view: View, stack: str) -> list[Home]:
 
     The homes whose owners are best suited to own a merged home come first.
     """
-    own = {service.id for service in list_services(view, stack)}
+    service_ids = {service.id for service in list_services(view, stack)}
     homes = []
     for owner, slot, node in bound_slots(view):
-        if owner.id not in own or not follows_schedule(view, owner, slot):
+        if owner.id not in service_ids or not follows_schedule(view, owner, slot):
             continue
-        members = [member for member in sharers(view, owner, slot) if member.id in own]
+        members = [member for member in sharers(view, owner, slot) if member.id in service_ids]
         is_shared = SHARED_HOME in view.spec(owner).labels
         spares = list(list_new_homes(view, owner, slot, node)) if is_shared else []
         obstacles = list(list_spec_obstacles(view, owner, slot, is_mirrored=True))
@@ -140,12 +141,17 @@ def can_join(view: View, unit: Sequence[Home], home: Home) -> bool:
     """Return whether a home can be merged with those in `unit`, and no fail-over is lost by that."""
     first = unit[0]
     labels = view.spec(home.owner).labels
-    if has_own_settings(labels) or SHARED_HOME not in labels.keys() & view.spec(first.owner).labels:
+    if has_own_settings(labels):
+        return False
+    are_both_shared = SHARED_HOME in labels and SHARED_HOME in view.spec(first.owner).labels
+    if not are_both_shared:
         return False
     if first.obstacles or home.obstacles:
         return False
     places = list_places([*unit, home])
-    return len(places) >= (2 if first.spares or home.spares else 1)
+    # If either home could fail over so far, the merged home needs a second node too.
+    min_places = 2 if first.spares or home.spares else 1
+    return len(places) >= min_places
 
 
 def list_places(unit: Sequence[Home]) -> list[Node]:

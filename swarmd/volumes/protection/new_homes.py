@@ -79,7 +79,7 @@ class HomeFinder:
     def __init__(self, view: View, name: str, found: Mapping[NodeID, Sequence[Volume]]) -> None:
         self._view = view
         self._stack = find_stack(view, name)
-        self._answered = found.keys()
+        self._answering_node_ids = found.keys()
         self._volumes = list(node_volumes(view, found))
         self.homes: list[NewHome] = []
         self.lines: list[str] = []
@@ -106,7 +106,7 @@ class HomeFinder:
             return
         for spec in specs:
             if obstacle := explain_obstacle(spec):
-                sharing = f"{spec.name} shares a volume, but " if specs[1:] else ""
+                sharing = f"{spec.name} shares a volume, but " if len(specs) > 1 else ""
                 raise _make_refusal(specs, sharing + obstacle)
         for service in group:
             self._check_left_data(service)
@@ -167,6 +167,7 @@ class HomeFinder:
         return len(owners) == 1 and is_owner(self._view, owners.pop())
 
     def _rank(self, service: Service) -> tuple[bool, ...]:
+        """Return a sort key that puts first the service that is best suited to own the home."""
         spec = self._view.spec(service)
         return (
             not has_own_settings(spec.labels),
@@ -181,13 +182,15 @@ class HomeFinder:
         sources = {mount.source for mount in self._view.spec(service).mounts}
         for volume in self._volumes:
             if volume.target and volume.name not in sources:
-                yield from ((volume, key) for key in volume.tasks.values() if key in tasks)
+                yield from (
+                    (volume, task_id) for task_id in volume.tasks.values() if task_id in tasks
+                )
 
     def _name_volumes(self, service: Service) -> Iterator[NamedVolume]:
         """Yield the anonymous volumes that are to get a name.
 
-        Only those with a database's files do.  Other services may rely on a new volume for each
-        task.
+        Only volumes with a database's files get one.  Other services may rely on getting a new
+        volume for each task.
         """
         spec = self._view.spec(service)
         if explain_obstacle(spec) or not can_share_home(spec):
@@ -197,10 +200,13 @@ class HomeFinder:
             for mount in spec.mounts
             if mount.source or mount.type != "volume"
         }
-        anonymous = {volume.target: (volume, key) for volume, key in self._list_anonymous(service)}
+        anonymous = {
+            volume.target: (volume, owner_task_id)
+            for volume, owner_task_id in self._list_anonymous(service)
+        }
         nodes = {task.node_id for task in list_placed_tasks(self._view, service)}
         present = {volume.name for volume in self._volumes if volume.node_id in nodes}
-        found = {}
+        named_by_path = {}
         for directory in list_database_directories(spec):
             for path in _list_mount_candidates(directory):
                 name = f"{self._stack}_{name_anonymous_volume(short_name(spec), path)}"
@@ -208,7 +214,7 @@ class HomeFinder:
                     break
                 if path in anonymous or name in present:
                     volume, task_id = anonymous.get(path, (None, ""))
-                    found[path] = NamedVolume(
+                    named_by_path[path] = NamedVolume(
                         service=spec.name,
                         path=path,
                         name=name,
@@ -216,32 +222,36 @@ class HomeFinder:
                         anonymous_name=volume.name if volume else "",
                     )
                     break
-        yield from found.values()
+        yield from named_by_path.values()
 
     def _describe_anonymous(self, service: Service, named: Sequence[NamedVolume]) -> Iterator[str]:
-        kept = {volume.path for volume in named if volume.service == service.name}
-        for path in sorted({volume.target for volume, _ in self._list_anonymous(service)} - kept):
+        named_paths = {volume.path for volume in named if volume.service == service.name}
+        for path in sorted(
+            {volume.target for volume, _ in self._list_anonymous(service)} - named_paths
+        ):
             yield (
                 f"{path} of {service.name}, where each new task starts empty, also one that this "
                 "command starts. If it keeps data there, mount a named volume."
             )
 
     def _place(self, group: Sequence[Service], named: Sequence[NamedVolume]) -> NewHome:
+        """Return the group's new home.  Its first service becomes the owner."""
         specs = list(map(self._view.spec, group))
         tasks = [task for service in group for task in list_placed_tasks(self._view, service)]
         nodes = {task.node_id for task in tasks}
         has_slot_volumes = self._list_names(specs, 1, None) != self._list_names(specs, 2, None)
         is_shared = can_share_home(specs[0]) or (len(nodes) == 1 and not has_slot_volumes)
-        if group[1:] and any(
+        has_several_services = len(group) > 1
+        if has_several_services and any(
             ".Task." in name for spec in specs for name in list_local_volumes(spec)
         ):
             raise _make_refusal(specs, "they share a volume, and have one for each replica too")
-        if group[1:] or is_shared:
+        if has_several_services or is_shared:
             # A task that is about to restart may be on its way to an empty volume.
             if self._list_copies(specs, 1) and not any(task.has_process for task in tasks):
                 nodes.clear()
-            last = (self._view.task(TaskID(volume.task)) for volume in named)
-            nodes |= {task.node_id for task in last if task}
+            last_tasks = (self._view.task(TaskID(volume.task)) for volume in named)
+            nodes |= {task.node_id for task in last_tasks if task}
             places = [self._find_data_node(specs, 1, nodes)]
         else:
             places = self._place_replicas(specs[0], tasks)
@@ -249,24 +259,24 @@ class HomeFinder:
             self._check_users(specs, slot, node)
         return NewHome(
             services=[spec.name for spec in specs],
-            is_shared=bool(group[1:]) or is_shared,
+            is_shared=has_several_services or is_shared,
             nodes=[node.id for node in places],
             named_volumes=named,
         )
 
     def _place_replicas(self, spec: ServiceSpec, tasks: Sequence[Task]) -> list[Node]:
         places = []
-        users = dict[tuple[NodeID, str], int]()
+        slot_by_volume = dict[tuple[NodeID, str], int]()
         count = max(1, spec.replicas, *(task.slot for task in tasks))
         for slot in range(1, count + 1):
             node = self._find_data_node(
                 [spec], slot, {task.node_id for task in tasks if task.slot == slot}
             )
             for name in self._list_names([spec], slot, node):
-                if (other := users.setdefault((node.id, name), slot)) != slot:
+                if (other_slot := slot_by_volume.setdefault((node.id, name), slot)) != slot:
                     raise _make_refusal(
                         [spec],
-                        f"its replicas {other} and {slot} share volume {name} on {name_of(node)}, "
+                        f"its replicas {other_slot} and {slot} share volume {name} on {name_of(node)}, "
                         "while others have their own. Run one replica on each node, or all on one",
                     )
             places.append(node)
@@ -274,7 +284,10 @@ class HomeFinder:
 
     def _list_copies(self, specs: Sequence[ServiceSpec], slot: int) -> list[NodeVolume]:
         nodes = self._view.nodes()
-        names = {key: self._list_names(specs, slot, nodes[key]) for key in self._answered}
+        names = {
+            node_id: self._list_names(specs, slot, nodes[node_id])
+            for node_id in self._answering_node_ids
+        }
         copies = (volume for volume in self._volumes if volume.name in names[volume.node_id])
         # A volume's state does not show that it is an old copy while a service without a home could
         # mount it.
@@ -300,13 +313,13 @@ class HomeFinder:
                 "Constrain them to the node with the right data",
             )
         node = view.nodes()[nodes.pop() if nodes else self._find_only_copy(specs, slot)]
-        if node.id not in self._answered:
+        if node.id not in self._answering_node_ids:
             raise _make_refusal(specs, f"{name_of(node)} has the data, and does not answer")
         return node
 
     def _find_only_copy(self, specs: Sequence[ServiceSpec], slot: int) -> NodeID:
         for node in self._view.nodes().values():
-            if node.id not in self._answered and not node.status.has_left:
+            if node.id not in self._answering_node_ids and not node.status.has_left:
                 raise _make_refusal(
                     specs,
                     f"no task runs, and {name_of(node)} may have the data, but does not answer. "
@@ -352,11 +365,15 @@ class HomeFinder:
 
         A task with a home would wait for that container, and its volumes could not move.
         """
-        own = {spec.name for spec in specs}
+        service_names = {spec.name for spec in specs}
         for copy in self._list_copies(specs, slot):
             if copy.node_id != node.id:
                 continue
-            others = [user for user in self._list_users(copy) if user.partition(".")[0] not in own]
+            others = [
+                user
+                for user in self._list_users(copy)
+                if user.partition(".")[0] not in service_names
+            ]
             if others:
                 raise _make_refusal(
                     specs,
@@ -365,7 +382,7 @@ class HomeFinder:
                 )
 
     def _name_nodes(self, node_ids: set[NodeID]) -> str:
-        return join_words(sorted(name_of(self._view.nodes()[key]) for key in node_ids))
+        return join_words(sorted(name_of(self._view.nodes()[node_id]) for node_id in node_ids))
 
     def _describe(self, home: NewHome) -> None:
         view = self._view

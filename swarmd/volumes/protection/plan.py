@@ -69,6 +69,11 @@ class _Unit(NamedTuple):
     #: why the unit cannot be placed; empty if it can
     problem: str = ""
 
+    @property
+    def is_merged(self) -> bool:
+        """Whether the unit has more than one home."""
+        return len(self.homes) > 1
+
 
 class Planner:
     """Plans the protection of one project.  The keys of `options.devices` are node ids."""
@@ -80,7 +85,7 @@ class Planner:
         self._survey = survey
         self._location = location_of(view) or options.location
         #: the bytes that the units planned so far bring into each node's pool
-        self._planned = Counter[NodeID]()
+        self._planned_bytes = Counter[NodeID]()
 
     def plan(self, homes: Sequence[Home]) -> Plan:
         """Return the plan that protects these homes.  Raises PreconditionError, with the remedy."""
@@ -98,15 +103,15 @@ class Planner:
             self._plan_pool(node) for node in nodes.values() if not self._survey.hosts[node.id].pool
         ]
         pools.sort(key=lambda pool: pool.hostname)
-        is_first = bool(self._location) and not location_of(self._view)
-        lines = list(_describe_repository(self._location)) if is_first else []
+        creates_repository = bool(self._location) and not location_of(self._view)
+        lines = list(_describe_repository(self._location)) if creates_repository else []
         lines += _describe_pools(pools)
         costs = [cost for unit in units for cost in self._describe_costs(unit)]
         costs += _describe_pool_costs(pools)
         return Plan(
             lines=[*lines, *(line for unit in units for line in self._describe(unit))],
             costs=costs,
-            creates_repository=is_first,
+            creates_repository=creates_repository,
             pools=pools,
             moves={home.subject: unit.node.id for unit in units for home in _list_moved(unit)},
             settings=self._collect_settings(units),
@@ -125,7 +130,7 @@ class Planner:
                     if not joined.problem:
                         unit = joined
                         waiting.remove(home)
-            self._planned.update(
+            self._planned_bytes.update(
                 {node.id: self._count_new_bytes(unit.homes) for node in unit.pools}
             )
             yield unit
@@ -133,7 +138,8 @@ class Planner:
     def _place(self, homes: Sequence[Home]) -> _Unit:
         """Choose the node that has most of the data, and the nodes for its mirror."""
         places = [node for node in list_places(homes) if self._can_run_all(homes, node)]
-        if len(places) < (2 if homes[0].spares else 1):
+        min_places = 2 if homes[0].spares else 1
+        if len(places) < min_places:
             return _Unit(homes, homes[0].node, (), "no node can run them all")
 
         def measure_local_data(place: Node) -> int:
@@ -147,14 +153,15 @@ class Planner:
             return _Unit(homes, node, ())
         size = self._count_new_bytes(homes)
         others.sort(key=lambda other: not self._needs_no_file(other))
-        fitting = [other for other in others if not self._check_room(other, size, 0)]
-        arriving = self._measure([home for home in homes if home.node.id != node.id])
-        problem = self._check_room(node, size, arriving)
-        if not (problem or fitting):
+        nodes_with_room = [other for other in others if not self._check_room(other, size, 0)]
+        arriving_bytes = self._measure([home for home in homes if home.node.id != node.id])
+        problem = self._check_room(node, size, arriving_bytes)
+        if not (problem or nodes_with_room):
             problem = self._check_room(others[0], size, 0)
-        return _Unit(homes, node, [node, *fitting][:_POOLS_PER_UNIT], problem)
+        return _Unit(homes, node, [node, *nodes_with_room][:_POOLS_PER_UNIT], problem)
 
     def _needs_no_file(self, node: Node) -> bool:
+        """Return whether the node has a pool already, or a device for a new pool."""
         return bool(self._survey.hosts[node.id].pool) or node.id in self._options.devices
 
     def _can_run_all(self, homes: Sequence[Home], node: Node) -> bool:
@@ -186,7 +193,7 @@ class Planner:
         `arriving` is the size of the data that first moves to the node's own disk.
         """
         facts = self._survey.hosts[node.id]
-        needed = _NEEDED_COPIES * (size + self._planned[node.id]) + SPARE_BYTES
+        needed = _NEEDED_COPIES * (size + self._planned_bytes[node.id]) + SPARE_BYTES
         if facts.pool and not facts.pool_problem:
             return self._check_pool(node, facts.pool, needed, arriving)
         problem = self._check_new_pool(node, needed, arriving)
@@ -239,15 +246,19 @@ class Planner:
 
     def _plan_pool(self, node: Node) -> NewPool:
         facts = self._survey.hosts[node.id]
-        data = self._planned[node.id]
+        data_bytes = self._planned_bytes[node.id]
         if device := self._options.devices.get(node.id):
             return NewPool(node=node.id, hostname=name_of(node), device=device)
         if self._would_grow(node):
             return NewPool(node=node.id, hostname=name_of(node))
-        free = facts.disk.free_bytes
-        wanted = max(_WANTED_COPIES * data + _GIB, min(_USUAL_POOL_BYTES, free // 4))
-        size = min(wanted, (free - data) // 2) // _GIB * _GIB
-        size = self._options.pool_bytes or max(size, _NEEDED_COPIES * data + SPARE_BYTES, _GIB)
+        free_bytes = facts.disk.free_bytes
+        preferred_size = max(
+            _WANTED_COPIES * data_bytes + _GIB, min(_USUAL_POOL_BYTES, free_bytes // 4)
+        )
+        size = min(preferred_size, (free_bytes - data_bytes) // 2) // _GIB * _GIB
+        size = self._options.pool_bytes or max(
+            size, _NEEDED_COPIES * data_bytes + SPARE_BYTES, _GIB
+        )
         return NewPool(node=node.id, hostname=name_of(node), size_bytes=size)
 
     def _choose_policy(self, unit: _Unit) -> set[str]:
@@ -266,8 +277,8 @@ class Planner:
         A service that was created since its last backup may have new volumes, so it needs another.
         """
         owner = unit.homes[0].owner
-        last = find_last_backup(self._view, (owner.name, unit.homes[0].slot))
-        is_current = last and last.at > owner.meta.created_at and not unit.homes[1:]
+        last_backup = find_last_backup(self._view, (owner.name, unit.homes[0].slot))
+        is_current = last_backup and last_backup.at > owner.meta.created_at and not unit.is_merged
         return bool(self._location) and not (is_current and BACKUP in self._view.spec(owner).labels)
 
     def _collect_settings(self, units: Sequence[_Unit]) -> Settings:
@@ -292,7 +303,7 @@ class Planner:
         labels = view.spec(unit.homes[0].owner).labels
         for home in _list_moved(unit):
             yield f"Move {name_homes(view, [home])} from {name_of(home.node)} to {node}."
-        if unit.homes[1:]:
+        if unit.is_merged:
             yield f"Keep {title} together, so that each copy has their data of one moment."
         size = size_text(self._measure(unit.homes))
         steps = {
@@ -307,7 +318,7 @@ class Planner:
         title = name_homes(self._view, unit.homes)
         policy = self._choose_policy(unit)
         labels = self._view.spec(unit.homes[0].owner).labels
-        if unit.pools and (unit.homes[1:] or not self._is_mirrored(unit.homes[0])):
+        if unit.pools and (unit.is_merged or not self._is_mirrored(unit.homes[0])):
             count = "for each move, and once more" if _list_moved(unit) else "once,"
             yield f"There is a short stop of {title} {count} as the data enters the pool."
         if FAILOVER_MAX_LOSS in policy - labels.keys():

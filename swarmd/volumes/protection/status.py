@@ -111,8 +111,8 @@ def _assess_home(view: View, home: Home, forecasts: _Forecasts, now: Timestamp) 
     labels = view.spec(home.owner).labels
     mirror = _find_mirror(view, home)
     broken = (recovery for recovery in (forecasts.death, forecasts.rebuild) if recovery.is_broken)
-    last = view.operations().get(operation_id(home.owner.name, home.slot, Action.BACKUP))
-    backup = last_good(view, last) if last and not last.failure else None
+    backup_record = view.operations().get(operation_id(home.owner.name, home.slot, Action.BACKUP))
+    backup = last_good(view, backup_record) if backup_record and not backup_record.failure else None
     copy = mirror.copy if mirror and not mirror.is_late(now) else None
     state = HomeStatus(
         slot=home.subject,
@@ -136,7 +136,7 @@ def _assess_home(view: View, home: Home, forecasts: _Forecasts, now: Timestamp) 
     if labels.get(BACKUP) and location_of(view) and not state.has_backup:
         return replace(state, waits_for=_ACTION_TEXTS[Action.BACKUP], next_action=Action.BACKUP)
     state = replace(state, waits_for=_find_last_wait(view, home, forecasts.death))
-    return _await_swarm_state(view, state, last) if last and backup else state
+    return _await_swarm_state(view, state, backup_record) if backup_record and backup else state
 
 
 def _lacks_second_host(view: View, home: Home) -> bool:
@@ -175,10 +175,10 @@ def _await_swarm_state(view: View, state: HomeStatus, backup: Operation) -> Home
 
     A rebuild finds the project and its backup in that state.
     """
-    saving = view.operations().get(operation_id("", 0, Action.BACKUP))
-    if saving and saving.phase is Phase.FAILED:
-        return replace(state, waits_for=f"the swarm's state was not saved: {saving.problem}")
-    if saving and saving.has_ended and saving.queued_at >= backup.since:
+    state_backup = view.operations().get(operation_id("", 0, Action.BACKUP))
+    if state_backup and state_backup.phase is Phase.FAILED:
+        return replace(state, waits_for=f"the swarm's state was not saved: {state_backup.problem}")
+    if state_backup and state_backup.has_ended and state_backup.queued_at >= backup.since:
         return state
     return replace(
         state, waits_for="saving the swarm's state", is_busy=bool(view.open_operations())
@@ -285,7 +285,7 @@ def _list_project_exposures(
         yield "There is no backup, and a mirror copies a mistake at once: add --backup-to LOCATION."
     elif location_of(view).startswith("/"):
         yield f"The backups outlive a host only if {location_of(view)} is another machine's disk."
-    if homes[1:]:
+    if len(homes) > 1:
         parts = "; ".join(name_homes(view, [home]) for home in homes)
         yield f"These are copied separately, so at different moments: {parts}."
     covered = {member.name for home in homes for member in home.members}

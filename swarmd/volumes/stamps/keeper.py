@@ -1,6 +1,7 @@
 """Writes the stamps that the leader names, checks them when tasks start, and reports them.
 
-It also has the engine hold each kept copy, so that a prune does not delete it.
+It also has the engine *hold* each copy that the swarm keeps: a placeholder container mounts the
+volume, so that `docker volume prune` does not delete it.
 """
 
 import asyncio
@@ -59,17 +60,17 @@ class StampKeeper:
         self._list_tasks = list_tasks
         self._get_root: Callable[[], str | None] = lambda: None
         #: the copies that the leader expects here, by name; None while the swarm keeps no records
-        self._expected: Mapping[str, ExpectedCopy] | None = None
+        self._expected_copies: Mapping[str, ExpectedCopy] | None = None
         #: the volumes that an operation works on
-        self._busy: frozenset[str] = frozenset()
+        self._busy_volumes: frozenset[str] = frozenset()
         self._session_id = ""
         #: the last report that the leader got; None if it should be sent again, because the leader
         #: may have ignored it
-        self._reported: StampReport | None = None
+        self._last_report: StampReport | None = None
         #: the volumes that a user has removed and the leader has yet to learn of, as an ordered set
-        self._removed: dict[str, None] = {}
+        self._removed_volumes: dict[str, None] = {}
         #: the volumes that the engine holds against prunes, or None until it was first told
-        self._held: set[str] | None = None
+        self._held_volumes: set[str] | None = None
         self._bell = Bell()
         self._reporting = asyncio.Lock()
 
@@ -81,17 +82,17 @@ class StampKeeper:
         busy = frozenset(
             volume.name for operation in message.operations for volume in operation.volumes
         )
-        if (busy, message.session_id) != (self._busy, self._session_id):
-            self._reported = None
-        if expected != self._expected or self._reported is None:
+        if (busy, message.session_id) != (self._busy_volumes, self._session_id):
+            self._last_report = None
+        if expected != self._expected_copies or self._last_report is None:
             self._bell.ring()
-        self._expected = expected
-        self._busy = busy
+        self._expected_copies = expected
+        self._busy_volumes = busy
         self._session_id = message.session_id
 
     def on_containers_changed(self) -> None:
         """Scan again, because a prune of containers may have removed those that hold the volumes."""
-        if self._held:
+        if self._held_volumes:
             self._bell.ring()
 
     async def run(self, get_root: Callable[[], str | None]) -> None:
@@ -101,7 +102,7 @@ class StampKeeper:
         """
         self._get_root = get_root
         last_error = ""
-        while self._expected is None:
+        while self._expected_copies is None:
             await self._bell.wait()
         while True:
             try:
@@ -117,34 +118,35 @@ class StampKeeper:
             elif await self._bell.wait(_SCAN_INTERVAL_S):
                 await asyncio.sleep(_MIN_SCAN_INTERVAL_S)
             else:
-                self._reported = None  # the leader may now accept what it has ignored
+                self._last_report = None  # the leader may now accept what it has ignored
 
     async def _synchronize(self) -> bool:
         """Write the stamps that are due, and tell the leader what differs from its records.
 
         Returns False if the engine is unreachable.
         """
-        if (root := self._get_root()) is None or self._expected is None:
+        if (root := self._get_root()) is None or self._expected_copies is None:
             return False
         async with self._reporting:
             async with self._lock:
-                expected = self._expected
-                removed = tuple(self._removed)
+                expected = self._expected_copies
+                removed = tuple(self._removed_volumes)
                 if (files := await self._files.list_stamps(root)) is None:
                     return True
                 sightings = await self._scan(root, expected, files)
             await self._hold(name for name in files if name in expected or KEPT_SUFFIX.search(name))
             revisions = {copy.stamp.id: copy.revision for copy in expected.values()}
             report = StampReport(sightings=sightings, revisions=revisions, removed=removed)
-            if report != self._reported and (removed or _has_news(expected, sightings)):
-                self._reported = report  # first, so that a new session can reset it meanwhile
+            if report != self._last_report and (removed or _has_news(expected, sightings)):
+                # Set this before the call, so that a new session can reset it during the call.
+                self._last_report = report
                 try:
                     await self._ask_leader(methods.REPORT_STAMPS, pack(report))
                 except BaseException:
-                    self._reported = None
+                    self._last_report = None
                     raise
             for name in removed:
-                del self._removed[name]
+                del self._removed_volumes[name]
         return True
 
     async def restore_holders(self) -> None:
@@ -152,9 +154,9 @@ class StampKeeper:
 
         A prune of containers may just have removed their holders.
         """
-        if self._held:
+        if self._held_volumes:
             async with self._reporting:
-                await self._engine.hold_volumes(self._held)
+                await self._engine.hold_volumes(self._held_volumes)
 
     async def _hold(self, names: Iterable[str]) -> None:
         """Have the engine hold these volumes against prunes.
@@ -162,12 +164,12 @@ class StampKeeper:
         If the engine refuses, that is only logged: the stamps matter more, and the next scan tries
         again.
         """
-        wanted = set(names)
-        is_due = bool(wanted) or self._held != wanted
-        self._held = wanted
+        to_hold = set(names)
+        is_due = bool(to_hold) or self._held_volumes != to_hold
+        self._held_volumes = to_hold
         try:
             if is_due:
-                await self._engine.hold_volumes(wanted)
+                await self._engine.hold_volumes(to_hold)
         except EngineError as error:
             if error.is_unreachable:
                 raise
@@ -177,24 +179,24 @@ class StampKeeper:
         self, root: str, expected: Mapping[str, ExpectedCopy], files: Mapping[str, bytes | None]
     ) -> dict[str, Sighting]:
         """Interpret the stamps' files, and write the expected stamps."""
-        starting = _list_task_stamps(self._list_tasks())
+        task_stamps = _list_task_stamps(self._list_tasks())
         sightings = {}
         for name, copy in expected.items():
             if (sighting := await self._interpret(name, files)) is None:
                 continue
             may_be_absent = copy.is_confirmed_by(None) and copy.condition.awaits_stamp
-            if may_be_absent and copy.stamp in starting and admits(copy, sighting):
+            if may_be_absent and copy.stamp in task_stamps and admits(copy, sighting):
                 continue  # the task's status will confirm it, at no extra cost
             is_due = needs_stamp(copy, sighting) or await self._can_repair(copy, sighting)
-            if is_due and name in files and name not in self._busy:
+            if is_due and name in files and name not in self._busy_volumes:
                 await self._files.write_stamp(
                     _make_mountpoint(root, name), encode_stamp(copy.stamp)
                 )
                 sighting = Sighting(stamp=copy.stamp)
             sightings[name] = sighting
         for name in sorted(files.keys() - expected.keys()):
-            if len(sightings) < MAX_STAMPS and (found := parse_stamp(name, files[name])).stamp:
-                sightings[name] = found
+            if len(sightings) < MAX_STAMPS and (unexpected := parse_stamp(name, files[name])).stamp:
+                sightings[name] = unexpected
         return sightings
 
     async def _can_repair(self, copy: ExpectedCopy, sighting: Sighting) -> bool:
@@ -206,11 +208,13 @@ class StampKeeper:
         name = copy.stamp.name
         if sighting.stamp or sighting.is_unchecked or copy.condition is not Condition.STAMPED:
             return False
-        sticky = {local.task.id for local in self._list_tasks() if is_sticky(local.spec.labels)}
-        users = (
-            volume.running for volume in await self._engine.list_volumes() if volume.name == name
-        )
-        if sticky.isdisjoint(user.rpartition(".")[2] for user in next(users, ())):
+        sticky_task_ids = {
+            local.task.id for local in self._list_tasks() if is_sticky(local.spec.labels)
+        }
+        volumes = await self._engine.list_volumes()
+        containers = next((volume.running for volume in volumes if volume.name == name), ())
+        # The name of a task's container ends with the task's id.
+        if sticky_task_ids.isdisjoint(container.rpartition(".")[2] for container in containers):
             return False
         log.warning(
             "the stamp of a volume in use was damaged: writing it again", extra={"volume": name}
@@ -238,7 +242,7 @@ class StampKeeper:
         except OSError as error:
             return f"the stamp of its volume cannot be read or written ({error}): check the engine's disk"
         if problem:
-            self._reported = None
+            self._last_report = None
             self._bell.ring()
         return problem
 
@@ -263,7 +267,7 @@ class StampKeeper:
 
     async def remove_if_kept(self, name: str) -> bool:
         """Remove the volume if the swarm keeps it, and return whether it was removed."""
-        if name not in (self._expected or ()) and name not in (self._held or ()):
+        if name not in (self._expected_copies or ()) and name not in (self._held_volumes or ()):
             return False
         try:
             is_present = await self._engine.inspect_volume(name) is not None
@@ -280,9 +284,9 @@ class StampKeeper:
         async with self._reporting:
             self._bell.ring()  # if the engine refuses, the volume needs its holder back
             await self._engine.remove_volume(name)
-            if name not in (self._expected or ()) and not KEPT_SUFFIX.search(name):
+            if name not in (self._expected_copies or ()) and not KEPT_SUFFIX.search(name):
                 return
-            self._removed[name] = None
+            self._removed_volumes[name] = None
         with contextlib.suppress(SwarmError, OSError):  # the loop goes on trying
             async with asyncio.timeout(_REPORT_TIMEOUT_S):
                 await self._synchronize()

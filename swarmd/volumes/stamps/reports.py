@@ -47,7 +47,7 @@ def accept_stamps(view: View, node_id: NodeID, report: StampReport, now: Timesta
     if view.node(node_id) is None or not keeps_records(view):
         return []
     draft = Draft(view, now)
-    busy = {
+    busy_volumes = {
         volume.name
         for operation in view.open_operations().values()
         if operation.is_under_way and node_id in (operation.node_id, operation.source)
@@ -57,18 +57,18 @@ def accept_stamps(view: View, node_id: NodeID, report: StampReport, now: Timesta
         sighting = report.sightings.get(record.name)
         if record.name in report.removed and not (sighting and sighting.stamp):
             draft.add(store_record(draft.after, volume_record.discard(record, node_id)))
-        elif report.revisions.get(record.id) == record.revision and record.name not in busy:
+        elif report.revisions.get(record.id) == record.revision and record.name not in busy_volumes:
             draft.add(_apply_known(draft.after, node_id, record, sighting, now))
-    room = MAX_STAMPS - len(view.volumes_on(node_id))
+    free_records = MAX_STAMPS - len(view.volumes_on(node_id))
     for name, sighting in list(report.sightings.items())[:MAX_STAMPS]:
         stamp = sighting.stamp
         if stamp is None or stamp.name != name or not _is_valid(stamp):
             continue
         is_known = find_record_on(view, name, node_id) or stamp.id in report.revisions
-        if room <= 0 or is_known or name in busy:
+        if free_records <= 0 or is_known or name in busy_volumes:
             continue
         if draft.add(_apply_unknown(draft.after, node_id, stamp, now)):
-            room -= 1
+            free_records -= 1
     return draft.changes()
 
 
@@ -164,17 +164,21 @@ def _store_other(
 ) -> Iterator[Change]:
     """Record a copy that is not the current one, and mark it if it turns out to be old.
 
-    The host of a lost slot gets no mark: the slot may be asked to return to it.  An old copy that
-    has become a rival loses its mark, which is from a backup that predates that copy's last use.
+    The host of a lost slot gets no mark, because the slot may be asked to return to it.
+
+    An old copy may turn out to be a rival, which may have the newest data.  Its mark is then
+    removed: the mark came from a backup of the swarm's state, and the copy was used after that.
     """
     changed = volume_record.observe_other(record, node_id, stamp)
     yield from store_record(view, changed)
     node = view.nodes()[node_id]
-    before = record.find_copy(node_id)
+    previous_copy = record.find_copy(node_id)
     copy = changed.find_copy(node_id)
-    is_new = copy is not None and not copy.is_rival and before is None
+    is_new = copy is not None and not copy.is_rival and previous_copy is None
     if is_new and view.node(changed.node_id) and not has_open_loss(view, record):
         yield PutNode(record=mark_old(node, [record.name]))
-    has_become_rival = before is not None and not before.is_rival and copy and copy.is_rival
+    has_become_rival = (
+        previous_copy is not None and not previous_copy.is_rival and copy and copy.is_rival
+    )
     if has_become_rival and record.name in node.old_copies:
         yield PutNode(record=unmark_old(node, [record.name]))

@@ -46,15 +46,17 @@ def _list_kept(view: View, operation: Operation) -> list[KeptVolume]:
     label = home_label(operation.service, operation.slot)
     node = view.node(operation.source) or view.node(operation.node_id)
     slot = None if operation.is_unmounted else find_sticky_slot(view, label)
-    known = {volume.name: volume for volume in list_home_volumes(view, *slot, node)} if slot else {}
+    home_volumes = (
+        {volume.name: volume for volume in list_home_volumes(view, *slot, node)} if slot else {}
+    )
     kept = []
     for volume in operation.volumes:
         name = volume.name
-        if name in known:
-            kept.append(known[name])
+        if name in home_volumes:
+            kept.append(home_volumes[name])
             continue
-        own = (record for record in view.volumes_named(name) if label in record.homes)
-        record = next(own, None) or find_record_on(view, name, node.id if node else "")
+        slot_records = (record for record in view.volumes_named(name) if label in record.homes)
+        record = next(slot_records, None) or find_record_on(view, name, node.id if node else "")
         is_new = operation.is_unmounted and not (is_store(name) or KEPT_SUFFIX.search(name))
         if record or is_new:
             kept.append(KeptVolume(name, volume.labels.get(NAMESPACE_LABEL, ""), record))
@@ -88,7 +90,7 @@ def with_stamps(view: View, operation: Operation, now: Timestamp) -> Operation:
         )
         operation = replace(operation, source_stamps=expected)
     if operation.action in _SWITCHING and not operation.adds_to_store:
-        new = tuple(
+        new_stamps = tuple(
             Stamp(
                 name=name,
                 id=record.id if record else id_from("volume", name, operation.run),
@@ -99,7 +101,7 @@ def with_stamps(view: View, operation: Operation, now: Timestamp) -> Operation:
             )
             for name, stack, record in kept
         )
-        operation = replace(operation, new_stamps=new)
+        operation = replace(operation, new_stamps=new_stamps)
     return operation
 
 
@@ -112,9 +114,11 @@ def record_switch(view: View, operation: Operation, now: Timestamp) -> Iterator[
     stamps = {stamp.name: stamp for stamp in operation.new_stamps}
     # Since the operation began, the swarm may have reached the level for records, or a volume may
     # have got one.
-    for name, stack, known in _list_kept(view, operation):
-        identity = id_from("volume", name, operation.run)
-        record = known or volume_record.create(identity, name, operation.source, generation=1)
+    for name, stack, existing_record in _list_kept(view, operation):
+        new_id = id_from("volume", name, operation.run)
+        record = existing_record or volume_record.create(
+            new_id, name, operation.source, generation=1
+        )
         yield from _forget_set_aside(view, record, node.id)
         stamp = stamps.get(name) if can_stamp(view, node) else None
         switched = volume_record.fill(record, node.id, next_generation(view, record, now), stamp)

@@ -56,7 +56,7 @@ class HandBack:
         self.record = record
         copied = (item for item in record.returns if not item.is_in_place)
         #: the volumes to copy; an outer folder comes before those in it
-        self._copied = sorted(copied, key=lambda item: item.destination)
+        self._copied_items = sorted(copied, key=lambda item: item.destination)
         self._destinations = {item.destination for item in record.returns}
         self._stage = record.stage
         self._task: asyncio.Task[Exception | None] | None = None
@@ -64,7 +64,7 @@ class HandBack:
         self._is_switching = False
         self._done_bytes: dict[str, int] = {}
         self._total_bytes = 0
-        self._kept: list[str] = []
+        self._kept_names: list[str] = []
 
     async def follow(self, stage: Stage) -> Step:
         """Work on the stage, and return its progress when it has ended or after a short wait.
@@ -82,7 +82,7 @@ class HandBack:
             is_done=is_done,
             done_bytes=min(sum(self._done_bytes.values()), self._total_bytes),
             total_bytes=self._total_bytes,
-            kept=tuple(self._kept),
+            kept=tuple(self._kept_names),
             error=(str(error) or repr(error)) if error else "",
         )
 
@@ -91,11 +91,13 @@ class HandBack:
         if self._task:
             self._task.cancel()
 
-    async def _work(self, stage: Stage, former: "asyncio.Task[object] | None") -> Exception | None:
-        if former:
+    async def _work(
+        self, stage: Stage, previous_task: "asyncio.Task[object] | None"
+    ) -> Exception | None:
+        if previous_task:
             if not self._is_switching:
-                former.cancel()
-            await asyncio.wait([former])
+                previous_task.cancel()
+            await asyncio.wait([previous_task])
         steps = {
             Stage.COPYING: self._prepare,
             Stage.SWITCHING: self._switch,
@@ -106,7 +108,9 @@ class HandBack:
 
     def _find_root(self, item: Return) -> str:
         """Return the outermost folder that is replaced along with the item's, or "" for a volume."""
-        paths = (other.destination for other in self._copied if other.destination.startswith("/"))
+        paths = (
+            other.destination for other in self._copied_items if other.destination.startswith("/")
+        )
         return next((path for path in paths if is_within(item.destination, path)), "")
 
     def _name_incoming(self, item: Return) -> str:
@@ -128,7 +132,7 @@ class HandBack:
         await self._discard()  # after a power cut, a file may only seem complete
         await self._site.create_containers(self.record.hostnames)
         await self._check_ready(is_live=True)
-        for item in self._copied:
+        for item in self._copied_items:
             self._files.check_programs()
             if root := self._find_root(item):
                 await self._files.create_staged(root, item.volume)
@@ -145,20 +149,21 @@ class HandBack:
         for item in self.record.returns:
             if item.is_in_place:
                 await self._local.own(item.move, may_run=("",))
-        replaced = {item.destination for item in self._copied}
+        replaced = {item.destination for item in self._copied_items}
         for writer in await self._engine.list_writers(""):
-            is_own = is_live and writer.name.startswith(f"{self.record.id}_")
+            is_stack_task = is_live and writer.name.startswith(f"{self.record.id}_")
             for source in writer.sources:
                 is_replaced = any(is_within(source, destination) for destination in replaced)
-                if writer.is_running and not is_own and is_replaced:
+                if writer.is_running and not is_stack_task and is_replaced:
                     raise PreconditionError(
                         f"container {writer.name} writes to {describe_source(source)}: stop it"
                     )
 
     async def _check_room(self) -> None:
-        # The bytes needed on each file system, by its total size, which is all that tells them apart.
-        needed = Counter[int]()
-        for item in self._copied:
+        # The bytes needed on each file system.  `DiskSpace` does not identify a file system, so its
+        # total size serves as the key.
+        needed_bytes = Counter[int]()
+        for item in self._copied_items:
             if address := self._addresses.get(item.move.source):
                 size_bytes = await self._transfers.size(item.move, address)
             else:
@@ -166,16 +171,18 @@ class HandBack:
             async with self._open_copy(item) as path:
                 space = await self._ports.meters.disk(path)
             self._total_bytes += size_bytes
-            needed[space.total_bytes] += size_bytes
-            lacking = needed[space.total_bytes] + SPARE_BYTES + space.used_bytes - space.total_bytes
-            if lacking > 0:
+            needed_bytes[space.total_bytes] += size_bytes
+            lacking_bytes = (
+                needed_bytes[space.total_bytes] + SPARE_BYTES + space.used_bytes - space.total_bytes
+            )
+            if lacking_bytes > 0:
                 raise PreconditionError(
                     f"the disk of {describe_source(item.destination)} has no room for the data: "
-                    f"free at least {size_text(lacking)} there"
+                    f"free at least {size_text(lacking_bytes)} there"
                 )
 
     async def _copy(self, *, is_live: bool) -> None:
-        for item in self._copied:
+        for item in self._copied_items:
             async with self._open_copy(item) as path:
                 await self._copy_volume(item, path, is_live=is_live)
 
@@ -199,7 +206,7 @@ class HandBack:
         await self._check_ready(is_live=False)
         self._is_switching = True
         now = self._ports.clock.wall()
-        for item in self._copied:
+        for item in self._copied_items:
             if root := self._find_root(item):
                 kept = await self._files.install_staged(
                     root, item.volume, item.destination, name_kept_copy("", now), item.file_name
@@ -209,7 +216,7 @@ class HandBack:
                 async with self._open_copy(item) as path:
                     kept = await set_aside(self._ports, volume, path)
             if kept:
-                self._kept.append(kept)
+                self._kept_names.append(kept)
         await self._site.check_links(self._destinations)
         await self._discard()
 
@@ -230,5 +237,5 @@ class HandBack:
         for volume in await self._engine.list_volumes():
             if volume.labels.get(_LABEL) == self.record.id and INCOMING_INFIX in volume.name:
                 await self._engine.remove_volume(volume.name)
-        for root in sorted(set(map(self._find_root, self._copied)) - {""}):
+        for root in sorted(set(map(self._find_root, self._copied_items)) - {""}):
             await self._files.discard_staged(root)

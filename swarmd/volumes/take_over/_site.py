@@ -143,12 +143,14 @@ class LocalSite:
 
     async def check_ready(self, destinations: set[str]) -> None:
         """Raise unless the containers are stopped, and their mounts lead to these destinations."""
-        found = set()
+        reached_destinations = set()
         for container in await self._engine.list_compose_containers(self._project):
             if container.is_running:
                 raise PreconditionError(f"something has started {container.name}: stop it")
-            found |= {await self._find_destination(mount) for mount in container.mounts}
-        for destination in sorted(destinations - found):
+            reached_destinations |= {
+                await self._find_destination(mount) for mount in container.mounts
+            }
+        for destination in sorted(destinations - reached_destinations):
             raise PreconditionError(f"no container of Compose leads to {destination} any more")
 
     async def check_links(self, folders: Collection[str]) -> None:
@@ -176,16 +178,16 @@ class LocalSite:
         present, gone = await self._list_containers()
         containers = [*present, *gone]
         names = {container.id: container.name for container in containers}
-        replaced = set[str]()
+        replaced_ids = set[str]()
         # `network_mode` and the like name a partner by its id.  Compose makes that a dependency.
         for container in chain.from_iterable(group_by_start_order(containers)):
-            has_lost_partner = any(key in container.request for key in replaced)
+            has_lost_partner = any(replaced_id in container.request for replaced_id in replaced_ids)
             if container in gone or has_lost_partner or needs_replacement(container, hostnames):
-                wanted = replace(
+                replacement = replace(
                     container, hostname=hostnames.get(container.name, container.hostname)
                 )
-                await self._replace(wanted, names, is_present=container not in gone)
-                replaced.add(container.id)
+                await self._replace(replacement, names, is_present=container not in gone)
+                replaced_ids.add(container.id)
 
     async def _replace(
         self, container: ComposeContainer, names: Mapping[str, str], *, is_present: bool
@@ -199,13 +201,13 @@ class LocalSite:
         volumes = {
             mount.target: _name_volume(mount) for mount in container.mounts if mount.is_anonymous
         }
-        wanted = replace(
+        replacement = replace(
             container,
             image=container.image if tagged and tagged.id == image.id else image.id,
             replaces=original.id,
             restart_policy=original.restart_policy,
         )
-        request = build_replacement_request(wanted, volumes, names)
+        request = build_replacement_request(replacement, volumes, names)
         if is_present:
             await self._save_stores(container)
             await self._engine.remove_container(container.id, keeps_volumes=True)
@@ -219,9 +221,8 @@ class LocalSite:
     async def _save_stores(self, container: ComposeContainer) -> None:
         for mount in container.mounts:
             if mount.is_in_container:
-                await self._engine.remove_volume(
-                    _name_volume(mount)
-                )  # left by an interrupted attempt
+                # An interrupted attempt may have left this volume.
+                await self._engine.remove_volume(_name_volume(mount))
                 volume = await self._engine.create_volume(_name_volume(mount), {})
                 archive = self._engine.export_directory(container.id, mount.target)
                 async with contextlib.aclosing(archive):

@@ -46,6 +46,7 @@ class TakeOverCalls:
         self._transfers = transfers or Transfers(ports, peers, tuple)
         #: the latest hand-back of each project
         self._hand_backs: dict[str, HandBack] = {}
+        #: this node's take-overs
         self.own = TakeOvers(ports, remove_volume)
         self.handlers = {
             methods.INSTALLATION: self._handle_describe,
@@ -108,20 +109,20 @@ class TakeOverCalls:
         """Return the project's installations by node, and the errors of nodes without an answer."""
         installations: dict[NodeID, Installation] = {}
         members = (node for node in view.nodes().values() if not node.status.has_left)
-        missing = {node.id: "it does not answer" for node in members}
+        errors = {node.id: "it does not answer" for node in members}
 
         async def query_node(node: Node) -> None:
             try:
                 answer = await self._call(node, methods.INSTALLATION, pack(project))
             except SwarmError as error:
-                missing[node.id] = str(error)
+                errors[node.id] = str(error)
                 return
             if (installation := unpack(answer, Installation)).containers:
                 installations[node.id] = installation
-            missing.pop(node.id, None)
+            errors.pop(node.id, None)
 
         await for_ready_nodes(view, query_node, each_s=_CALL_TIMEOUT_S, all_s=2 * _CALL_TIMEOUT_S)
-        return installations, missing
+        return installations, errors
 
     async def send(self, node: Node, project: str, order: Order) -> Status:
         """Send an order to a node's `TakeOvers.follow`.  Raises SwarmError."""

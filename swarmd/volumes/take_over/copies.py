@@ -27,7 +27,7 @@ RemoveVolume = Callable[[str], Awaitable[None]]
 
 
 async def copy_until_quick(clock: Clock, copy: Callable[[], Awaitable[None]]) -> None:
-    """Repeat a copy of data in use until one is quick, so that little is left after the stop."""
+    """Repeat a copy of data in use until a pass is quick, so that little is left after the stop."""
     for _ in range(_MAX_LIVE_COPIES):
         started_at = clock.monotonic()
         await copy()
@@ -188,7 +188,9 @@ class Copies:
         """Move the finished copies into volumes with their final names."""
         for transfer in self._transfers:
             if old := await self._check_unused(transfer.volume):
-                self.replaced += filter(None, [await set_aside(self._ports, old)])
+                kept_name = await set_aside(self._ports, old)
+                if kept_name:
+                    self.replaced.append(kept_name)
             await self._remove_volume(transfer.volume)  # a slot may still wait for a former one
             if store := await self._engine.inspect_volume(transfer.volume + STORE_SUFFIX):
                 await self._files.edit([store.path], forget_record)

@@ -69,7 +69,8 @@ class LocalInstallation:
         for name in sorted({*await self._list_networks(), *bridges}):
             members = await self._engine.list_members([name], TASK_ID_LABEL)
             others = [
-                await self._engine.inspect_container(key) for key in members.keys() - project_ids
+                await self._engine.inspect_container(container_id)
+                for container_id in members.keys() - project_ids
             ]
             networks[name] = tuple(sorted(other.name for other in others if other))
         described = [await self.describe_container(container) for container in containers]
@@ -117,7 +118,9 @@ class LocalInstallation:
         """Return the containers that the stack of the same name has here."""
         ids = await self._engine.list_containers(f"{NAMESPACE_LABEL}={self._project}")
         return [
-            container for key in ids if (container := await self._engine.inspect_container(key))
+            container
+            for container_id in ids
+            if (container := await self._engine.inspect_container(container_id))
         ]
 
     async def _list_networks(self) -> dict[str, str]:
@@ -181,7 +184,7 @@ class LocalInstallation:
     async def _create_network(self, request: bytes) -> None:
         """Create a network.
 
-        If another one has taken its subnet meanwhile, the engine chooses one.
+        If another network has taken its subnet meanwhile, the engine chooses a new subnet.
         """
         try:
             await self._engine.create_network(request)

@@ -71,9 +71,9 @@ class Ownership:
 
     def _find_records(self, name: str, nodes: Iterable[NodeID]) -> list[VolumeRecord]:
         view = self._draft.after
-        found = [find_record_on(view, name, node_id) for node_id in nodes]
-        found += (record for record in view.volumes_named(name) if record.stack == self._stack)
-        return list({record.id: record for record in found if record}.values())
+        records = [find_record_on(view, name, node_id) for node_id in nodes]
+        records += (record for record in view.volumes_named(name) if record.stack == self._stack)
+        return list({record.id: record for record in records if record}.values())
 
     def _put(self, node: Node) -> None:
         if node != self._draft.after.nodes()[node.id]:

@@ -106,7 +106,7 @@ class TakeOvers:
         async with self._save_lock:
             disk = self._ports.disk
             changed = {**self._journals, project: journal}
-            journals = {name: kept for name, kept in changed.items() if kept}
+            journals = {name: entry for name, entry in changed.items() if entry}
             await disk.run(
                 lambda: (
                     disk.write(_JOURNAL_FILE, pack(journals))
@@ -118,7 +118,7 @@ class TakeOvers:
 
     async def describe(self, project: str) -> Installation:
         """Return the project's installation here.  Raises SwarmError or OSError."""
-        previous = self._jobs[project].phase if project in self._jobs else Phase.NONE
+        initial_phase = self._jobs[project].phase if project in self._jobs else Phase.NONE
         local = LocalInstallation(self._ports, project)
         installation = await local.describe()
         journal = self.get_journal(project)
@@ -127,13 +127,15 @@ class TakeOvers:
                 [await local.describe_container(container) for container in journal.containers]
             )
             return Installation(containers=removed, has_run_again=True, is_removed=True)
-        if previous in (Phase.NONE, Phase.REVERTED) or self._has_run_again(project, installation):
+        if initial_phase in (Phase.NONE, Phase.REVERTED) or self._has_run_again(
+            project, installation
+        ):
             installation = await local.add_writes(installation)
         job = self._jobs.get(project)
         if job is None or self._has_run_again(project, installation):
             has_run = journal.has_compose_run(installation.containers)
             return replace(installation, has_run_again=bool(job) and has_run)
-        return replace(installation, phase=previous if previous.is_busy else job.phase)
+        return replace(installation, phase=initial_phase if initial_phase.is_busy else job.phase)
 
     def _has_run_again(self, project: str, installation: Installation) -> bool:
         job = self._jobs.get(project)
@@ -322,7 +324,7 @@ class _Job:
             await self._order_bell.wait(_RETRY_INTERVAL_S)
 
     async def _copy_while_wanted(self, *, is_live: bool) -> None:
-        await self._wait_until(lambda: True)
+        await self._wait_until(lambda: True)  # this only raises if the client has given up
         async with asyncio.TaskGroup() as group:
             task = group.create_task(capture_error(self._copies.update(is_live=is_live)))
             task.add_done_callback(lambda _: self._order_bell.ring())
@@ -350,20 +352,23 @@ class _Job:
         """Stop Compose, copy the last changes, and commit when the client orders it."""
         order = self._journal.order
         containers = tuple(
-            replace(found, depends_on=found.depends_on or order.dependencies.get(found.service, ()))
-            for found in await self._local.list_containers(order.containers)
+            replace(
+                container,
+                depends_on=container.depends_on or order.dependencies.get(container.service, ()),
+            )
+            for container in await self._local.list_containers(order.containers)
         )
         network_names = {name for container in containers for name in container.endpoints}
         networks = await self._local.export_networks(network_names | {*order.networks})
         await self._save_phase(Phase.STOPPING, containers=containers, networks=networks)
         await self._local.stop(containers)
         stopped = await self._local.list_containers(order.containers)
-        starts = {container.id: container.started_at for container in stopped}
+        last_starts = {container.id: container.started_at for container in stopped}
         await self._copy_while_wanted(is_live=False)
         await self._copies.export_from_containers()
         await self._local.remove_networks(order.networks)
         for container in await self._local.list_containers(order.containers):
-            if container.is_running or container.started_at != starts[container.id]:
+            if container.is_running or container.started_at != last_starts[container.id]:
                 raise PreconditionError(
                     f"something has started {container.name} again: turn off the unit or cron job "
                     "that runs Compose"
@@ -373,7 +378,7 @@ class _Job:
         await self._wait_until(lambda: self._goal is not Phase.STOPPED)
         await self._save_phase(
             Phase.COMMITTED,
-            last_starts=starts,
+            last_starts=last_starts,
             paths=self._copies.paths,
             stopped_at=self._ports.clock.wall(),
         )
@@ -382,7 +387,7 @@ class _Job:
         """Take the client's next step, or release the volumes once Compose's containers are gone."""
         interval_s = CLIENT_TIMEOUT_S if self.phase is Phase.COMMITTED else _CLEANUP_INTERVAL_S
         if self._goal is Phase.REVERTED:
-            self._goal = self.phase  # it counts only while the client repeats it
+            self._goal = self.phase  # a revert is tried again only if the client orders it again
             if not await self._local.list_tasks():
                 await self._save_phase(Phase.REVERTING)
         elif self._goal is Phase.DEPLOYED and self.phase is Phase.COMMITTED:
