@@ -1,8 +1,8 @@
 """Revisions, deployments and saved plans of stacks. All modules are pure.
 
 The invariant is that the store alone says what a stack was, and how far its deployment is. A
-client's write carries its revision in the same log entry, and every verdict is computed from a view
-of the store and the time. So a new leader judges a deployment as the old one would have.
+client's write carries its revision in the same log entry, and a deployment is judged only from a
+view of the store and the time. So a new leader judges it as the old leader would have.
 
 The history of a stack:
 
@@ -25,18 +25,18 @@ The progress of a deployment:
 
 Rollbacks and data:
 
-    guard             decides which failures roll `swarmd up` back, and which services object
+    guard             decides which failures roll `swarmd up` back, and whose data forbids that
     partial_rollback  decides which services stay while the others are rolled back
-    former_images     warns when data goes back to an image that it has left
+    former_images     warns when an older image is about to run on data that a newer one has used
     unchanged_files   warns that the next deployment undoes a rollback by hand
     saves             decides which writes wait until data is saved or restored
-    protection        finds a stack's protection
-    kept_protection   decides how much protection a client's new spec keeps
+    protection        finds the settings that `swarmd protect` has given a stack
+    kept_protection   puts those settings back into a client's spec that lacks them
 
 Other rules for a client's write:
 
     basis             records what a saved plan depends on, and finds what has changed since
-    premises          does the same for the plan of a project, which its client keeps
+    premises          records what the plan of `swarmd up` assumes, and finds what has changed
     manual_settings   finds the settings that a deployment keeps although its files lack them
     docker_socket     decides whether a mount of Docker's socket shows the swarm
     expiring          updates the records of stacks that expire

@@ -93,11 +93,11 @@ def _describe_object(view: View, key: Key) -> _State:
     return state | {f"labels.{name}": value for name, value in member.spec.labels.items()}
 
 
-def _describe_node(view: View, identity: str, keys: Collection[Key]) -> _State:
-    node = view.node(identity)
+def _describe_node(view: View, node_id: str, keys: Collection[Key]) -> _State:
+    node = view.node(node_id)
     if node is None:
         return {}
-    state = {"id": identity, "hostname": node.hostname, "state": node.status.state.value}
+    state = {"id": node_id, "hostname": node.hostname, "state": node.status.state.value}
     if node.description is not None:
         resources = node.description.resources
         state["resources"] = f"{resources.nano_cpus} {resources.memory_bytes}"
@@ -110,8 +110,8 @@ def _describe_node(view: View, identity: str, keys: Collection[Key]) -> _State:
     return state
 
 
-def _flatten(found: fields.Fields) -> dict[str, str]:
+def _flatten(object_fields: fields.Fields) -> dict[str, str]:
     flat: dict[str, str] = {}
-    for (name, item), text in sorted(found.items()):
+    for (name, item), text in sorted(object_fields.items()):
         flat[name] = f"{flat.get(name, '')}{item}{text}\n"
     return flat

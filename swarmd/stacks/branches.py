@@ -25,7 +25,7 @@ def list_followed(cluster: Cluster | None) -> Iterator[tuple[Token, FollowedBran
 
 def with_branch(cluster: Cluster, token: Token, branch: FollowedBranch) -> Cluster:
     """Return the record in which this token, new or not, follows that branch."""
-    tokens = {known.name: known for known in (*cluster.tokens, replace(token, follows=branch))}
+    tokens = {other.name: other for other in (*cluster.tokens, replace(token, follows=branch))}
     return replace(cluster, tokens=tuple(tokens[name] for name in sorted(tokens)))
 
 
@@ -70,6 +70,7 @@ def _find_action(
     for change in changes:
         if isinstance(change, PutService) and (old := services.get(change.record.id)):
             version = change.record.spec_version
+            # A change to a version that is stored already is a rollback.
             if version != old.spec_version and view.stored_spec(old.id, version):
                 return f"rolled back {old.name}"
     removed = {change.id for change in changes if isinstance(change, Delete)}

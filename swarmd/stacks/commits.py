@@ -35,9 +35,8 @@ def _find_fingerprint(view: View, branch: FollowedBranch) -> str:
     deployments = list_deployments(view, branch.stack)
     if commit is None or commit.state is not CommitState.DEPLOYED:
         return ""
-    is_last = not deployments or deployments[-1].number <= max(
-        commit.revision, commit.base_revision
-    )
+    commit_revision = max(commit.revision, commit.base_revision)
+    is_last = not deployments or deployments[-1].number <= commit_revision
     return commit.fingerprint if is_last else ""
 
 
@@ -70,20 +69,22 @@ def judge_commit(view: View, branch: FollowedBranch, now: Timestamp) -> Followed
         for revision in revisions(view, branch.stack)
         if revision.number > commit.base_revision and revision.message == describe_commit(commit.id)
     ]
-    last = attempts[-1] if attempts else None
-    if last:
+    last_attempt = attempts[-1] if attempts else None
+    if last_attempt:
         # An interrupted attempt has changed the stack, so a pending commit loses its fingerprint.
         is_pending = commit.state is CommitState.PENDING
         commit = replace(
-            commit, revision=last.number, fingerprint="" if is_pending else commit.fingerprint
+            commit,
+            revision=last_attempt.number,
+            fingerprint="" if is_pending else commit.fingerprint,
         )
-    if last and commit.state is CommitState.PENDING:
-        if last.files:  # A client reports the files after its last change, so all was sent.
+    if last_attempt and commit.state is CommitState.PENDING:
+        if last_attempt.files:  # A client reports the files after its last change, so all was sent.
             commit = replace(commit, state=CommitState.SENT)
         elif len(attempts) >= _MAX_ATTEMPTS:
             commit = _fail(commit, f"its deployment was interrupted {len(attempts)} times")
     if commit.state is CommitState.SENT and not open_deployment(view, branch.stack):
-        commit = _conclude(view, branch.stack, commit, last, now)
+        commit = _conclude(view, branch.stack, commit, last_attempt, now)
     return replace(branch, commit=commit)
 
 

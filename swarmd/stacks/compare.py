@@ -18,13 +18,14 @@ def compared(view: View, stack: str, first: int, second: int) -> Iterator[Differ
     """Yield the changes from revision `first` to `second`. Revision 0 is the empty stack."""
     before = content_at(view, stack, first)
     after = content_at(view, stack, second)
-    names = _with_former_objects(view, stack)
+    lookup_view = _with_former_objects(view, stack)
     for key in sorted({*before, *after}, key=lambda key: (KINDS.index(key[0]), key[1])):
+        kind, name = key
         old = before.get(key)
         new = after.get(key)
         if old is new:
             continue
-        changes = field_changes(key[0], _fields(names, old), _fields(names, new))
+        changes = field_changes(kind, _fields(lookup_view, old), _fields(lookup_view, new))
         if old and new and not changes and _is_replaced(old, new):
             changes = (FieldChange(field="content", before="(removed)", after="(created again)"),)
         if changes or not (old and new):
@@ -34,7 +35,7 @@ def compared(view: View, stack: str, first: int, second: int) -> Iterator[Differ
                 action = "update"
             else:
                 action = "create"
-            yield Difference(kind=key[0], name=key[1], action=action, fields=changes)
+            yield Difference(kind=kind, name=name, action=action, fields=changes)
 
 
 def _is_replaced(old: StackObject, new: StackObject) -> bool:
@@ -61,15 +62,15 @@ def _with_former_objects(view: View, stack: str) -> View:
     return fork
 
 
-def _fields(names: View, version: StackObject | None) -> fields.Fields | None:
+def _fields(lookup_view: View, version: StackObject | None) -> fields.Fields | None:
     if version is None:
         return None
     if version.service:
-        return fields.of_spec(names, version.service.spec)
+        return fields.of_spec(lookup_view, version.service.spec)
     if version.network:
         return fields.of_network(Network(id=NetworkID(version.object_id), spec=version.network))
     payload = version.secret or version.config
-    first = names.secret(version.object_id) or names.config(version.object_id)
+    original = lookup_view.secret(version.object_id) or lookup_view.config(version.object_id)
     assert payload is not None
-    assert first is not None
-    return fields.of_payload(replace(payload, revision=first.revision))
+    assert original is not None
+    return fields.of_payload(replace(payload, revision=original.revision))

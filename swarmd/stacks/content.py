@@ -62,13 +62,16 @@ def by_id(view: View, kind: Kind, identity: str) -> Live | None:
 
 def live(view: View, key: Key) -> Live | None:
     """The object with this kind and name, or None."""
-    return by_id(view, Kind(key[0]), view.id_by_name(*key) or "")
+    kind, name = key
+    return by_id(view, Kind(kind), view.id_by_name(kind, name) or "")
 
 
 def members(view: View, stack: str) -> dict[Key, Live]:
     """The objects that carry the stack's label now, without one-off services."""
-    found = _objects(view, view.services_in(stack))
-    return {key: member for key, member in found if member.stack == stack and not member.is_one_off}
+    objects = _objects(view, view.services_in(stack))
+    return {
+        key: member for key, member in objects if member.stack == stack and not member.is_one_off
+    }
 
 
 def everything(view: View) -> Iterator[tuple[Key, Live]]:
@@ -111,12 +114,12 @@ def open_deployment(view: View, stack: str) -> StackRevision | None:
 
 def find_revision(view: View, stack: str, number: int) -> StackRevision:
     """A revision by its number.  Raises NotFoundError, which names the kept ones."""
-    kept = revisions(view, stack)
-    for revision in kept:
+    history = revisions(view, stack)
+    for revision in history:
         if revision.number == number:
             return revision
-    known = f"which has revisions {kept[0].number} to {kept[-1].number}"
-    raise NotFoundError("revision", f"{number} of stack {stack} ({known})")
+    available = f"which has revisions {history[0].number} to {history[-1].number}"
+    raise NotFoundError("revision", f"{number} of stack {stack} ({available})")
 
 
 def is_empty_at(view: View, stack: str, number: int) -> bool:

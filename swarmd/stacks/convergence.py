@@ -36,7 +36,7 @@ class Convergence(msgspec.Struct, frozen=True, kw_only=True, rename=docker_name)
 
 
 def judge_convergence(view: View, service: Service, now: Timestamp, since: int = 0) -> Convergence:
-    """Judge the service's current version.  `since` is the one that the caller saw last."""
+    """Judge the service's current version.  `since` is the version that the caller saw last."""
     is_superseded = _is_superseded(view, service, since)
     status = service.update_status
     is_rolled_back = False
@@ -81,11 +81,13 @@ def _decide(view: View, service: Service, progress: Progress) -> State:
         return State.WORKING  # after a failure, its failure action is still to come
     tasks = current_tasks(view, service)
     slots = view.scaled_spec(service).slots
-    wanted = [task for task in tasks if task.is_expected]
+    expected_tasks = [task for task in tasks if task.is_expected]
     if progress.has_failed:
-        is_blocked = not progress.task_id and not all(task.is_running for task in wanted)
+        is_blocked = not progress.task_id and not all(task.is_running for task in expected_tasks)
         return State.WORKING if is_blocked else State.FAILED
     # A global service needs a node, and the leader may not have stopped surplus replicas yet.
-    is_scaled = bool(tasks) if slots is None else len({task.slot for task in wanted}) <= slots
+    is_scaled = (
+        bool(tasks) if slots is None else len({task.slot for task in expected_tasks}) <= slots
+    )
     has_arrived = progress.state is State.DONE or progress.has_started
     return State.DONE if has_arrived and is_scaled else State.WORKING

@@ -62,14 +62,15 @@ class Crashes(msgspec.Struct, frozen=True, kw_only=True):
         return self._amounts_to_loop(self._list_failures()) and not is_over
 
     def may_recur(self, now: Timestamp) -> bool:
-        """Whether there was a loop, and it is too early for an all-clear."""
+        """Whether there was a loop, and the task has not run long enough to show its end."""
         quiet_time = max(_MINUTE, 2 * _longest_lifetime(self.series))
         return self._amounts_to_loop(self.series) and not self._has_run(quiet_time, now)
 
     def find_recent(self, now: Timestamp) -> Task | None:
         """Return a crash of the last minute, which may be the start of a loop, or None.
 
-        A false start does not count once the next task has started successfully.
+        A task that ended right after its start does not count once the next task has started
+        successfully.
         """
         last = self.last
         if not (last and last.has_failed and last.running_at) or now - last.observed_at > _MINUTE:
@@ -80,9 +81,10 @@ class Crashes(msgspec.Struct, frozen=True, kw_only=True):
     def _list_failures(self) -> list[Task]:
         """Return the failures in the series.
 
-        Queue workers often exit with 0 on purpose, to be restarted.
+        An exit with 0 is a failure only if it came right after the start, because queue workers
+        often exit with 0 on purpose, to be restarted.
         """
-        return [task for task in self.series if task.has_failed or _is_false_start(task)]
+        return [task for task in self.series if task.has_failed or _has_ended_at_once(task)]
 
     def _amounts_to_loop(self, ended: Sequence[Task]) -> bool:
         since = self.task.tried_since or self.task.created_at
@@ -102,26 +104,33 @@ def group_by_slot(tasks: Iterable[Task]) -> dict[SlotKey, list[Task]]:
 
 def find_crashes(view: View, service: Service, slot: Sequence[Task]) -> Crashes | None:
     """Return the crashes in a slot of `group_by_slot`, or None unless its newest task is a restart."""
-    task, *before = slot
-    if not (task.is_wanted and (before or task.restarts)) or is_pause(task, slot):
+    task, *earlier_tasks = slot
+    if not (task.is_wanted and (earlier_tasks or task.restarts)) or is_pause(task, slot):
         return None
-    clean = Cleanliness(view, service)
-    alike = [old for old in before if clean.is_clean(old) is clean.is_clean(task)]
-    is_resumed = bool(before) and _was_cut_short(before[0])
+    cleanliness = Cleanliness(view, service)
+    # Tasks of the current spec are compared only with each other, and so are outdated tasks.
+    comparable_tasks = [
+        old for old in earlier_tasks if cleanliness.is_clean(old) is cleanliness.is_clean(task)
+    ]
+    is_resumed = bool(earlier_tasks) and _was_interrupted_early(earlier_tasks[0])
     # Each write of the spec resets `restarts`, even one that changes nothing.
-    follows_end = alike and alike[0] is before[0] and has_ended_by_itself(alike[0])
+    follows_end = (
+        comparable_tasks
+        and comparable_tasks[0] is earlier_tasks[0]
+        and has_ended_by_itself(comparable_tasks[0])
+    )
     if not (task.restarts or is_resumed or follows_end):
         return None
-    ended = list(itertools.filterfalse(_was_cut_short, alike))
-    series = list(itertools.takewhile(_is_crash, ended))
+    ended_tasks = list(itertools.filterfalse(_was_interrupted_early, comparable_tasks))
+    series = list(itertools.takewhile(_is_crash, ended_tasks))
     proven_at = view.current(service).proven_at
     is_new = not proven_at or proven_at >= task.created_at
     return Crashes(
         task=task,
-        last=next(iter(ended), None),
+        last=next(iter(ended_tasks), None),
         series=series,
         is_resumed=is_resumed,
-        is_first_start=is_new and all(map(_is_false_start, series)),
+        is_first_start=is_new and all(map(_has_ended_at_once, series)),
     )
 
 
@@ -144,11 +153,12 @@ def _is_crash(task: Task) -> bool:
     return has_ended_by_itself(task) and task.ended_within(_MAX_LIFETIME)
 
 
-def _is_false_start(task: Task) -> bool:
+def _has_ended_at_once(task: Task) -> bool:
+    """Whether the task ended within the time for which an update watches a new task."""
     return task.ended_within(UPDATE_MONITOR)
 
 
-def _was_cut_short(task: Task) -> bool:
+def _was_interrupted_early(task: Task) -> bool:
     """Whether the task's host or engine stopped before the task could show that it works."""
     return task.status.is_interrupted and task.ended_within(_MAX_LIFETIME)
 

@@ -103,14 +103,14 @@ def describe_unable_nodes(nodes: Iterable[Node]) -> str:
     The result is empty if all nodes can.
     """
     unable = [node for node in nodes if node.description and not node.description.holds_socket]
-    old = [node for node in unable if node.feature_level < DOCKER_SOCKET_LEVEL]
-    unheld = [node for node in unable if node.feature_level >= DOCKER_SOCKET_LEVEL]
+    outdated_nodes = [node for node in unable if node.feature_level < DOCKER_SOCKET_LEVEL]
+    nodes_without_unit = [node for node in unable if node.feature_level >= DOCKER_SOCKET_LEVEL]
     reasons = []
-    if old:
-        reasons.append(f"swarmd is too old on {_name_nodes(old)}: upgrade it there")
-    if unheld:
+    if outdated_nodes:
+        reasons.append(f"swarmd is too old on {_name_nodes(outdated_nodes)}: upgrade it there")
+    if nodes_without_unit:
         reasons.append(
-            f"systemd does not hold swarmd's socket on {_name_nodes(unheld)}, so a task would lose "
+            f"systemd does not hold swarmd's socket on {_name_nodes(nodes_without_unit)}, so a task would lose "
             "it when swarmd restarts: run swarmd there with its unit swarmd.socket"
         )
     return "; ".join(reasons)
@@ -118,7 +118,8 @@ def describe_unable_nodes(nodes: Iterable[Node]) -> str:
 
 def _name_nodes(nodes: Iterable[Node]) -> str:
     names = sorted(node.hostname or node.id for node in nodes)
-    more = f" and {len(names) - _MAX_NAMED_NODES} more" if names[_MAX_NAMED_NODES:] else ""
+    unnamed_count = len(names) - _MAX_NAMED_NODES
+    more = f" and {unnamed_count} more" if unnamed_count > 0 else ""
     return ", ".join(names[:_MAX_NAMED_NODES]) + more
 
 

@@ -57,18 +57,18 @@ def track_expiries(view: View, changes: Sequence[Change], author: Author) -> Seq
     """
     if not (view.expiries() or author.is_expiring):
         return changes
-    growing = set(_list_growing_stacks(view, changes))
-    if author.is_expiring and (gone := growing - view.expiries().keys()):
+    growing_stacks = set(_list_growing_stacks(view, changes))
+    if author.is_expiring and (gone := growing_stacks - view.expiries().keys()):
         raise ConflictError(f"the TTL of stack {min(gone)} has ended meanwhile: deploy it again")
     specs = [change.record.spec for change in changes if isinstance(change, PutSpec)]
     tracked = list(changes)
     for stack, expiry in view.expiries().items():
-        if stack in growing:
+        if stack in growing_stacks:
             check_not_expired(expiry)
-        if stack in growing and not (author.is_expiring or view.services_in(stack)):
+        if stack in growing_stacks and not (author.is_expiring or view.services_in(stack)):
             tracked.append(end_expiry(stack, "was created again without a TTL, and is permanent"))
-        elif (noted := note_mounts(expiry, specs)) != expiry:
-            tracked.append(PutExpiry(record=noted))
+        elif (updated_expiry := note_mounts(expiry, specs)) != expiry:
+            tracked.append(PutExpiry(record=updated_expiry))
     return tracked
 
 
@@ -117,9 +117,8 @@ def _list_mounts(spec: ServiceSpec) -> Iterator[tuple[str, str, bool]]:
     """
     for mount in (spec.task_template.container_spec or ContainerSpec()).mounts:
         if mount.source:
-            fixed, template, _ = mount.source.replace("{{.Service.Name}}", spec.name).partition(
-                "{{"
-            )
+            name = mount.source.replace("{{.Service.Name}}", spec.name)
+            fixed, template, _ = name.partition("{{")
             labels = mount.volume_options.labels if mount.volume_options else {}
             source = f"{fixed.rstrip()}*" if template else fixed
             yield source, labels.get(NAMESPACE_LABEL, ""), not mount.read_only

@@ -16,14 +16,14 @@ _WHOLE_ROLLBACK = re.compile(rf"{ROLLBACK} to (\d+)$")
 
 def find_files(view: View, stack: str) -> tuple[StackFile, ...]:
     """Return the files of the last deployment that was not rolled back, if it is still kept."""
-    target = None
+    rollback_target = None
     for revision in reversed(revisions(view, stack)):
-        if target is not None and revision.number > target:
+        if rollback_target is not None and revision.number > rollback_target:
             continue
         if revision.files or revision.source:
             return revision.files
         if match := _WHOLE_ROLLBACK.search(revision.action):
-            target = int(match[1])
+            rollback_target = int(match[1])
     return ()
 
 
@@ -33,9 +33,9 @@ def refresh_files(view: View, stack: str, files: Sequence[StackFile]) -> list[Ch
     This is needed when a deployment changes nothing, because it then makes no revision of its own.
     """
     files = limit_files(view, files)
-    kept = revisions(view, stack)
-    if not (kept and files and files[0].inputs) or files == find_files(view, stack):
+    history = revisions(view, stack)
+    if not (history and files and files[0].inputs) or files == find_files(view, stack):
         return []
     if any(isinstance(change, PutStackRevision) for change in catch_up(view, stack)):
-        return []  # that revision has been taken back
-    return [PutStackRevision(record=replace(kept[-1], files=files))]
+        return []  # the leader has rolled the newest revision back
+    return [PutStackRevision(record=replace(history[-1], files=files))]

@@ -1,4 +1,4 @@
-"""Warns when an update or a deployment returns data to an image that it has left. Pure.
+"""Warns when an update or a deployment returns a service with data to an earlier image. Pure.
 
 That amounts to a rollback, so it gets a rollback's warning. A second attempt at a release that was
 rolled back gets no warning, because its image came later than the one that runs.
@@ -43,11 +43,15 @@ def judge_image_return(
     if is_one_off(spec.labels) or (service and _has_image(view.current(service), spec.image)):
         return None
     history = list(_list_history(view, service, spec))
-    first = _find_first(history, spec.image)
-    last_run = list(list_started_versions(view, service)) if service else history[-1:]
-    if all(_find_first(history, run.spec.image, run.digest) <= first for run in last_run):
+    first_position = _find_first(history, spec.image)
+    last_started = list(list_started_versions(view, service)) if service else history[-1:]
+    if all(
+        _find_first(history, run.spec.image, run.digest) <= first_position for run in last_started
+    ):
         return None
-    target = replace(history[first], spec=spec, digest=history[first].image_digest)
+    target = replace(
+        history[first_position], spec=spec, digest=history[first_position].image_digest
+    )
     if service:
         target = replace(target, service_id=service.id)
         warning = "".join(list_data_warnings(view, service, target))
@@ -82,8 +86,8 @@ def _is_same_service(old: ServiceSpec, spec: ServiceSpec) -> bool:
 
 def _find_first(history: Sequence[StoredSpec], image: str, digest: str = "") -> int:
     """The position of the first version with this image; the history's length if none has it."""
-    found = (index for index, stored in enumerate(history) if _has_image(stored, image, digest))
-    return next(found, len(history))
+    positions = (index for index, stored in enumerate(history) if _has_image(stored, image, digest))
+    return next(positions, len(history))
 
 
 def _has_image(stored: StoredSpec, image: str, digest: str = "") -> bool:

@@ -1,7 +1,8 @@
-"""Decides which failures roll a guarded deployment back, and which services object. Pure.
+"""Decides which failures roll a guarded deployment back, and whose data forbids that. Pure.
 
-`swarmd up` makes its deployments atomic without being asked.  So the rollback must neither overrule
-the file's own failure action, nor start an old image on data that a new one may have migrated.
+`swarmd up` makes its deployments atomic without being asked, and marks them as *guarded*.  The
+rollback of a guarded deployment must neither overrule the file's own failure action, nor start an
+old image on data that a new image may have migrated.
 """
 
 from collections.abc import Sequence
@@ -31,18 +32,17 @@ def select_triggers(
     If some services have a failed task, the others are ignored, because they may only be waiting
     for those. A service that has never worked is ignored too: its former spec would not help.
     """
-    former = {member.object_id for member in content_at(view, stack, target).values()}
+    former_ids = {member.object_id for member in content_at(view, stack, target).values()}
 
     def is_trigger(failure: Progress) -> bool:
         service = view.services()[failure.id]
         if failure.has_bad_answers and not is_check_enforced(view, service):
             return False
-        has_way_back = service.id not in former or last_good(view, service) is not None
-        return has_way_back and bool(value(view.spec(service).labels, AUTO_ROLLBACK))
+        has_rollback_target = service.id not in former_ids or last_good(view, service) is not None
+        return has_rollback_target and bool(value(view.spec(service).labels, AUTO_ROLLBACK))
 
-    return list(
-        filter(is_trigger, [failure for failure in failures if failure.task_id] or failures)
-    )
+    task_failures = [failure for failure in failures if failure.task_id]
+    return list(filter(is_trigger, task_failures or failures))
 
 
 def find_risks(view: View, after: View, stack: str, *, is_guarded: bool = True) -> dict[str, str]:
@@ -62,17 +62,17 @@ def mark_migrated_versions(view: View, one_off: StoredSpec) -> list[Change]:
     The record has to outlast the one-off service, which `run --rm` removes.
     """
     services = view.services_in(one_off.spec.labels.get(NAMESPACE_LABEL, ""))
-    users = [
+    data_users = [
         last_good(view, service) or view.current(service)
         for service in services
         if not is_one_off(view.spec(service).labels)
     ]
-    users = [user for user in users if shares_format(one_off, user)]
-    if any(is_same_image(one_off, user) for user in users):
+    data_users = [user for user in data_users if shares_format(one_off, user)]
+    if any(is_same_image(one_off, user) for user in data_users):
         return []
     return [
         PutSpec(record=replace(stored, migrated_by=one_off.spec.image))
-        for user in users
+        for user in data_users
         for stored in view.specs_of(user.service_id).values()
         if is_same_image(stored, user) and not stored.migrated_by
     ]

@@ -30,8 +30,9 @@ def find_unhealthy_update(view: View, service: Service, now: Timestamp) -> Failu
     if any(task.is_wanted and task.is_ready for task in started):
         return None
     if last := max(started, key=lambda task: task.running_at, default=None):
-        duration = last.running_at - max(last.created_at, last.not_before)
-        wait = max(wait, _SLOWDOWN_FACTOR * duration // SECOND * SECOND)
+        start_duration = last.running_at - max(last.created_at, last.not_before)
+        allowed_s = _SLOWDOWN_FACTOR * start_duration // SECOND
+        wait = max(wait, allowed_s * SECOND)
     for task in current_tasks(view, service):
         is_failing = task.state is TaskState.STARTING and task.status.err and is_up(view, task)
         if is_failing and task.observed_at + wait <= now:

@@ -92,9 +92,9 @@ def keep_protection(view: View, stack: str, stored: ServiceSpec | None, sent: Se
     protection = {other.name: other.labels for other in last_specs}
     warnings: Sequence[str] = ()
     if previous is None or is_protected(previous.labels):
-        spec = _keep_home(
-            view, previous, keep_named_volumes(previous, spec) if previous else spec, last_specs
-        )
+        if previous:
+            spec = keep_named_volumes(previous, spec)
+        spec = _keep_home(view, previous, spec, last_specs)
         if previous and KEPT_HOME in previous.labels and is_sticky(spec.labels):
             spec = add_labels(spec, {KEPT_HOME: previous.labels[KEPT_HOME]})
     else:
@@ -157,15 +157,18 @@ def _keep_home(
     """Return the spec with the home of its data, unless its own labels say where it runs."""
     if spec.labels.get(STICKY) == "no" or spec.labels.get(SHARED_HOME) or move_after(spec.labels):
         return spec
-    if keeper := _find_home_spec(view, spec, last_specs):
-        is_shared = keeper.labels.get(SHARED_HOME) and not _has_slot_volumes(spec)
-        return put_at_home(spec, _choose_owner(view, spec, keeper) if is_shared else "")
+    if home_spec := _find_home_spec(view, spec, last_specs):
+        is_shared = home_spec.labels.get(SHARED_HOME) and not _has_slot_volumes(spec)
+        return put_at_home(spec, _choose_owner(view, spec, home_spec) if is_shared else "")
     # Only the nodes know what an external volume is, or where a volume without a home has its data.
-    known = _list_homeless_volumes(view, last_specs) | (
-        list_local_volumes(previous) if previous else set()
+    # So the service gets a home only if it has a new volume that its stack declares.
+    existing_volumes = _list_homeless_volumes(view, last_specs)
+    if previous:
+        existing_volumes |= list_local_volumes(previous)
+    has_new_volume = any(
+        mount.stack and mount.source not in existing_volumes for mount in list_kept_mounts(spec)
     )
-    is_new = any(mount.stack and mount.source not in known for mount in list_kept_mounts(spec))
-    if not is_new or explain_obstacle(spec):
+    if not has_new_volume or explain_obstacle(spec):
         return spec
     return put_at_home(spec, spec.name if can_share_home(spec) else "")
 
@@ -192,10 +195,14 @@ def _find_home_spec(
     sticky = [
         other for other in last_specs if is_sticky(other.labels) and is_protected(other.labels)
     ]
-    for own in (other for other in sticky if other.name == spec.name):
+    for former_spec in (other for other in sticky if other.name == spec.name):
         has_sharers = any(service.name != spec.name for service in view.sharers(spec.name))
-        if has_sharers or list_kept_mounts(spec) or list_local_data(own) & list_local_data(spec):
-            return own
+        if (
+            has_sharers
+            or list_kept_mounts(spec)
+            or list_local_data(former_spec) & list_local_data(spec)
+        ):
+            return former_spec
     names = list_local_volumes(spec)
     sharing = (other for other in sticky if names & list_local_volumes(other))
     return next((other for other in sharing if other.labels.get(SHARED_HOME)), None)
@@ -207,25 +214,31 @@ def _choose_owner(view: View, spec: ServiceSpec, home_spec: ServiceSpec) -> str:
     That is normally the owner which `home_spec` names. If that one is gone, it is another owner
     whose home is the node with the data, or else the service itself.
     """
-    former = home_spec.labels[SHARED_HOME]
-    if _is_out_of_reach(view, former):
-        return former
-    others = [view.spec(service) for service in view.sharers(former) if service.name != spec.name]
+    former_owner = home_spec.labels[SHARED_HOME]
+    if _is_out_of_reach(view, former_owner):
+        return former_owner
+    others = [
+        view.spec(service) for service in view.sharers(former_owner) if service.name != spec.name
+    ]
     names = list_local_volumes(spec)
     shares_volume = any(names & list_local_volumes(other) for other in others)
-    if former == spec.name or (has_own_settings(spec.labels) and not shares_volume):
+    if former_owner == spec.name or (has_own_settings(spec.labels) and not shares_volume):
         return spec.name
     is_deployed = view.service_named(spec.name) is not None
-    if is_deployed and is_owner(view, former):
-        return former
-    nodes = _locate_data(view, home_spec)
+    if is_deployed and is_owner(view, former_owner):
+        return former_owner
+    data_node_ids = _locate_data(view, home_spec)
     # After `stack rm`, the owner may be the next to return.
-    is_awaited = home_spec.name == spec.name and not is_deployed and not view.service_named(former)
-    if (is_awaited or is_owner(view, former)) and nodes <= _list_homes(view, former):
-        return former
+    is_awaited = (
+        home_spec.name == spec.name and not is_deployed and not view.service_named(former_owner)
+    )
+    if (is_awaited or is_owner(view, former_owner)) and data_node_ids <= _list_homes(
+        view, former_owner
+    ):
+        return former_owner
     for service in view.services_in(spec.labels[NAMESPACE_LABEL]):
         is_heir = is_owner(view, service.name) and is_protected(view.spec(service).labels)
-        if is_heir and nodes and nodes == _list_homes(view, service.name):
+        if is_heir and data_node_ids and data_node_ids == _list_homes(view, service.name):
             return service.name
     return spec.name
 

@@ -1,8 +1,8 @@
 """Decides which settings that were made by hand survive a deployment.
 
-The rule is that files which never had such a setting do not remove it. It covers the settings that
-protect a service or its data, and the following of a tag. `Service.file_settings` records which of
-those the files of a deployment have had.
+A deployment does not remove such a setting if its files have never had it. This rule covers the
+settings that protect a service or its data, and the following of a tag. `Service.file_settings`
+records which of these settings the deployed files have had.
 """
 
 from collections.abc import Mapping
@@ -19,14 +19,14 @@ from swarmd.store.entry import level_of
 from swarmd.store.view import View
 
 #: The prefixes of the labels that restrict access to a route.
-_GUARD_PREFIXES = (routes.ALLOW, routes.AUTH, routes.FORWARD_AUTH, routes.RATE)
+_ACCESS_PREFIXES = (routes.ALLOW, routes.AUTH, routes.FORWARD_AUTH, routes.RATE)
 
 
 def _list_covered(labels: Mapping[str, str]) -> set[str]:
     return {
         label
         for label in labels
-        if label.startswith((*settings.OPERATOR_SETTINGS, *_GUARD_PREFIXES))
+        if label.startswith((*settings.OPERATOR_SETTINGS, *_ACCESS_PREFIXES))
     }
 
 
@@ -61,14 +61,14 @@ def list_manual_settings(view: View, service: Service) -> list[str]:
 def find_kept_settings(view: View, service: Service, sent: ServiceSpec) -> dict[str, str]:
     """Return the labels to add to the spec that a deployment sent.
 
-    The guards of routes are kept only if that spec still has a route.
+    The labels that restrict access to routes are kept only if that spec still has a route.
     """
     stored = view.spec(service).labels
     has_routes = bool(routes.routes_of(sent))
     return {
         label: stored[label]
         for label in list_manual_settings(view, service)
-        if label not in sent.labels and (has_routes or not label.startswith(_GUARD_PREFIXES))
+        if label not in sent.labels and (has_routes or not label.startswith(_ACCESS_PREFIXES))
     }
 
 

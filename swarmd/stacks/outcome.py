@@ -63,20 +63,20 @@ def list_superseded(view: View, stack: str, number: int) -> list[str]:
 
     Scaling does not count.  Nor does a rollback of the revision's own update, which is its failure.
     """
-    later = {
+    later_numbers = {
         revision.number
         for revision in revisions(view, stack)
         if revision.number > number
         and revision.principals
         and not revision.action.startswith(AUTOMATIC_ROLLBACK)
     }
-    if not later:
+    if not later_numbers:
         return []
     content = content_at(view, stack, number)
     names = set()
     for written in view.stack_objects(stack).values():
         sent = content.get((written.kind, written.name))
-        if written.number in later and sent and sent.service:
+        if written.number in later_numbers and sent and sent.service:
             service = view.service(sent.object_id)
             new = written.service
             is_older = new and new.version < sent.service.version
@@ -115,15 +115,18 @@ class AllExcept(msgspec.Struct, frozen=True):
 
 def find_bystanders(view: View, stack: str, number: int) -> Container[ServiceID]:
     """Return the services of all stacks whose tasks no revision after `number` has changed."""
-    former = {
+    former_versions = {
         member.object_id: member.service for member in content_at(view, stack, number).values()
     }
-    replaced = {
+    changed_ids = {
         service.id
         for service in view.services_in(stack)
-        if not ((old := former.get(service.id)) and _has_same_tasks(old.spec, view.spec(service)))
+        if not (
+            (old := former_versions.get(service.id))
+            and _has_same_tasks(old.spec, view.spec(service))
+        )
     }
-    return AllExcept(replaced)
+    return AllExcept(changed_ids)
 
 
 def _has_same_tasks(old: ServiceSpec, new: ServiceSpec) -> bool:
@@ -141,14 +144,14 @@ def _describe_problem(view: View, service: Service) -> str:
         return f"awaits {status.awaits}"
     if view.current(service).check_state is CheckState.FAILED:
         return "fails its requests"
-    clean = Cleanliness(view, service)
+    cleanliness = Cleanliness(view, service)
     tasks = view.tasks_of(service.id).values()
     if view.spec(service).runs_to_completion:
-        last = {task.slot_key: task for task in tasks if clean.is_clean(task)}
-        done = sum(task.state is TaskState.COMPLETE for task in last.values())
-        return "" if done == len(last) else f"{done}/{len(last)} completed"
-    wanted = [task for task in tasks if task.is_expected]
-    running = sum(task.is_running and clean.is_clean(task) for task in wanted)
+        last_tasks = {task.slot_key: task for task in tasks if cleanliness.is_clean(task)}
+        done = sum(task.state is TaskState.COMPLETE for task in last_tasks.values())
+        return "" if done == len(last_tasks) else f"{done}/{len(last_tasks)} completed"
+    expected_tasks = [task for task in tasks if task.is_expected]
+    running = sum(task.is_running and cleanliness.is_clean(task) for task in expected_tasks)
     slots = view.scaled_spec(service).slots
-    count = len(wanted) if slots is None else slots
+    count = len(expected_tasks) if slots is None else slots
     return "" if running >= count else f"{running}/{count} running"

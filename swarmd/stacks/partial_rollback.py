@@ -30,28 +30,34 @@ class PartialRollback:
     """
 
     def __init__(self, view: View, after: View, stack: str, now: Timestamp) -> None:
-        self._new = _find_specs(view, stack)
-        self._old = _find_specs(after, stack)
+        self._new_specs = _find_specs(view, stack)
+        self._old_specs = _find_specs(after, stack)
         self.changed = {
-            name for name in (*self._new, *self._old) if self._new.get(name) != self._old.get(name)
+            name
+            for name in (*self._new_specs, *self._old_specs)
+            if self._new_specs.get(name) != self._old_specs.get(name)
         }
-        self._progress = {found.name: found for found in judged(view, view.services_in(stack), now)}
-        self._jobs = {name for name in self.changed if self._has_run_new_job(view, name)}
+        self._progress = {
+            progress.name: progress for progress in judged(view, view.services_in(stack), now)
+        }
+        self._started_jobs = {name for name in self.changed if self._has_run_new_job(view, name)}
 
     def select_kept(self, at_risk: Collection[str]) -> set[str]:
         """Return the names in `at_risk`, and those of the services that must stay with them."""
-        kept = self._add_bound_services({*at_risk, *self._jobs})
-        failed = {name for name, found in self._progress.items() if found.has_failed} - kept
+        kept = self._add_bound_services({*at_risk, *self._started_jobs})
+        failed = {name for name, progress in self._progress.items() if progress.has_failed} - kept
         while True:
             needed = (name for name in sorted(self.changed - kept) if self._is_needed(name, kept))
-            larger = (self._add_bound_services({name}) | kept for name in needed)
-            if not (found := next(filter(failed.isdisjoint, larger), None)):
+            # Keep one more service, with those bound to it, unless that would keep a failed one.
+            candidates = (self._add_bound_services({name}) | kept for name in needed)
+            extended = next(filter(failed.isdisjoint, candidates), None)
+            if not extended:
                 return kept
-            kept = found
+            kept = extended
 
     def _has_run_new_job(self, view: View, name: str) -> bool:
         service = view.service_named(name)
-        old = self._old.get(name)
+        old = self._old_specs.get(name)
         if service is None:
             return False
         tasks = view.tasks_of(service.id).values()
@@ -63,17 +69,18 @@ class PartialRollback:
         )
 
     def _add_bound_services(self, names: set[str]) -> set[str]:
-        found = list(names)
-        for kept in found:
-            if kept in self._new:
-                others = self.changed.difference(found)
-                found.extend(name for name in others if self._is_bound(name, kept))
-        return set(found)
+        """Return these names, and those of all services that are bound to them, even indirectly."""
+        staying = list(names)
+        for kept_name in staying:  # the list grows during the loop
+            if kept_name in self._new_specs:
+                others = self.changed.difference(staying)
+                staying.extend(name for name in others if self._is_bound(name, kept_name))
+        return set(staying)
 
     def _is_bound(self, name: str, kept: str) -> bool:
         """Whether it is unsafe to roll `name` back while `kept` keeps its new version."""
-        old = self._old.get(name)
-        staying = self._new[kept]
+        old = self._old_specs.get(name)
+        staying = self._new_specs[kept]
         awaited = set(awaited_names(staying.spec))
         if old is None:
             return name.lower() in awaited
@@ -82,7 +89,8 @@ class PartialRollback:
         if not (self._changes_image(name) and self._changes_image(kept)):
             return False
         return (
-            kept in self._jobs  # The job may have changed a schema, and its users are unknown.
+            kept
+            in self._started_jobs  # The job may have changed a schema, and its users are unknown.
             or shares_format(staying, old)
             or not self._list_programs(name).isdisjoint(self._list_programs(kept))
             # Both depend on the same service, such as a database.
@@ -91,11 +99,11 @@ class PartialRollback:
 
     def _is_needed(self, name: str, kept: Collection[str]) -> bool:
         """Whether the service's change may go with that of a kept one, as a new password would."""
-        if name not in self._new or name not in self._old:
-            return name in self._new
-        spec = self._new[name].spec
+        if name not in self._new_specs or name not in self._old_specs:
+            return name in self._new_specs
+        spec = self._new_specs[name].spec
         progress = self._progress[name]
-        others = [self._new[other].spec for other in kept if other in self._new]
+        others = [self._new_specs[other].spec for other in kept if other in self._new_specs]
         if any(name.lower() in awaited_names(other) for other in others):
             return True
         return (progress.state is State.DONE or progress.has_started) and any(
@@ -105,8 +113,8 @@ class PartialRollback:
         )
 
     def _changes_image(self, name: str) -> bool:
-        old = self._old.get(name)
-        new = self._new.get(name)
+        old = self._old_specs.get(name)
+        new = self._new_specs.get(name)
         return not (old and new and is_same_image(old, new))
 
     def _list_programs(self, name: str) -> set[str]:
@@ -114,7 +122,9 @@ class PartialRollback:
 
         All builds of a project count as one program, because they may have the same sources.
         """
-        images = (specs[name].spec.image for specs in (self._old, self._new) if name in specs)
+        images = (
+            specs[name].spec.image for specs in (self._old_specs, self._new_specs) if name in specs
+        )
         return {BUILT if image.startswith(BUILT) else repository_of(image) for image in images}
 
 

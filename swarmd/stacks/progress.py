@@ -48,7 +48,8 @@ from swarmd.store.view import View
 PATIENCE = 60 * SECOND
 #: The most running images that one line names.
 _MAX_NAMED_IMAGES = 2
-#: This is true after every write until the leader reacts, so it is reported only if it lasts.
+#: This obstacle exists after every write until the leader reacts, so it is reported only if it
+#: lasts.
 _NO_TASK = "a replica has no task of this version"
 
 
@@ -119,9 +120,8 @@ class Judge:
         if service.id not in self._progress_by_service:
             # An older version may have stored a cycle of dependencies. This placeholder ends the
             # recursion in that case.
-            self._progress_by_service[service.id] = _ServiceJudge(self, service).build_progress(
-                State.WORKING, ""
-            )
+            placeholder = _ServiceJudge(self, service).build_progress(State.WORKING, "")
+            self._progress_by_service[service.id] = placeholder
             self._progress_by_service[service.id] = _ServiceJudge(self, service).progress()
         return self._progress_by_service[service.id]
 
@@ -155,17 +155,17 @@ class _ServiceJudge:
         self._crash_loops = {slot.task.id: slot for slot in counted if slot.is_acute(judge.now)}
 
     def _find_crashes(self) -> list[Crashes]:
-        suspects = {
+        suspect_slots = {
             key_of(other)
             for other in self._current_tasks
             if other.tried_since or has_ended_by_itself(other)
         }
-        if not suspects or self._spec.runs_to_completion:
+        if not suspect_slots or self._spec.runs_to_completion:
             return []
-        slots = group_by_slot(task for task in self._all_tasks if key_of(task) in suspects)
-        found = (find_crashes(self._view, self._service, slot) for slot in slots.values())
-        wanted = {task.id for task in self._wanted_tasks}
-        return [crashes for crashes in found if crashes and crashes.task.id in wanted]
+        slots = group_by_slot(task for task in self._all_tasks if key_of(task) in suspect_slots)
+        slot_crashes = (find_crashes(self._view, self._service, slot) for slot in slots.values())
+        wanted_ids = {task.id for task in self._wanted_tasks}
+        return [crashes for crashes in slot_crashes if crashes and crashes.task.id in wanted_ids]
 
     def _may_exit(self) -> bool:
         return not self._spec.restarts_after_success and is_exit_success(self._view, self._service)
@@ -201,21 +201,16 @@ class _ServiceJudge:
         if self._service.is_stopped:
             is_untried = self._view.current(self._service).is_untried
             return self.build_progress(State.WAITING if is_untried else State.DONE, "stopped")
-        return (
-            self.build_progress(State.WORKING, "starting")
-            if self._service.order
-            else self._judge_tasks()
-        )
+        if self._service.order:
+            return self.build_progress(State.WORKING, "starting")
+        return self._judge_tasks()
 
     def _judge_tasks(self) -> Progress:
         service = self._service
         status = self._service.update_status
-        if is_scheduled(self._spec.labels) or (
-            service.job and is_before_its_first_run(self._view, service)
-        ):
-            return self.build_progress(
-                State.DONE, "scheduled" if is_scheduled(self._spec.labels) else "not run yet"
-            )
+        has_schedule = is_scheduled(self._spec.labels)
+        if has_schedule or (service.job and is_before_its_first_run(self._view, service)):
+            return self.build_progress(State.DONE, "scheduled" if has_schedule else "not run yet")
         if status and status.awaits:
             state = State.WORKING if status.awaits is Awaited.VERDICT else State.WAITING
             return self.build_progress(
@@ -223,12 +218,12 @@ class _ServiceJudge:
             )
         if status and (service.was_rolled_back or status.state.is_paused):
             return self._judge_after_failure(status.failure or Failure(cause=status.message))
-        if done := self._describe_success():
-            arrived = self.build_progress(State.DONE, self._append_trial(done))
+        if success_text := self._describe_success():
+            progress = self.build_progress(State.DONE, self._append_trial(success_text))
             warning = self._describe_closed_port() or self._describe_crash()
             if status and self._judge.now < status.completed_at + PATIENCE:
                 warning = warning or status.warning
-            return msgspec.structs.replace(arrived, warning=warning)
+            return msgspec.structs.replace(progress, warning=warning)
         if failure := self._find_failure():
             return self.build_progress(State.FAILED, self._describe_running(), failure)
         retry = self._find_retry()
@@ -274,11 +269,11 @@ class _ServiceJudge:
         if not slots:
             return "no task to run" + ("; its first task will be watched" if is_untried else "")
         if self._completed_tasks:
-            began = min(
+            started_at = min(
                 task.tried_since or task.running_at or task.observed_at
                 for task in self._completed_tasks
             )
-            took_s = (max(task.observed_at for task in self._completed_tasks) - began) / SECOND
+            took_s = (max(task.observed_at for task in self._completed_tasks) - started_at) / SECOND
             return f"completed in {max(1, round(took_s))} s"
         return "" if is_untried or self._crash_loops else self._describe_running()
 
@@ -379,8 +374,8 @@ class _ServiceJudge:
             return False
         # A task that crashed late has no `tried_since`. Its slot's first attempt ran long enough to
         # prove the version, so that time is used instead.
-        began = task.tried_since or self._view.current(self._service).proven_at or 0
-        return task.created_at - max(began, self._deployed_at) >= self._patience
+        first_tried_at = task.tried_since or self._view.current(self._service).proven_at or 0
+        return task.created_at - max(first_tried_at, self._deployed_at) >= self._patience
 
     def _has_lasted(self, task: Task) -> bool:
         return task.is_running and task.running_at + UPDATE_MONITOR <= self._judge.now
@@ -399,25 +394,29 @@ class _ServiceJudge:
         obstacle = self._describe_obstacle()
         if not obstacle or is_saving(view, self._spec):
             return None
-        others = list(filter(None, map(view.service_named, awaited_names(self._spec))))
+        dependencies = list(filter(None, map(view.service_named, awaited_names(self._spec))))
         for wait in waits(view, view.current(self._service), self._judge.now):
             if wait.failure or (wait.service and self._judge.of(wait.service).has_failed):
                 return Failure(cause=f"{wait.name} {wait.failure or 'failed'}")
         is_moving = any(_is_in_transit(view, task) for task in self._all_tasks)
         if is_moving or any(
-            self._judge.of(other).state in (State.WORKING, State.WAITING)
-            for other in others
-            if not other.is_stopped
+            self._judge.of(dependency).state in (State.WORKING, State.WAITING)
+            for dependency in dependencies
+            if not dependency.is_stopped
         ):
             return None
         tasks = [
             *self._all_tasks,
-            *(other_task for other in others for other_task in view.tasks_of(other.id).values()),
+            *(
+                related_task
+                for dependency in dependencies
+                for related_task in view.tasks_of(dependency.id).values()
+            ),
         ]
         times = (
             view.contact.since,
             self._service.meta.updated_at,
-            *(other_task.meta.updated_at for other_task in tasks),
+            *(related_task.meta.updated_at for related_task in tasks),
         )
         return Failure(cause=obstacle) if max(times) + self._patience <= self._judge.now else None
 
@@ -437,9 +436,11 @@ class _ServiceJudge:
             return waiting_for(
                 waits(self._view, self._view.current(self._service), status.started_at)
             )
-        filled = {key_of(task) for task in (*self._wanted_tasks, *self._completed_tasks)}
-        is_left = len(filled) < self._count_slots() and not (status and status.state.is_under_way)
-        if not is_left or self._service.job:
+        filled_slots = {key_of(task) for task in (*self._wanted_tasks, *self._completed_tasks)}
+        has_empty_slot = len(filled_slots) < self._count_slots() and not (
+            status and status.state.is_under_way
+        )
+        if not has_empty_slot or self._service.job:
             return ""
         return "its restart policy replaces no task" if self._has_given_up_slot() else _NO_TASK
 
@@ -453,7 +454,7 @@ class _ServiceJudge:
             if slot.newest.id in unfinished
         )
 
-    # ---- words
+    # ---- descriptions
 
     def _append_trial(self, text: str) -> str:
         status = self._service.update_status
@@ -481,19 +482,21 @@ class _ServiceJudge:
             text = f"updating, {ready}/{slots} updated" if self._has_begun() else PREPARING
         else:
             text = f"starting, {ready}/{slots} running"
-        retried = next(
+        failed_task = next(
             (self._find_last_ended(task) for task in self._wanted_tasks if task.tried_since), None
         )
         starting = (task for task in self._wanted_tasks if task.state is TaskState.STARTING)
-        if slow := next((task for task in starting if START_DEADLINE in task.status.err), None):
-            return f"{text}; a task is {slow.status.err}"
+        if slow_task := next(
+            (task for task in starting if START_DEADLINE in task.status.err), None
+        ):
+            return f"{text}; a task is {slow_task.status.err}"
         if loop := max(
             self._crash_loops.values(), key=lambda slot: slot.recovery_time, default=None
         ):
             end = ending(loop.last) if loop.last else "ended"
             seconds = loop.recovery_time // SECOND
             return f"{text}; a task {end}, and the next must run for {seconds} s"
-        return f"{text}; a task {ending(retried)}" if retried else text
+        return f"{text}; a task {ending(failed_task)}" if failed_task else text
 
     def _has_begun(self) -> bool:
         """Whether the update has made a task that no dependency holds back."""

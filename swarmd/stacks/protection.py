@@ -20,12 +20,12 @@ def find_protection(view: View, stack: str) -> Protection:
 def list_last_specs(view: View, stack: str) -> list[ServiceSpec]:
     """Return the current spec of each service of the stack, then the last spec of each removed one."""
     specs = map(view.spec, view.services_in(stack))
-    found = {spec.name: spec for spec in specs if not is_one_off(spec.labels)}
+    specs_by_name = {spec.name: spec for spec in specs if not is_one_off(spec.labels)}
     versions = view.stack_objects(stack).values()
     for version in sorted(versions, key=lambda version: -version.number):
         if version.service:
-            found.setdefault(version.name, version.service.spec)
-    return list(found.values())
+            specs_by_name.setdefault(version.name, version.service.spec)
+    return list(specs_by_name.values())
 
 
 def _can_be_marked(spec: ServiceSpec) -> bool:
@@ -50,8 +50,8 @@ def _list_removed_specs(view: View, stack: str) -> list[ServiceSpec]:
 def _has_data(view: View, specs: list[ServiceSpec]) -> bool:
     """Whether the services' data still exists, or is recorded as lost.
 
-    The label of a home outlasts the removal of its volumes, so their records decide where nodes
-    keep such records.
+    The label of a home outlasts the removal of its volumes. So the records of the volumes decide,
+    if the services have volumes and all their homes keep such records. Otherwise the label does.
     """
     if any(home_label(spec.name, 1) in view.losses() for spec in specs):
         return True

@@ -104,15 +104,17 @@ def recorded(
     after = forked(view, changes, now)
     # An undo always starts a revision, so that the data before and after it have other numbers.
     is_undo = any(isinstance(change, PutOperation) and change.record.is_undo for change in changes)
-    stacks: dict[str, dict[Key, str]] = {stack: {} for stack, _ in touched if is_undo}
+    ids_by_stack: dict[str, dict[Key, str]] = {stack: {} for stack, _ in touched if is_undo}
     for stack, key in dict.fromkeys(touched):
         old = live(view, key)
         new = live(after, key)
-        if new != old and not all(found.is_one_off for found in (old, new) if found):
-            stacks.setdefault(stack, {})[key] = new.id if new and new.stack == stack else ""
+        if new != old and not all(member.is_one_off for member in (old, new) if member):
+            ids_by_stack.setdefault(stack, {})[key] = new.id if new and new.stack == stack else ""
         if author.atomic and _continues_deployment(view, stack, author):
-            stacks.setdefault(stack, {})  # This shows the leader that the client is still there.
-    for stack, ids in stacks.items():
+            ids_by_stack.setdefault(
+                stack, {}
+            )  # This shows the leader that the client is still there.
+    for stack, ids in ids_by_stack.items():
         preparations, revision = _choose_revision(
             view, stack, now, author, is_removal=not any(ids.values())
         )
@@ -137,11 +139,11 @@ def _continues_deployment(view: View, stack: str, author: Author) -> bool:
 
     Raises ConflictError if that deployment has failed.
     """
-    kept = revisions(view, stack)
-    for earlier in kept:
+    history = revisions(view, stack)
+    for earlier in history:
         if earlier.deployment == author.deployment and earlier.atomic and earlier.atomic.failed_at:
             raise ConflictError(f"this deployment has {earlier.outcome}. Deploy the stack again")
-    return bool(kept) and kept[-1].deployment == author.deployment
+    return bool(history) and history[-1].deployment == author.deployment
 
 
 def touched_stacks(view: View, changes: Sequence[Change]) -> list[tuple[str, Key]]:
@@ -158,8 +160,11 @@ def _list_touched(view: View, change: Change) -> Iterator[tuple[str, Key]]:
             yield stored.spec.labels.get(NAMESPACE_LABEL, ""), ("service", stored.spec.name)
         case PutService(record=service):
             for version in (service.spec_version, service.previous_spec_version):
-                if version and (known := view.stored_spec(service.id, version)):
-                    yield known.spec.labels.get(NAMESPACE_LABEL, ""), ("service", service.name)
+                if version and (stored_version := view.stored_spec(service.id, version)):
+                    yield (
+                        stored_version.spec.labels.get(NAMESPACE_LABEL, ""),
+                        ("service", service.name),
+                    )
         case PutNetwork() | PutSecret() | PutConfig():
             key = (ROW_OF_PUT[type(change)].kind.value, change.record.spec.name)
             yield change.record.spec.labels.get(NAMESPACE_LABEL, ""), key
@@ -183,9 +188,8 @@ def _choose_revision(
         is_recent = now - last.changed_at < WINDOW and not (last.message or author.message)
         is_open = bool(last.deployment) or is_recent
         if is_open and last.principals and last.deployment == author.deployment:
-            principals = tuple(dict.fromkeys((*last.principals, author.principal)))[
-                :_MAX_PRINCIPALS
-            ]
+            all_principals = tuple(dict.fromkeys((*last.principals, author.principal)))
+            principals = all_principals[:_MAX_PRINCIPALS]
             # With --prune, a deployment starts with removals.
             action = action if last.action == REMOVE else last.action
             return [], replace(last, changed_at=now, principals=principals, action=action)
@@ -199,15 +203,15 @@ def _start_revision(
     changes = catch_up(view, stack)
     if changes:
         view = forked(view, changes, now)
-    kept = revisions(view, stack)
+    history = revisions(view, stack)
     atomic = None
     if author.atomic:
-        before = open_deployment(view, stack)
-        if before and before.atomic:
+        unfinished = open_deployment(view, stack)
+        if unfinished and unfinished.atomic:
             # This deployment replaces an unfinished atomic one, so a rollback must undo both.
-            rollback_target = before.atomic.to
-        elif kept:
-            rollback_target = kept[-1].number
+            rollback_target = unfinished.atomic.to
+        elif history:
+            rollback_target = history[-1].number
         else:
             rollback_target = 0
         atomic = Atomic(
@@ -216,11 +220,11 @@ def _start_revision(
             deadline=author.timeout and now + author.timeout,
             is_guarded=author.is_guarded,
         )
-    if kept:
-        changes += [_close_revision(view, kept[-1]), *_prune_revisions(view, kept)]
+    if history:
+        changes += [_close_revision(view, history[-1]), *_prune_revisions(view, history)]
     return changes, StackRevision(
         stack=stack,
-        number=kept[-1].number + 1 if kept else 1,
+        number=history[-1].number + 1 if history else 1,
         created_at=now,
         changed_at=now,
         principals=(author.principal,),
@@ -241,7 +245,7 @@ def add_remarks(view: View, changes: Sequence[Change], remarks: Remarks) -> Sequ
     def annotate(change: Change) -> Change:
         if not isinstance(change, PutStackRevision) or not (revision := change.record).principals:
             return change
-        if any(known.number == revision.number for known in revisions(view, revision.stack)):
+        if any(existing.number == revision.number for existing in revisions(view, revision.stack)):
             return change
         warnings = limit_warnings(view, remarks.warnings)
         return replace(change, record=replace(revision, source=remarks.source, warnings=warnings))
@@ -276,19 +280,20 @@ def _put_versions(revision: StackRevision, ids: Mapping[Key, str]) -> list[Chang
 
 
 def _put_version(stack: str, number: int, key: Key, object_id: str) -> Change:
-    version = StackObject(stack=stack, number=number, kind=key[0], name=key[1], object_id=object_id)
+    kind, name = key
+    version = StackObject(stack=stack, number=number, kind=kind, name=name, object_id=object_id)
     return PutStackObject(record=version)
 
 
 def catch_up(view: View, stack: str) -> list[Change]:
     """Return the changes that bring the newest revision up to date with the stack."""
-    kept = revisions(view, stack)
-    if not kept:
+    history = revisions(view, stack)
+    if not history:
         return _adopt_existing_stack(view, stack)
-    last = kept[-1]
-    changed_at = kept[-1].changed_at
+    last = history[-1]
+    changed_at = history[-1].changed_at
     changes: list[Change] = []
-    undone: dict[Key, str] = {}
+    rolled_back_ids: dict[Key, str] = {}
     for key, member in content_at(view, stack, last.number).items():
         service = view.service(member.object_id)
         if service is None or (former := member.service) is None:
@@ -298,22 +303,24 @@ def catch_up(view: View, stack: str) -> list[Change]:
         spec = view.spec(service)
         if spec == former.spec:  # a node has reported the image's digest, for example
             changes.append(_put_version(stack, member.number, key, service.id))
-        elif service.spec_version > former.version and _strip_replicas_and_ids(
-            spec
-        ) == _strip_replicas_and_ids(former.spec):
+        elif service.spec_version > former.version and _is_same_when_stripped(spec, former.spec):
             changes.append(_put_version(stack, last.number, key, service.id))
         else:
-            undone[key] = service.id
+            rolled_back_ids[key] = service.id
             changed_at = max(changed_at, service.meta.updated_at)
-    if not undone:
+    if not rolled_back_ids:
         return changes
     revision = _make_leader_revision(stack, last.number + 1, changed_at, AUTOMATIC_ROLLBACK)
     return [
         *changes,
         _close_revision(view, last),
         PutStackRevision(record=revision),
-        *_put_versions(revision, undone),
+        *_put_versions(revision, rolled_back_ids),
     ]
+
+
+def _is_same_when_stripped(first: ServiceSpec, second: ServiceSpec) -> bool:
+    return _strip_replicas_and_ids(first) == _strip_replicas_and_ids(second)
 
 
 def _strip_replicas_and_ids(spec: ServiceSpec) -> ServiceSpec:
@@ -327,7 +334,9 @@ def _adopt_existing_stack(view: View, stack: str) -> list[Change]:
     if not ids:
         return []
     times = [
-        found.meta.updated_at for object_id in ids.values() if (found := view.service(object_id))
+        service.meta.updated_at
+        for object_id in ids.values()
+        if (service := view.service(object_id))
     ]
     revision = _make_leader_revision(stack, 1, max(times, default=view.time), "existing stack")
     return [PutStackRevision(record=revision), *_put_versions(revision, ids)]
@@ -337,20 +346,23 @@ def _make_leader_revision(stack: str, number: int, at: Timestamp, action: str) -
     return StackRevision(stack=stack, number=number, created_at=at, changed_at=at, action=action)
 
 
-def _prune_revisions(view: View, kept: Sequence[StackRevision]) -> list[Change]:
+def _prune_revisions(view: View, history: Sequence[StackRevision]) -> list[Change]:
     """Make room for one more revision, and delete the versions that only dropped ones needed."""
-    if len(kept) < KEPT:
+    if len(history) < KEPT:
         return []
-    oldest = kept[1 - KEPT]
+    dropped_count = len(history) - KEPT + 1
+    oldest = history[dropped_count]
     versions = view.stack_objects(oldest.stack).values()
     inherited = content_at(view, oldest.stack, oldest.number)
-    old = [
+    obsolete = [
         stored
         for stored in versions
         if stored.number < oldest.number and inherited.get((stored.kind, stored.name)) is not stored
     ]
     superseded = [
-        version for version in old if version.config and (version.kind, version.name) in inherited
+        version
+        for version in obsolete
+        if version.config and (version.kind, version.name) in inherited
     ]
     if superseded:
         # After `service rollback`, a service uses an older config than its stack has.
@@ -361,10 +373,10 @@ def _prune_revisions(view: View, kept: Sequence[StackRevision]) -> list[Change]:
             for payload_id in payload_ids(version.service.spec)
         }
         spared = {version.object_id: version for version in superseded if version.object_id in used}
-        old = [version for version in old if spared.get(version.object_id) is not version]
+        obsolete = [version for version in obsolete if spared.get(version.object_id) is not version]
     return [
-        *(Delete(kind=Kind.STACK, id=revision.id) for revision in kept[: 1 - KEPT]),
-        *(Delete(kind=Kind.STACK_OBJECT, id=version.id) for version in old),
+        *(Delete(kind=Kind.STACK, id=revision.id) for revision in history[:dropped_count]),
+        *(Delete(kind=Kind.STACK_OBJECT, id=version.id) for version in obsolete),
     ]
 
 

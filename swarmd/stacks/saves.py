@@ -28,12 +28,15 @@ from swarmd.store.view import View
 
 def is_saved(view: View, stack: str) -> bool:
     """Whether the stack's data is to be saved before a release."""
-    labels = [view.spec(service).labels for service in view.services_in(stack)]
-    if level_of(view.cluster) < SAVES_LEVEL or not any(map(is_sticky, labels)):
+    all_labels = [view.spec(service).labels for service in view.services_in(stack)]
+    if level_of(view.cluster) < SAVES_LEVEL or not any(map(is_sticky, all_labels)):
         return False
-    if choices := {own.get(SAVE_BEFORE_RELEASE) for own in labels} & {"yes", "no"}:
+    if choices := {service_labels.get(SAVE_BEFORE_RELEASE) for service_labels in all_labels} & {
+        "yes",
+        "no",
+    }:
         return "no" not in choices
-    return any(own.get(PROTECTED) for own in labels) or any(
+    return any(service_labels.get(PROTECTED) for service_labels in all_labels) or any(
         APP_RECORD_LABEL in config.spec.labels and config.spec.labels.get(NAMESPACE_LABEL) == stack
         for config in view.configs().values()
     )
@@ -67,8 +70,10 @@ def _list_image_names(stored: StoredSpec) -> set[str]:
 
 def has_other_image(new: StoredSpec, old: StoredSpec | None) -> bool:
     """Whether `new` may run another image than `old`. A forced update may pick up a rebuilt one."""
-    if old is None or (old.service_id, old.version) == (new.service_id, new.version):
-        return old is None
+    if old is None:
+        return True
+    if (old.service_id, old.version) == (new.service_id, new.version):
+        return False
     is_forced = old.spec.task_template.force_update != new.spec.task_template.force_update
     may_be_rebuilt = is_forced and not (new.image_digest or new.spec.mode.kind.is_job)
     return may_be_rebuilt or not is_same_image(new, old)
@@ -90,27 +95,27 @@ def track_data(
     stack.
     """
     after = forked(view, changes, now)
-    old = find_data(view, stack)
+    old_data = find_data(view, stack)
     if stack not in after.stacks():
         return []
     is_rollback = action.startswith((ROLLBACK, AUTOMATIC_ROLLBACK))
-    data = old
+    data = old_data
     service_changes = []
-    undo = old.undo
+    undo = old_data.undo
     if undo and undo.holds_stack:
         if not list_members(after, stack) or (is_rollback and undo.state is UndoState.STUCK):
             data = replace(data, undo=None)
             service_changes = resume_services(after, stack, undo)
         elif any(view.service(service.id) != service for service in after.services_in(stack)):
             raise refuse_held(stack, undo)
-    if begun := _find_undo(view, after, changes, stack, now):
-        return put_data(after, stack, replace(data, pending=None, undo=begun))
+    if new_undo := _find_undo(view, after, changes, stack, now):
+        return put_data(after, stack, replace(data, pending=None, undo=new_undo))
     pending = data.pending or (None if is_rollback else _begin_save(view, after, stack, data, now))
     pending = pending and _hold_release(after, stack, pending, now)
-    if old.pending and (pending is None or old.pending.problem):
+    if old_data.pending and (pending is None or old_data.pending.problem):
         service_changes += wake_services(after, stack, now)
     data = replace(data, pending=pending)
-    return [] if old == data == NO_DATA else [*service_changes, *put_data(after, stack, data)]
+    return [] if old_data == data == NO_DATA else [*service_changes, *put_data(after, stack, data)]
 
 
 def describe_hold(stack: str, undo: Undo) -> str:
@@ -144,14 +149,13 @@ def _find_undo(
 ) -> Undo | None:
     """Return the undo that the write begins by queueing restores, or None."""
     operations = (change.record for change in changes if isinstance(change, PutOperation))
-    if not (
-        restores := [
-            operation for operation in operations if operation.is_undo and not operation.has_ended
-        ]
-    ):
+    restores = [
+        operation for operation in operations if operation.is_undo and not operation.has_ended
+    ]
+    if not restores:
         return None
     newest = revisions(after, stack)[-1]
-    last = find_data(view, stack).undo
+    last_undo = find_data(view, stack).undo
     undo = Undo(
         revision=restores[0].revision,
         former=newest.number - 1 if newest.created_at == now else newest.number,
@@ -159,13 +163,13 @@ def _find_undo(
         restores={restore.id: restore.run for restore in restores},
         idle=tuple(service.name for service in view.services_in(stack) if service.is_stopped),
     )
-    if last and last.holds_stack:
+    if last_undo and last_undo.holds_stack:
         return replace(
             undo,
-            former=last.former,
-            idle=last.idle,
-            has_switched=last.has_switched,
-            set_aside=last.set_aside,
+            former=last_undo.former,
+            idle=last_undo.idle,
+            has_switched=last_undo.has_switched,
+            set_aside=last_undo.set_aside,
         )
     return undo
 
@@ -178,21 +182,27 @@ def _begin_save(
     One is needed if the write has a new spec, and that revision has not been saved yet.
     """
     members = list_members(after, stack)
-    written = [
+    updated_services = [
         member for member in members if view.stored_spec(member.id, member.spec_version) is None
     ]
-    if all(_is_going_back(service, now) for service in written) or not is_saved(after, stack):
+    if all(_is_going_back(service, now) for service in updated_services) or not is_saved(
+        after, stack
+    ):
         return None
     *earlier, newest = revisions(after, stack)
     numbers = (revision.number for revision in reversed(earlier))
-    base = next((number for number in numbers if list_versions(after, stack, number)), 0)
-    is_continued = newest.created_at < now and any(save.revision == base for save in data.saves)
-    if not base or is_continued or newest.changed_at < now:
+    base_revision = next((number for number in numbers if list_versions(after, stack, number)), 0)
+    is_continued = newest.created_at < now and any(
+        save.revision == base_revision for save in data.saves
+    )
+    if not base_revision or is_continued or newest.changed_at < now:
         return None
     # A followed tag has made its own backup since it began to wait.
-    states = (former.following for member in written if (former := view.service(member.id)))
-    since = max((state.pending_since for state in states if state), default=0)
-    return Save(revision=base, since=since if since > earlier[-1].changed_at else now)
+    follow_states = (
+        former.following for member in updated_services if (former := view.service(member.id))
+    )
+    since = max((state.pending_since for state in follow_states if state), default=0)
+    return Save(revision=base_revision, since=since if since > earlier[-1].changed_at else now)
 
 
 def _is_going_back(service: Service, now: Timestamp) -> bool:
@@ -205,18 +215,21 @@ def _hold_release(view: View, stack: str, save: Save, now: Timestamp) -> Save | 
 
     A save that has failed begins again.
     """
-    former = list_versions(view, stack, save.revision)
+    saved_versions = list_versions(view, stack, save.revision)
     pairs = [
-        (view.current(service), former.get(service.name)) for service in list_members(view, stack)
+        (view.current(service), saved_versions.get(service.name))
+        for service in list_members(view, stack)
     ]
     if not (is_saved(view, stack) and any(has_other_image(new, old) for new, old in pairs)):
         return None
-    held = {
+    held_versions = {
         new.service_id: min(new.version, save.held.get(new.service_id, new.version))
         for new, old in pairs
         if old is None or has_other_image(new, old) or not is_same_work(new.spec, old.spec)
     }
-    return replace(Save(revision=save.revision, since=now) if save.problem else save, held=held)
+    return replace(
+        Save(revision=save.revision, since=now) if save.problem else save, held=held_versions
+    )
 
 
 def wake_services(view: View, stack: str, now: Timestamp) -> list[Change]:

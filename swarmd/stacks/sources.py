@@ -21,10 +21,10 @@ def find_branch(view: View, stack: str) -> FollowedBranch | None:
 
 def list_deployments(view: View, stack: str) -> list[StackRevision]:
     """The kept revisions that a deployment of files has made, oldest first."""
-    kept = revisions(view, stack)
+    history = revisions(view, stack)
     return [
         revision
-        for revision in kept
+        for revision in history
         if (revision.files or revision.source) and ROLLBACK not in revision.action
     ]
 
@@ -37,7 +37,7 @@ def map_folders(view: View, stack: str) -> dict[str, str]:
     """
     deployments = {revision.number: revision for revision in list_deployments(view, stack)}
     latest = {}
-    for version in sorted(view.stack_objects(stack).values(), key=lambda found: found.number):
+    for version in sorted(view.stack_objects(stack).values(), key=lambda stored: stored.number):
         if version.service and version.number in deployments:
             latest[version.name] = deployments[version.number].files
     return {
@@ -55,8 +55,10 @@ def find_source(view: View, stack: str) -> Source:
         return Source.FILES
     if branch:
         return Source.BRANCH
-    labels = (config.spec.labels for config in view.configs().values())
-    is_app = any(APP_RECORD_LABEL in own and own.get(NAMESPACE_LABEL) == stack for own in labels)
+    is_app = any(
+        APP_RECORD_LABEL in config.spec.labels and config.spec.labels.get(NAMESPACE_LABEL) == stack
+        for config in view.configs().values()
+    )
     return Source.APP if is_app else Source.FILES
 
 

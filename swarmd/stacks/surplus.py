@@ -34,17 +34,19 @@ def _has_surplus(view: View, service: Service, placed: Sequence[Task]) -> bool:
         return False
     if _has_abandoned_task(view, service, placed):
         return True
-    wanted = {key_of(task) for task in view.tasks_of(service.id).values() if task.is_wanted}
+    wanted_slots = {key_of(task) for task in view.tasks_of(service.id).values() if task.is_wanted}
     slots = view.scaled_spec(service).slots
-    is_undecided = slots is not None and len(wanted) > slots
-    return is_undecided or not wanted.issuperset(map(key_of, placed))
+    is_undecided = slots is not None and len(wanted_slots) > slots
+    return is_undecided or not wanted_slots.issuperset(map(key_of, placed))
 
 
 def _has_abandoned_task(view: View, service: Service, placed: Sequence[Task]) -> bool:
     """Whether a canary or start-first task was taken back, and the leader has yet to stop it."""
     if service.update_status is not None:
         return False
-    wanted = [task for task in placed if task.is_wanted]
+    wanted_tasks = [task for task in placed if task.is_wanted]
     cleanliness = Cleanliness(view, service)
-    current = {key_of(task) for task in wanted if cleanliness.is_clean(task)}
-    return any(key_of(task) in current and not cleanliness.is_clean(task) for task in wanted)
+    up_to_date_slots = {key_of(task) for task in wanted_tasks if cleanliness.is_clean(task)}
+    return any(
+        key_of(task) in up_to_date_slots and not cleanliness.is_clean(task) for task in wanted_tasks
+    )

@@ -41,6 +41,7 @@ def find_unneeded(view: View, revision: StackRevision) -> Iterator[Key]:
     for number in {previous, revision.atomic.to if revision.atomic else previous}:
         needed |= find_mounted(content_at(view, stack, number))
     for key in sorted(members(view, stack).keys() - needed):
-        payload = find_newest(view, Kind(key[0]), key[1]) if is_upload(stack, key) else None
+        kind, name = key
+        payload = find_newest(view, Kind(kind), name) if is_upload(stack, key) else None
         if payload and not any(map(view.users, view.revisions(payload))):
             yield key
