@@ -5,12 +5,12 @@ did what was asked.  `swarm_choice` picks the swarm, and `advice` keeps suggeste
 Commands raise errors, and `main` turns them into a message and an exit status.
 
     main          holds the table of commands, imports them lazily, and reports all failures
-    command       adapts click to pflag's rules for flags with values, and exit codes 125 and 1
-    collector     paces the garbage collector
+    command       makes click parse flags, and choose exit codes, as the docker CLI does
+    collector     delays garbage collection, so that commands start faster
     swarm_choice  decides which swarm a command goes to
     advice        makes suggested commands name that swarm
     suggestions   suggests what a mistyped word may mean
-    completer     decides what may follow on an unfinished command line
+    completer     computes the shell's completions for an unfinished command line
     registry      reads the credentials of `docker login`
     board         redraws lines of progress in place
     wait          waits until a service runs

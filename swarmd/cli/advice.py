@@ -27,9 +27,11 @@ _DATA_FLAGS = ("format", "json")
 #: Commands that do not go to a named swarm, and so need no `--swarm`.
 _LOCAL_COMMANDS = {"completion", "context", "daemon", "front", "remote", "version"}
 _PROJECT_FLAGS = {"-f", "-p", "--env-file", "--file", "--project-directory", "--project-name"}
+#: Matches "swarmd " at the start of a suggested command.  Its groups are the next word and the rest
+#: of the line.
 _COMMAND = r"(?<![\w/.-])(?<!sudo )swarmd (?=([a-z-]+)(.*))"
 #: Matches the rest of a command that is to be run on a node, where the swarm's name is unknown.
-_ON_NODE = r" join |.*# on |[^`]*` (on|there)\b"
+_NODE_COMMAND_TAIL = r" join |.*# on |[^`]*` (on|there)\b"
 #: Matches the words that name a node before such a command; see `NextStep.place`.
 _AFTER_NODE = r", on (\S+|'[^']*'): \Z"
 
@@ -75,7 +77,7 @@ class _AdviceStream:
         word, rest = command.groups()
         line_start = command.string.rfind("\n", 0, command.start()) + 1
         before = command.string[line_start : command.start()]
-        is_for_node = re.match(_ON_NODE, rest) or re.search(_AFTER_NODE, before)
+        is_for_node = re.match(_NODE_COMMAND_TAIL, rest) or re.search(_AFTER_NODE, before)
         if word not in self._words or is_for_node:
             return command[0]
         return f"swarmd --swarm {self._swarm} "

@@ -29,9 +29,14 @@ class Board:
         rows = list(lines.values())
         if not is_final:  # Lines that wrap or scroll away cannot be redrawn.
             columns, height = os.get_terminal_size(sys.stdout.fileno())
-            rows = [row[: (columns or 80) - 1] for row in rows[: max(1, (height or 24) - 1)]]
-        up = f"\x1b[{self._rows}A" if self._rows else ""
-        click.echo(f"{up}\r\x1b[J" + "".join(f"{row}\n" for row in rows), nl=False, color=True)
+            max_width = (columns or 80) - 1
+            max_rows = max(1, (height or 24) - 1)
+            rows = [row[:max_width] for row in rows[:max_rows]]
+        # Move the cursor up to the first row of the last drawing, and erase from there downwards.
+        cursor_up = f"\x1b[{self._rows}A" if self._rows else ""
+        click.echo(
+            f"{cursor_up}\r\x1b[J" + "".join(f"{row}\n" for row in rows), nl=False, color=True
+        )
         self._rows = 0 if is_final else len(rows)
 
     def make_room(self) -> None:

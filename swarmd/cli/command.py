@@ -67,7 +67,7 @@ class SeveralError(SwarmError):
     def __init__(self, problems: Sequence[object]) -> None:
         super().__init__("\n".join(map(str, problems)))
         if problems and isinstance(last := problems[-1], SwarmError):
-            self.__cause__ = last  # the message ends with this error, so its steps count
+            self.__cause__ = last  # the message ends with this error, so `advice` uses its steps
 
 
 class Session:
@@ -78,15 +78,15 @@ class Session:
         self.host = host
         #: The name of the swarm, or an empty string if a host was named instead.
         self.swarm = ""
-        self._given = client
+        self._given_client = client
         #: Compose's flags that were given before the verb, by their parameters' names.
         self.project_flags: Mapping[str, Any] = {}
 
     @cached_property
     def client(self) -> "Client":
         """The daemon's client, imported on first use so that `--help` stays fast."""
-        if self._given is not None:
-            return self._given
+        if self._given_client is not None:
+            return self._given_client
         from swarmd.client.http import Client  # noqa: PLC0415 - see above
 
         return Client(self.host)
@@ -95,9 +95,10 @@ class Session:
         """Forbid falling back to another manager, because the command acts on the host itself."""
 
     def keep_swarm(self) -> None:
-        """Let a project's pin refuse this swarm, but not choose another.
+        """Stay with this swarm: if the project is pinned to another, fail instead of switching.
 
-        This is for commands whose user has not seen the project's files.
+        A project's files may pin it to a swarm by name.  This is for commands whose user has not
+        seen those files.
         """
 
     def follow_pin(self, pin: "Pin | None") -> None:
@@ -164,53 +165,65 @@ class Command(click.Command):
     def invoke(self, ctx: click.Context) -> Any:
         """Call the command's function with the session, the arguments, and the flags by name."""
         assert self.callback is not None
-        # the command also takes the project's flags after the verb
-        if "project_directory" in ctx.params:
-            for name in ctx.obj.project_flags.keys() & ctx.params.keys():
-                before_verb = ctx.obj.project_flags[name]
-                after_verb = ctx.params[name]
-                ctx.params[name] = (
-                    before_verb + after_verb
-                    if isinstance(before_verb, tuple)
-                    else after_verb or before_verb
-                )
+        if _takes_project_flags(ctx):
+            _merge_project_flags(ctx)
         try:
             return ctx.invoke(self.callback, ctx.obj, ctx.args, **ctx.params)
         except SwarmError as error:
             cause, steps = error.advice
-            if steps and not ctx.params.get("git"):  # the files of a commit are not in this folder
+            # With --git, the project's flags name files of the commit, which are not in this folder.
+            if steps and not ctx.params.get("git"):
                 flags = dict(ctx.obj.project_flags)
-                if "project_directory" in ctx.params:
+                if _takes_project_flags(ctx):
                     flags |= ctx.params
                 steps = [_add_project_flags(step, flags) for step in steps]
             if steps:
                 steps = [_add_to_refused_command(step, ctx) for step in steps]
                 error.with_steps(*steps)
-            text = drop_rpc_prefix(cause)
-            if text == cause or ctx.find_root().invoked_subcommand in _DOCKER_GROUPS:
+            plain_cause = drop_rpc_prefix(cause)
+            if plain_cause == cause or ctx.find_root().invoked_subcommand in _DOCKER_GROUPS:
                 raise
-            raise SwarmError(text).with_steps(*steps) from error
+            raise SwarmError(plain_cause).with_steps(*steps) from error
 
     def _check_count(self, ctx: click.Context, rest: Sequence[str]) -> None:
         least, most = self.count
         if len(rest) >= least and (most is None or len(rest) <= most):
             return
         if most == 0:
-            wanted = "accepts no arguments"
+            requirement = "accepts no arguments"
         elif most in (None, least):
-            exactly = "" if least == most else "at least "
-            wanted = f"requires {exactly}{least} argument{'' if least == 1 else 's'}"
+            qualifier = "" if least == most else "at least "
+            requirement = f"requires {qualifier}{least} argument{'' if least == 1 else 's'}"
         else:
-            wanted = f"requires at least {least} and at most {most} arguments"
+            requirement = f"requires at least {least} and at most {most} arguments"
         hint = self._format_usage_hint(ctx)
         if most is None:
             hint = hint.replace("\nRun '", "\nSee '")  # the docker CLI words this case differently
         program = ctx.find_root().info_name
-        raise UsageError(f"{program}: '{ctx.command_path}' {wanted}\n\n{hint}", 1)
+        raise UsageError(f"{program}: '{ctx.command_path}' {requirement}\n\n{hint}", 1)
 
     def _format_usage_hint(self, ctx: click.Context) -> str:
         pieces = " ".join([ctx.command_path, *self.collect_usage_pieces(ctx)])
         return f"Usage:  {pieces}\n\n{_format_help_hint(ctx)}"
+
+
+def _takes_project_flags(ctx: click.Context) -> bool:
+    """Whether the command accepts the project's flags after its verb, as in `swarmd up -f FILE`."""
+    return "project_directory" in ctx.params
+
+
+def _merge_project_flags(ctx: click.Context) -> None:
+    """Add the project's flags from before the verb to the command's own parameters.
+
+    The values of a repeatable flag are concatenated.  Otherwise the value after the verb wins.
+    """
+    for name in ctx.obj.project_flags.keys() & ctx.params.keys():
+        before_verb = ctx.obj.project_flags[name]
+        after_verb = ctx.params[name]
+        if isinstance(before_verb, tuple):
+            ctx.params[name] = before_verb + after_verb
+        else:
+            ctx.params[name] = after_verb or before_verb
 
 
 def _add_project_flags(step: NextStep, flags: Mapping[str, Any]) -> NextStep:
@@ -243,7 +256,7 @@ def _add_to_refused_command(step: NextStep, ctx: click.Context) -> NextStep:
     """
     match step.args:
         case ("swarmd", "up", *_, "--ignore-node" as flag, node) if "ignore_node" in ctx.params:
-            if ctx.params.get("git") or "project_directory" not in ctx.params:
+            if ctx.params.get("git") or not _takes_project_flags(ctx):
                 purpose = f"to {step.purpose}, add {flag} {quote_word(node)}"
                 return step._replace(purpose=purpose, args=())
             verb = (*_format_flags(ctx.obj.project_flags), *ctx.command_path.split()[1:])
@@ -345,8 +358,8 @@ class _Parser:
     def _suggest(self, typed: str) -> str:
         from swarmd.cli import suggestions  # noqa: PLC0415 - only mistakes need it
 
-        known = [name[2:] for name in self._options if name.startswith("--")]
-        meant = suggestions.flags_meant(typed, known)
+        long_flags = [name[2:] for name in self._options if name.startswith("--")]
+        meant = suggestions.flags_meant(typed, long_flags)
         return suggestions.question([f"--{name}" for name in meant])
 
 
@@ -411,7 +424,8 @@ class Parsed(click.ParamType):  # type: ignore[type-arg]  # generic in newer ver
 class LazyGroup(click.Group):
     """A group whose commands are imported when one of them is run.
 
-    `table` says for each name where the command is and what it does, so that help imports nothing.
+    `table` maps each name to the command's "module:attribute" and its one-line description, so that
+    help imports nothing.  An entry without a description is hidden.
     """
 
     usage = "[OPTIONS] COMMAND [ARG...]"
@@ -440,15 +454,16 @@ class LazyGroup(click.Group):
 
     def aliases_of(self, name: str) -> list[str]:
         """Return the other names of a command."""
-        place = self._table[name][0]
-        return [other for other, entry in self._table.items() if entry == (place, "")]
+        import_path, _ = self._table[name]
+        return [other for other, entry in self._table.items() if entry == (import_path, "")]
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         """Import and return a command."""
         del ctx
         if cmd_name not in self._table:
             return None
-        module, _, attribute = self._table[cmd_name][0].partition(":")
+        import_path, _ = self._table[cmd_name]
+        module, _, attribute = import_path.partition(":")
         command = getattr(import_module(module), attribute)
         assert isinstance(command, click.Command)
         return command
@@ -491,10 +506,11 @@ class LazyGroup(click.Group):
             # No command has more than two words. After an argument, `--help` would go to the
             # container.
             is_group = isinstance(self.get_command(ctx, args[1]), LazyGroup)
-            args = [*args[1 : 3 if is_group else 2], "--help"]
-        found = self.get_command(ctx, args[0])
-        if found is not None:
-            return args[0], found, args[1:]
+            command_words = args[1:3] if is_group else args[1:2]
+            args = [*command_words, "--help"]
+        subcommand = self.get_command(ctx, args[0])
+        if subcommand is not None:
+            return args[0], subcommand, args[1:]
         path = ctx.command_path
         program = ctx.find_root().info_name
         usage = f"Usage:  {path}\n\n" if ctx.parent else ""
@@ -508,14 +524,17 @@ class LazyGroup(click.Group):
         from swarmd.cli import suggestions  # noqa: PLC0415 - only mistakes need it
 
         meant = self._find_in_groups(ctx, typed)
-        if not (meant or ctx.parent) and suggestions.is_of_engines(typed):
+        is_root = not ctx.parent
+        if is_root and not meant and suggestions.is_of_engines(typed):
             return suggestions.question([f"docker -H {ctx.params['host']} {typed}"])
         meant = meant or suggestions.commands_meant(typed, self.summaries())
         return suggestions.question([f"{ctx.command_path} {words}" for words in meant[:3]])
 
     def _find_in_groups(self, ctx: click.Context, typed: str) -> list[str]:
         """Find the word in the groups, for a user who typed `deploy` instead of `stack deploy`."""
-        groups = [] if ctx.parent else [(name, self.get_command(ctx, name)) for name in self._table]
+        if ctx.parent:
+            return []
+        groups = [(name, self.get_command(ctx, name)) for name in self._table]
         return [
             f"{name} {typed}"
             for name, group in groups
@@ -537,11 +556,11 @@ def command(
     """
 
     def decorate(function: Callable[..., Any]) -> Command:
-        made = click.command(name, cls=Command, help=help_text)(function)
-        made.usage = usage
-        made.count = count
-        made.is_interspersed = is_interspersed
-        return made
+        leaf = click.command(name, cls=Command, help=help_text)(function)
+        leaf.usage = usage
+        leaf.count = count
+        leaf.is_interspersed = is_interspersed
+        return leaf
 
     return decorate
 

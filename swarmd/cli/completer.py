@@ -78,11 +78,9 @@ def expected(typed: Typed, incomplete: str) -> Expected:
         return Expected(_list_flags(command))
     if isinstance(command, LazyGroup):
         return Expected(command.summaries())
-    return (
-        _complete_argument(command, len(typed.arguments))
-        if isinstance(command, Command)
-        else Expected()
-    )
+    if isinstance(command, Command):
+        return _complete_argument(command, len(typed.arguments))
+    return Expected()
 
 
 def _find_value_flag(command: click.Command, word: str) -> click.Option | None:
@@ -113,21 +111,27 @@ def _complete_value(option: click.Option) -> Expected:
         return Expected(is_file=True)
     choices = _CHOICES.search(option.help or "")
     if choices:
-        return Expected(
-            dict.fromkeys(re.findall(r"[\w-]{2,}", choices[0].replace(" or ", " ")), "")
-        )
-    return Expected(named=_NAMED_BY_FLAG.get(name.removeprefix("--").partition("-")[0], ""))
+        words = re.findall(r"[\w-]{2,}", choices[0].replace(" or ", " "))
+        return Expected(dict.fromkeys(words, ""))
+    first_word = name.removeprefix("--").partition("-")[0]
+    return Expected(named=_NAMED_BY_FLAG.get(first_word, ""))
 
 
 def _complete_argument(command: Command, position: int) -> Expected:
-    places = command.usage.split()
-    if not places or (position >= len(places) and "..." not in command.usage):
+    """Complete an argument by its placeholder in the usage, such as `SERVICE=REPLICAS`.
+
+    A placeholder's lower-case alternatives are literal words.  An upper-case one is a kind of object.
+    """
+    placeholders = command.usage.split()
+    if not placeholders or (position >= len(placeholders) and "..." not in command.usage):
         return Expected()
-    place = places[min(position, len(places) - 1)].strip("[].()")
-    name, equals, _ = place.partition("=")
-    kinds = name.split("|")
-    if "file" in kinds:
+    placeholder = placeholders[min(position, len(placeholders) - 1)].strip("[].()")
+    name, equals, _ = placeholder.partition("=")
+    alternatives = name.split("|")
+    if "file" in alternatives:
         return Expected(is_file=True)
-    words = {kind: "" for kind in kinds if kind.islower()}
-    is_new = command.name == "create"
-    return Expected(words, "" if is_new else next(filter(str.isupper, kinds), ""), equals)
+    words = {word: "" for word in alternatives if word.islower()}
+    if command.name == "create":  # The names of existing objects are of no use for a new one.
+        return Expected(words, suffix=equals)
+    object_kind = next(filter(str.isupper, alternatives), "")
+    return Expected(words, named=object_kind, suffix=equals)

@@ -27,7 +27,7 @@ def auth_header(image: str) -> dict[str, str]:
 
     registry = registry_of(image)
     try:
-        found = (
+        login = (
             auth.AuthConfig({"auths": _from_variable()}).resolve_authconfig(registry)
             or auth.resolve_authconfig(auth.load_config(), registry)
             or {}
@@ -35,8 +35,8 @@ def auth_header(image: str) -> dict[str, str]:
     except errors.DockerException as error:
         raise UnavailableError(f"error getting credentials: {error}") from error
     # docker-py capitalises the keys from a credential store, and has the others in lower case.
-    given = {name.lower(): value for name, value in found.items() if value}
-    credentials = {name: given[name] for name in _CREDENTIALS if name in given}
+    login_fields = {name.lower(): value for name, value in login.items() if value}
+    credentials = {name: login_fields[name] for name in _CREDENTIALS if name in login_fields}
     if credentials.keys() <= {"serveraddress"}:
         return {}
     credentials.setdefault("serveraddress", registry)
@@ -46,12 +46,12 @@ def auth_header(image: str) -> dict[str, str]:
 
 def _from_variable() -> dict[str, dict[str, str]]:
     """Return the credentials in DOCKER_AUTH_CONFIG, by registry."""
-    found = {}
+    logins = {}
     try:
         config = json.loads(os.environ.get("DOCKER_AUTH_CONFIG") or "{}")
         for address, entry in config.get("auths", {}).items():
             username, password = base64.b64decode(entry["auth"]).decode().split(":", 1)
-            found[address] = {"username": username, "password": password, "serveraddress": address}
+            logins[address] = {"username": username, "password": password, "serveraddress": address}
     except (ValueError, KeyError, TypeError, AttributeError):
         click.echo(
             "WARNING: DOCKER_AUTH_CONFIG is ignored. It must have the form "
@@ -59,4 +59,4 @@ def _from_variable() -> dict[str, dict[str, str]]:
             err=True,
         )
         return {}
-    return found
+    return logins

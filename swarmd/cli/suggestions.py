@@ -98,12 +98,13 @@ def distance(one: str, other: str) -> int:
                 current_row[-1] + 1,
                 last_row[column - 1] + (letter != other_letter),
             )
-            if (
-                second_last_row
+            is_swap = (
+                row > 1
                 and column > 1
                 and one[row - 2] == other_letter
                 and letter == other[column - 2]
-            ):
+            )
+            if is_swap:
                 cost = min(cost, second_last_row[column - 2] + 1)
             current_row.append(cost)
         second_last_row = last_row
@@ -113,12 +114,14 @@ def distance(one: str, other: str) -> int:
 
 def _find_nearest(typed: str, known: Collection[str]) -> list[str]:
     """Return the closest names.  A short word may have one typo, and one more per four letters."""
-    allowed = 1 + max(0, len(typed) - 2) // 4
+    max_edits = 1 + max(0, len(typed) - 2) // 4
     distances = {name: distance(typed, name) for name in known}
-    least = min(distances.values(), default=allowed + 1)
-    if least > allowed or least >= len(typed):
+    fewest_edits = min(distances.values(), default=max_edits + 1)
+    if fewest_edits > max_edits or fewest_edits >= len(typed):
         return []
-    return sorted(name for name, edits in distances.items() if edits == least)[:_MAX_SUGGESTIONS]
+    return sorted(name for name, edits in distances.items() if edits == fewest_edits)[
+        :_MAX_SUGGESTIONS
+    ]
 
 
 def _find_by_parts(typed: str, known: Collection[str]) -> list[str]:
@@ -133,6 +136,7 @@ def _find_by_parts(typed: str, known: Collection[str]) -> list[str]:
 def _find_by_description(typed: str, known: Mapping[str, str]) -> list[str]:
     """Return the commands whose description has all the words, as for `list-tasks`."""
     parts = {part for part in typed.split("-") if len(part) > 2}
-    return [name for name in known if parts and parts <= set(known[name].lower().split())][
-        :_MAX_SUGGESTIONS
-    ]
+    if not parts:
+        return []
+    matching = [name for name in known if parts <= set(known[name].lower().split())]
+    return matching[:_MAX_SUGGESTIONS]

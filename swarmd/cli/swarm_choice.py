@@ -63,7 +63,8 @@ def _read_choice(ctx: click.Context) -> _Choice:
         (ParameterSource.COMMANDLINE, "--host", "--swarm"),
         (ParameterSource.ENVIRONMENT, "SWARMD_HOST", SWARM_VARIABLE),
     ):
-        has_host, has_swarm = (ctx.get_parameter_source(key) is source for key in ("host", "swarm"))
+        has_host = ctx.get_parameter_source("host") is source
+        has_swarm = ctx.get_parameter_source("swarm") is source
         if has_host and has_swarm:
             raise UsageError(f"{host_name} and {swarm_name} exclude each other: leave one out", 125)
         if has_host:
@@ -100,7 +101,7 @@ class _UserSession(Session):
     def _switch_to(self, name: str, *, is_pinned: bool = False) -> None:
         self.swarm = name
         self.host = open_host(name, print_note, is_pinned=is_pinned)
-        vars(self).pop("client", None)
+        vars(self).pop("client", None)  # Forget the cached client of the former host.
 
     def pin_host(self) -> None:
         """See `Session`."""
@@ -133,20 +134,24 @@ class _UserSession(Session):
         return [self]
 
     def _select(self, pin: "Pin") -> tuple[str, ...]:
-        """Return the swarms to use, or none if the user named a host in one.  Raises PinError."""
+        """Check the user's choice against the pin, and return the names of the swarms to use.
+
+        If the user named a host of a pinned swarm, there are no names, because that host is used.
+        Raises PinError.
+        """
         source, host, chosen = self._choice
         names = (chosen or pin.swarms) if host is None else ()
         try:
             for name in names:
                 open_host(name, print_note)
-            strays = [name for name in chosen if name not in pin.swarms]
+            outside_pin = [name for name in chosen if name not in pin.swarms]
             if host is not None and not any(map(self._is_host_in, pin.swarms)):
-                strays = [host]
+                outside_pin = [host]
         except SwarmError as error:
             raise PinError(f"{pin}, but {error}") from error
-        if strays:
+        if outside_pin:
             raise PinError(
-                f"{pin}, but {source} names {strays[0]}. Nothing was done: decide "
+                f"{pin}, but {source} names {outside_pin[0]}. Nothing was done: decide "
                 "which is right, and change the other"
             )
         return names

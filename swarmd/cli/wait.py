@@ -1,8 +1,8 @@
 """Waits until a service runs, and shows its progress.
 
-The leader judges whether the service has converged (`stacks.convergence`).  `format.progress` draws
-the tasks, and counts those of a job's run.  It judges convergence only for Docker and for swarmd
-before 0.4.
+The leader decides whether the service has converged (`stacks.convergence`), and its answer is
+called the *verdict* here.  `format.progress` draws the tasks, and counts the tasks of a job's run.
+That module decides on convergence only if there is no verdict: with Docker, or swarmd before 0.4.
 """
 
 from collections.abc import Mapping, Sequence
@@ -41,12 +41,13 @@ def wait_on_service(
     query: dict[str, str] = {}
 
     def fetch() -> tuple[Json, Progress]:
-        # The verdict comes first, so that the last drawing is no older than it.
+        # Fetch the verdict before the tasks.  Otherwise the last drawing could show tasks that
+        # still start, although the verdict says that they run.
         verdict = _fetch_verdict(client, service_id, query) if run is None else None
-        found = _fetch_progress(client, service_id, run, verdict)
+        service_and_progress = _fetch_progress(client, service_id, run, verdict)
         if is_release and verdict:
             query["since"] = str(verdict["Version"])
-        return found
+        return service_and_progress
 
     try:
         for service, current in poll(fetch, advice=advice):
@@ -70,17 +71,19 @@ def _fetch_progress(
     service = client.get(path("services", service_id))
     if service.get("JobStatus", {}).get("AwaitsRun"):
         return service, Progress((), is_done=True)
-    own = {"service": [service["ID"]]}
+    service_filter = {"service": [service["ID"]]}
     if run is not None and run != run_of(service.get("JobStatus")):
-        tasks = client.list("/tasks", filters(own))
+        tasks = client.list("/tasks", filters(service_filter))
         return service, _add_run_warnings(run_progress(service, tasks, run), tasks, run)
-    tasks = client.list("/tasks", filters({**own, "_up-to-date": ["true"]}))
+    tasks = client.list("/tasks", filters({**service_filter, "_up-to-date": ["true"]}))
     drawn = progress(service, tasks, client.list("/nodes"))
     if verdict and "JobStatus" not in service:
         judged = _apply_verdict(drawn, verdict, service["Spec"]["Name"])
         return service, replace(judged, warnings=tuple(verdict.get("EngineWarnings", ())))
-    if lost := given_up(service, tasks):
-        _check_replaced(service, lost, client.list("/tasks", filters(own)))
+    if failed_tasks := given_up(service, tasks):
+        _raise_unless_replaced(
+            service, failed_tasks, client.list("/tasks", filters(service_filter))
+        )
     if "JobStatus" in service:
         drawn = _add_run_warnings(drawn, tasks, run_of(service["JobStatus"]))
     return service, drawn
@@ -134,11 +137,17 @@ def _show(display: "Display", service_id: str, current: Progress, *, is_job: boo
         display.message("job complete")
 
 
-def _check_replaced(service: Json, lost: Sequence[Json], tasks: Sequence[Json]) -> None:
-    """Raise for the `lost` tasks, unless tasks of another spec followed, so an update is still due."""
-    if {task["ID"] for task in given_up(service, tasks)} == {task["ID"] for task in lost}:
+def _raise_unless_replaced(
+    service: Json, failed_tasks: Sequence[Json], tasks: Sequence[Json]
+) -> None:
+    """Raise PreconditionError for tasks that have failed and will not be restarted.
+
+    `failed_tasks` were found among the up-to-date tasks, while `tasks` has those of all specs.  If
+    the result differs for `tasks`, tasks of another spec have followed, so an update is still due.
+    """
+    if {task["ID"] for task in given_up(service, tasks)} == {task["ID"] for task in failed_tasks}:
         name = service["Spec"]["Name"]
-        error = lost[0]["Status"].get("Err", "no error was reported")
+        error = failed_tasks[0]["Status"].get("Err", "no error was reported")
         raise PreconditionError(
             f"a task of {name} failed, and its restart policy allows no other: {one_line(error)}. "
             f"To see more: swarmd service ps {name}"

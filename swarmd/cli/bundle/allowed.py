@@ -72,12 +72,16 @@ def _redact_labels(labels: Json) -> Json:
 
 def _redact_constraints(constraints: list[str]) -> list[str]:
     """Remove the values from constraints, because they may be the values of labels."""
-    return [(found[0] if (found := _CONSTRAINT.match(text)) else "") + GAP for text in constraints]
+    return [_matched_prefix(_CONSTRAINT, text) + GAP for text in constraints]
 
 
 def _redact_changed_field(field: str) -> str:
-    found = _CHANGED.match(field)
-    return found[0] if found else ""
+    return _matched_prefix(_CHANGED, field)
+
+
+def _matched_prefix(pattern: re.Pattern[str], text: str) -> str:
+    match = pattern.match(text)
+    return match[0] if match else ""
 
 
 _META = _build_shape("ID CreatedAt UpdatedAt", Version=_build_shape("Index"))
@@ -253,7 +257,9 @@ def doctor(gist: Gist) -> Shape:
         text = _redact if entry.get("MayQuote") is False else gist
         return kept(entry, _build_shape("Node Severity", Text=text, Remedy=text))
 
-    return _build_shape("Nodes InLine", Findings=lambda found: [finding(item) for item in found])
+    return _build_shape(
+        "Nodes InLine", Findings=lambda entries: [finding(entry) for entry in entries]
+    )
 
 
 def log_entry(entry: Json, gist: Gist) -> Json:

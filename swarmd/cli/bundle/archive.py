@@ -25,15 +25,15 @@ def writing(name: str) -> Iterator[Callable[[str, str], None]]:
     _check_free(file)
     if not os.access(file.parent, os.W_OK) or not file.parent.is_dir():
         raise InvalidArgumentError(f"cannot write {name}: choose a directory that you can write to")
-    with NamedTemporaryFile(dir=file.parent, prefix=".swarmd-report.", delete=False) as new:
+    with NamedTemporaryFile(dir=file.parent, prefix=".swarmd-report.", delete=False) as temporary:
         try:
-            with tarfile.open("", "w:gz", new, compresslevel=6) as archive:
+            with tarfile.open("", "w:gz", temporary, compresslevel=6) as archive:
                 yield lambda member, text: _add(archive, member, text)
-            new.flush()
-            os.fsync(new.fileno())
-            _publish(Path(new.name), file)
+            temporary.flush()
+            os.fsync(temporary.fileno())
+            _publish(Path(temporary.name), file)
         finally:
-            Path(new.name).unlink(missing_ok=True)
+            Path(temporary.name).unlink(missing_ok=True)
 
 
 def _check_free(file: Path) -> None:
@@ -41,15 +41,15 @@ def _check_free(file: Path) -> None:
         raise InvalidArgumentError(f"{file} exists: remove it, or name another file")
 
 
-def _publish(new: Path, file: Path) -> None:
+def _publish(temporary: Path, file: Path) -> None:
     """Give the new file its final name.  Unlike a rename, a link fails if that name now exists."""
     try:
-        os.link(new, file)
+        os.link(temporary, file)
     except OSError as error:
         _check_free(file)
         if error.errno not in (errno.EPERM, errno.EOPNOTSUPP):
             raise
-        new.rename(file)  # the file system has no links, as on a memory stick
+        temporary.rename(file)  # the file system has no links, as on a memory stick
 
 
 def _add(archive: tarfile.TarFile, name: str, text: str) -> None:

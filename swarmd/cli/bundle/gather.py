@@ -48,58 +48,59 @@ class _Report:
         self.missing: dict[str, str] = {}
 
     def gather(self, examine: Callable[[], Json]) -> None:
-        """Add all parts.  The swarm's objects come early, so that later texts keep their names."""
+        """Add all parts.
+
+        The swarm's objects come early, because `Gist` redacts every name that it has not learned yet.
+        """
         gist = self._gist
         self._add_part(
             "version.json",
             "of swarmd and the engine",
-            self._make_request("/version"),
+            self._prepare_get("/version"),
             allowed.VERSION,
         )
         about = "the node that was asked, and the swarm's settings"
         info = (
-            self._add_part("info.json", about, self._make_request("/info"), allowed.info(gist))
-            or {}
+            self._add_part("info.json", about, self._prepare_get("/info"), allowed.info(gist)) or {}
         )
         about = "each node's version of swarmd"
         levels = self._add_part(
-            "levels.json", about, self._make_request("/swarmd/versions"), allowed.LEVELS
+            "levels.json", about, self._prepare_get("/swarmd/versions"), allowed.LEVELS
         )
         hostnames = self._add_objects() if levels else {}
         if not levels:
             self.missing["the swarm's objects and other nodes"] = self.missing.pop("levels.json")
         gist.learn([info.get("Name", "")])
         self._add_part("doctor.json", "the doctor's findings", examine, allowed.doctor(gist))
-        ids = levels["Nodes"] if levels else [node_logs.SELF]
-        self._add_logs({key: hostnames.get(key, "") for key in sorted({*ids, *hostnames})})
+        node_ids = levels["Nodes"] if levels else [node_logs.SELF]
+        self._add_logs({key: hostnames.get(key, "") for key in sorted({*node_ids, *hostnames})})
         if not self._files:
             raise UnavailableError(self.missing["version.json"])
         self._add("README.txt", self._format_readme())
 
-    def _make_request(self, path: str, query: Mapping[str, str] | None = None) -> Callable[[], Any]:
+    def _prepare_get(self, path: str, query: Mapping[str, str] | None = None) -> Callable[[], Any]:
         return lambda: self._client.get(path, query)
 
     def _add_objects(self) -> dict[str, str]:
         """Add the parts that only the leader serves, and return the nodes' host names by id."""
         gist = self._gist
         nodes = self._add_part(
-            "nodes.json", "the nodes", self._make_request("/nodes"), allowed.node(gist)
+            "nodes.json", "the nodes", self._prepare_get("/nodes"), allowed.node(gist)
         )
         if nodes is None:  # Each further request would wait just as long for a leader.
-            self.missing["services, tasks, networks, problems and history"] = self.missing[
-                "nodes.json"
-            ]
+            reason = self.missing["nodes.json"]
+            self.missing["services, tasks, networks, problems and history"] = reason
             return {}
         hostnames = {node["ID"]: node.get("Description", {}).get("Hostname", "") for node in nodes}
         gist.learn([*hostnames, *hostnames.values()])
-        request = self._make_request("/services", {"status": "1"})
+        request = self._prepare_get("/services", {"status": "1"})
         services = self._add_part("services.json", "the services", request, allowed.service(gist))
         gist.learn(service["Spec"]["Name"] for service in services or ())
-        request = self._make_request("/networks", {"filters": json.dumps({"scope": ["swarm"]})})
+        request = self._prepare_get("/networks", {"filters": json.dumps({"scope": ["swarm"]})})
         networks = self._add_part("networks.json", "the swarm's networks", request, allowed.NETWORK)
         gist.learn(network["Name"] for network in networks or ())
-        self._add_part("tasks.json", "the tasks", self._make_request("/tasks"), allowed.task(gist))
-        request = self._make_request("/swarmd/volumes", {"sizes": "1"})
+        self._add_part("tasks.json", "the tasks", self._prepare_get("/tasks"), allowed.task(gist))
+        request = self._prepare_get("/swarmd/volumes", {"sizes": "1"})
         self._add_part(
             "volumes.json",
             "the sizes of volumes, and the ages of old copies",
@@ -108,9 +109,9 @@ class _Report:
         )
         about = "what is wrong now; Follows is the Key of a problem's cause"
         self._add_part(
-            "problems.json", about, self._make_request("/swarmd/problems"), allowed.problem(gist)
+            "problems.json", about, self._prepare_get("/swarmd/problems"), allowed.problem(gist)
         )
-        request = self._make_request("/swarmd/history", {"limit": str(_MAX_EVENTS)})
+        request = self._prepare_get("/swarmd/history", {"limit": str(_MAX_EVENTS)})
         self._add_part(
             "history.json", f"the last {_MAX_EVENTS} events", request, allowed.history(gist)
         )
@@ -121,14 +122,14 @@ class _Report:
     ) -> Any:
         """Add and return the allowed parts of a response, or return None if the request fails."""
         try:
-            found = allowed.kept(request(), shape)
+            content = allowed.kept(request(), shape)
         except (SwarmError, OSError) as error:
             if isinstance(error, ApiError) and error.status in (401, 403):
                 raise  # a report without the logs would look complete enough to be sent
             self.missing[name] = _describe_error(error)
             return None
-        self._write(name, about, json_text(found, indent=1) + "\n")
-        return found
+        self._write(name, about, json_text(content, indent=1) + "\n")
+        return content
 
     def _write(self, name: str, about: str, text: str) -> None:
         self._add(name, text)
@@ -139,28 +140,30 @@ class _Report:
         with ThreadPoolExecutor(_MAX_PARALLEL_LOGS) as pool:
             for start in range(0, len(ids), _MAX_PARALLEL_LOGS):
                 batch = ids[start : start + _MAX_PARALLEL_LOGS]
-                for node_id, found in zip(batch, pool.map(self._fetch_log, batch), strict=True):
-                    if isinstance(found, str):
-                        self.missing[f"the log of {_name_folder(hostnames[node_id], node_id)}"] = (
-                            found
-                        )
+                for node_id, log_or_error in zip(
+                    batch, pool.map(self._fetch_log, batch), strict=True
+                ):
+                    if isinstance(log_or_error, str):
+                        folder = _name_folder(hostnames[node_id], node_id)
+                        self.missing[f"the log of {folder}"] = log_or_error
                     else:
-                        self._add_log(node_id, found)
+                        self._add_log(node_id, log_or_error)
 
     def _fetch_log(self, node_id: str) -> Json | str:
+        """Return the node's log, or the text of the error that prevented fetching it."""
         try:
             return node_logs.fetch(self._client, node_id, {"tail": str(_MAX_LOG_ENTRIES)})
         except (SwarmError, OSError) as error:
             return _describe_error(error)
 
-    def _add_log(self, node_id: str, found: Json) -> None:
-        folder = f"nodes/{_name_folder(found.get('Hostname', ''), node_id)}"
-        if "Settings" in found:
+    def _add_log(self, node_id: str, log: Json) -> None:
+        folder = f"nodes/{_name_folder(log.get('Hostname', ''), node_id)}"
+        if "Settings" in log:
             # A log that was read from the files of a stopped daemon has no settings.
             about = "its versions and flags"
-            self._add_part(f"{folder}/daemon.json", about, lambda: found, allowed.DAEMON)
-        entries = (allowed.log_entry(entry, self._gist) for entry in found["Entries"])
-        about = f"the last {len(found['Entries'])} entries of its log"
+            self._add_part(f"{folder}/daemon.json", about, lambda: log, allowed.DAEMON)
+        entries = (allowed.log_entry(entry, self._gist) for entry in log["Entries"])
+        about = f"the last {len(log['Entries'])} entries of its log"
         self._write(f"{folder}/swarmd.log", about, "".join(node_logs.lines(entries)))
 
     def _format_readme(self) -> str:

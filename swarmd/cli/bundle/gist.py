@@ -66,22 +66,23 @@ class Gist:
 
     def __call__(self, text: str) -> str:
         """Return the gist of a text, such as `failed to mount … permission denied`."""
-        kept: list[str] = []
+        parts: list[str] = []
         for piece in _PIECE.finditer(text):
             word = (piece["word"] or "").rstrip(".,:;)")
             shown = piece["known"] or (word if word and word in self._names else GAP)
             if piece["known"] and text.startswith(":", piece.end()):
                 shown += ":"
-            if shown != GAP or kept[-1:] != [GAP]:
-                kept.append(shown)
-        return " ".join(kept)
+            is_repeated_gap = shown == GAP and parts[-1:] == [GAP]
+            if not is_repeated_gap:
+                parts.append(shown)
+        return " ".join(parts)
 
     def of_traceback(self, text: str) -> str:
         """Keep a traceback's code locations, and each exception's type with the gist of its text."""
-        kept = []
+        lines = []
         for line in text.split("\n"):
             if _FRAME.fullmatch(line):
-                kept.append(line)
+                lines.append(line)
             elif raised := _RAISED.fullmatch(line):
-                kept.append(f"{raised[1]}: {self(raised[2] or '')}")
-        return "\n".join(kept)
+                lines.append(f"{raised[1]}: {self(raised[2] or '')}")
+        return "\n".join(lines)

@@ -7,7 +7,7 @@ from typing import TypeAlias
 from swarmd.cli.format.tables import Json
 from swarmd.errors import InvalidArgumentError
 
-_Pool: TypeAlias = IPv4Network | IPv6Network
+_Subnet: TypeAlias = IPv4Network | IPv6Network
 _Address: TypeAlias = IPv4Address | IPv6Address
 
 
@@ -24,23 +24,27 @@ def pools(
     """
     if len(subnets) < max(len(ranges), len(gateways)):
         raise InvalidArgumentError("every ip-range or gateway must have a corresponding subnet")
-    found: dict[_Pool, Json] = {}
+    pool_by_subnet: dict[_Subnet, Json] = {}
     for text in subnets:
         subnet = _parse_network(text, "subnet")
-        if any(subnet.version == other.version and subnet.overlaps(other) for other in found):
+        if any(
+            subnet.version == other.version and subnet.overlaps(other) for other in pool_by_subnet
+        ):
             problem = "multiple overlapping subnet configuration is not supported"
             raise InvalidArgumentError(problem)
-        found[subnet] = {"Subnet": text}
+        pool_by_subnet[subnet] = {"Subnet": text}
     for text in ranges:
-        pool = _find_pool(found, _parse_network(text, "ip-range").network_address, "range", text)
+        pool = _find_pool(
+            pool_by_subnet, _parse_network(text, "ip-range").network_address, "range", text
+        )
         _set_once(pool, "IPRange", text, "multiple ranges ({}, {}) on the same subnet ({})")
     for text in gateways:
-        pool = _find_pool(found, _parse_address(text), "gateway", text)
+        pool = _find_pool(pool_by_subnet, _parse_address(text), "gateway", text)
         _set_once(pool, "Gateway", text, "multiple gateways ({}, {}) for the same subnet ({})")
     for name, text in others.items():
-        pool = _find_pool(found, _parse_address(text), "aux-address", text)
+        pool = _find_pool(pool_by_subnet, _parse_address(text), "aux-address", text)
         pool.setdefault("AuxiliaryAddresses", {})[name] = text
-    return list(found.values())
+    return list(pool_by_subnet.values())
 
 
 def _set_once(pool: Json, member: str, text: str, problem: str) -> None:
@@ -50,14 +54,16 @@ def _set_once(pool: Json, member: str, text: str, problem: str) -> None:
     pool[member] = text
 
 
-def _find_pool(found: Mapping[_Pool, Json], address: _Address, what: str, text: str) -> Json:
-    for subnet, pool in found.items():
+def _find_pool(
+    pool_by_subnet: Mapping[_Subnet, Json], address: _Address, what: str, text: str
+) -> Json:
+    for subnet, pool in pool_by_subnet.items():
         if address in subnet:
             return pool
     raise InvalidArgumentError(f"no matching subnet for {what} {text}")
 
 
-def _parse_network(text: str, what: str) -> _Pool:
+def _parse_network(text: str, what: str) -> _Subnet:
     try:
         return ip_network(text, strict=False)
     except ValueError as error:

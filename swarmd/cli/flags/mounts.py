@@ -31,10 +31,10 @@ def mount(text: str, folder: str) -> Json:
     Raises:
         InvalidArgumentError: unknown keys, bad values, options of another type.
     """
-    found = _MountBuilder(folder)
+    builder = _MountBuilder(folder)
     for field in csv_fields(text):
-        found.add(field)
-    return found.checked()
+        builder.add(field)
+    return builder.checked()
 
 
 class _MountBuilder:
@@ -88,8 +88,8 @@ class _MountBuilder:
 
     def _add_option(self, options: Json, key: str, value: str, field: str) -> None:
         if key in _OPTIONS:
-            member, parsed = _OPTIONS[key]
-            options[member] = parsed(key, value)
+            member, parse_value = _OPTIONS[key]
+            options[member] = parse_value(key, value)
             return
         match key:
             case "bind-recursive":
@@ -139,26 +139,26 @@ def network(text: str) -> Json:
     """Parse `NAME`, or `name=…,alias=…,driver-opt=…`.  The target is a name, not yet an id."""
     if not is_long_syntax(text):
         return {"Target": text}
-    found: Json = {"Target": ""}
+    attachment: Json = {"Target": ""}
     for field in csv_fields(text):
         key, equals, value = (part.strip() for part in field.lower().partition("="))
         if not equals or not key:
             raise InvalidArgumentError(f"invalid field {field}")
         match key:
             case "name":
-                found["Target"] = value
+                attachment["Target"] = value
             case "alias":
-                found.setdefault("Aliases", []).append(value)
+                attachment.setdefault("Aliases", []).append(value)
             case "driver-opt":
                 if "=" not in value or value.startswith("="):
                     raise InvalidArgumentError("invalid key value pair format in driver options")
                 name, _, option = value.partition("=")
-                found.setdefault("DriverOpts", {})[name.strip()] = option.strip()
+                attachment.setdefault("DriverOpts", {})[name.strip()] = option.strip()
             case _:
                 raise InvalidArgumentError(f"invalid field key {key}")
-    if not found["Target"]:
+    if not attachment["Target"]:
         raise InvalidArgumentError("network name/id is not specified")
-    return found
+    return attachment
 
 
 def file_reference(text: str, kind: str) -> Json:

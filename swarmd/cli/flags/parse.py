@@ -19,6 +19,7 @@ T = TypeVar("T")
 MOMENTS = 'such as "3h", "2d" or "2026-01-02T13:23"'
 
 _UNSIGNED = re.compile(r"0[xX](_?[0-9a-fA-F])+|0[oO]?(_?[0-7])+|0[bB](_?[01])+|0|[1-9](_?[0-9])*")
+#: Matches a quoted or a bare field.  The groups of a quoted one are its text and its closing quote.
 _CSV_FIELD = re.compile(r'"((?:[^"]|"")*)("?)|[^",\n]*')
 #: The engine replaces it with the host's address.
 _HOST_GATEWAY = "host-gateway"
@@ -35,7 +36,7 @@ def unsigned(text: str, bits: int = 64) -> int:
     value = _number(text)
     if value is None:
         raise InvalidArgumentError(f"{problem}invalid syntax")
-    if value >> bits:
+    if value >= 2**bits:
         raise InvalidArgumentError(f"{problem}value out of range")
     return value
 
@@ -79,10 +80,10 @@ def duration(text: str) -> int:
 
 def positive_duration(text: str) -> int:
     """Parse a Go duration that must not be negative."""
-    found = duration(text)
-    if found < 0:
+    nanoseconds = duration(text)
+    if nanoseconds < 0:
         raise InvalidArgumentError("duration cannot be negative")
-    return found
+    return nanoseconds
 
 
 def memory(text: str) -> int:
@@ -117,14 +118,15 @@ def csv_fields(text: str) -> list[str]:
         assert field is not None
         position = field.end() + 1
         next_char = text[position - 1 : position]
-        is_quoted = field[1] is not None
+        quoted_text, closing_quote = field.groups()
+        is_quoted = quoted_text is not None
         if next_char == "\n":
             raise InvalidArgumentError("the value has a line break: write all fields on one line")
-        if next_char not in ("", ",") or (is_quoted and not field[2]):
+        if next_char not in ("", ",") or (is_quoted and not closing_quote):
             problem = 'extraneous or missing " in quoted' if is_quoted else 'bare " in non-quoted'
-            column = position - 1 if field[2] else position
+            column = position - 1 if closing_quote else position
             raise InvalidArgumentError(f"parse error on line 1, column {column}: {problem}-field")
-        fields.append(field[1].replace('""', '"') if is_quoted else field[0])
+        fields.append(quoted_text.replace('""', '"') if is_quoted else field[0])
     return fields
 
 
@@ -165,7 +167,7 @@ def env(text: str, environment: Mapping[str, str]) -> str:
 
 def env_file(text: str, name: str, environment: Mapping[str, str]) -> list[str]:
     """Parse an `--env-file`.  A bare name takes its value from `environment`, or is left out."""
-    found: list[str] = []
+    variables: list[str] = []
     for number, raw in enumerate(text.removeprefix("\ufeff").split("\n"), start=1):
         line = raw.lstrip()
         if not line or line.startswith("#"):
@@ -178,8 +180,8 @@ def env_file(text: str, name: str, environment: Mapping[str, str]) -> list[str]:
                 f"invalid env file ({name}): line {number}: {problem}: write NAME=value"
             )
         if equals or key in environment:
-            found.append(env(line, environment))
-    return found
+            variables.append(env(line, environment))
+    return variables
 
 
 def ip(text: str) -> str:
@@ -192,9 +194,8 @@ def ip(text: str) -> str:
 
 def extra_host(text: str) -> str:
     """Normalize `host:ip` or `host=ip` to `host:ip`.  The address may be `host-gateway`."""
-    host, separator, address = (
-        text.partition("=") if "=" in text.partition(":")[0] else text.partition(":")
-    )
+    uses_equals = "=" in text.partition(":")[0]
+    host, separator, address = text.partition("=" if uses_equals else ":")
     if not separator or not host:
         raise InvalidArgumentError(f'bad format for add-host: "{text}"')
     address = address.removeprefix("[").removesuffix("]")
@@ -249,13 +250,17 @@ def ulimit(text: str) -> Json:
         raise InvalidArgumentError(
             f"too many limit value arguments - {limits}, can only have up to two, `soft[:hard]`"
         )
-    high = integer(hard if colon else soft, is_decimal=True)
-    low = integer(soft, is_decimal=True)
-    if high != -1 and (low == -1 or low > high):
-        given = f"soft: -1 (unlimited), hard: {high}" if low == -1 else f"{low} > {high}"
+    hard_limit = integer(hard if colon else soft, is_decimal=True)
+    soft_limit = integer(soft, is_decimal=True)
+    if hard_limit != -1 and (soft_limit == -1 or soft_limit > hard_limit):
+        given = (
+            f"soft: -1 (unlimited), hard: {hard_limit}"
+            if soft_limit == -1
+            else f"{soft_limit} > {hard_limit}"
+        )
         problem = f"ulimit soft limit must be less than or equal to hard limit: {given}"
         raise InvalidArgumentError(problem)
-    return {"Name": name, "Hard": high, "Soft": low}
+    return {"Name": name, "Hard": hard_limit, "Soft": soft_limit}
 
 
 def credential_spec(text: str) -> Json:
@@ -280,4 +285,5 @@ def moment(flag: str, text: str) -> str:
         at_ns = golang.moment_ns(in_hours, round(utc_now() * 1e9))
     except ValueError as error:
         raise InvalidArgumentError(f"invalid --{flag} {text}: use a time {MOMENTS}") from error
-    return "{}.{:09}".format(*divmod(max(at_ns, 0), 10**9))
+    seconds, nanoseconds = divmod(max(at_ns, 0), 10**9)
+    return f"{seconds}.{nanoseconds:09}"

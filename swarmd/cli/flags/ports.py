@@ -74,23 +74,24 @@ def _parse_short(text: str) -> list[Json]:
     targets = _parse_range(target, "containerPort")
     if not published:
         return [_build_port(protocol, number, 0) for number in targets]
-    wanted = _parse_range(published, "hostPort")
+    host_ports = _parse_range(published, "hostPort")
     if len(targets) == 1:
-        return [_build_port(protocol, targets[0], number) for number in wanted]
-    if len(targets) != len(wanted):
+        return [_build_port(protocol, targets[0], number) for number in host_ports]
+    if len(targets) != len(host_ports):
         raise InvalidArgumentError(
             f"invalid ranges specified for container and host Ports: {target} and {published}"
         )
-    return [_build_port(protocol, *numbers) for numbers in zip(targets, wanted, strict=True)]
+    return [_build_port(protocol, *numbers) for numbers in zip(targets, host_ports, strict=True)]
 
 
 def _parse_range(text: str, name: str) -> range:
     first, dash, last = text.partition("-")
-    numbers = (first, last if dash else first)
-    are_ports = all(number.isdecimal() and int(number) <= _MAX_PORT for number in numbers)
-    if not are_ports or int(numbers[1]) < int(numbers[0]):
+    if not dash:
+        last = first
+    are_ports = all(number.isdecimal() and int(number) <= _MAX_PORT for number in (first, last))
+    if not are_ports or int(last) < int(first):
         raise InvalidArgumentError(f"invalid {name}: {text}")
-    return range(int(numbers[0]), int(numbers[1]) + 1)
+    return range(int(first), int(last) + 1)
 
 
 def _build_port(protocol: str, target: int, published: int) -> Json:

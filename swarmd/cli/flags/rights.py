@@ -13,8 +13,8 @@ from swarmd.errors import InvalidArgumentError
 
 _ROLES = click.Choice(("discover", "read", "operate", "deploy", "administer"))
 _DAY = 86_400 * 10**9
-_GRANTS = '"port=8000-8099", "network=proxy", "managers"'
-_LISTS = {"stack": "Stacks", "grant": "Grants"}
+_GRANT_EXAMPLES = '"port=8000-8099", "network=proxy", "managers"'
+_LIST_FIELD_BY_FLAG = {"stack": "Stacks", "grant": "Grants"}
 
 
 def parse_lifetime(text: str) -> int:
@@ -45,7 +45,7 @@ def new_rights_flags(function: Function) -> Function:
         repeated(
             "--stack", text="Limit access to this stack, or a pattern (pr-*); may be repeated"
         ),
-        repeated("--grant", text=f"Grant an extra permission ({_GRANTS}); may be repeated"),
+        repeated("--grant", text=f"Grant an extra permission ({_GRANT_EXAMPLES}); may be repeated"),
     )
 
 
@@ -57,7 +57,7 @@ def changed_rights_flags(function: Function) -> Function:
         repeated("--stack-add", text="Add a stack to the allowed stacks"),
         repeated("--stack-rm", text="Remove a stack from the allowed stacks"),
         click.option("--all-stacks", is_flag=True, help="Allow access to all stacks"),
-        repeated("--grant-add", text=f"Add a grant ({_GRANTS})"),
+        repeated("--grant-add", text=f"Add a grant ({_GRANT_EXAMPLES})"),
         repeated("--grant-rm", text="Remove a grant"),
     )
 
@@ -66,14 +66,14 @@ def new_rights(flags: Mapping[str, Any]) -> Json:
     """Return the rights fields of a request to create a user or token.  Raises InvalidArgumentError."""
     if flags["grant"] and not flags["role"]:
         raise InvalidArgumentError("grants are for deploying: add --role deploy")
-    lists = {field: list(flags[flag]) for flag, field in _LISTS.items() if flags[flag]}
+    lists = {field: list(flags[flag]) for flag, field in _LIST_FIELD_BY_FLAG.items() if flags[flag]}
     return {"Role": flags["role"] or "read", **lists}
 
 
 def changed_rights(flags: Mapping[str, Any], present: Json) -> Json:
     """Return the fields of `present` that the flags change.  Raises InvalidArgumentError."""
     body = {"Role": flags["role"]} if flags["role"] else {}
-    for flag, field in _LISTS.items():
+    for flag, field in _LIST_FIELD_BY_FLAG.items():
         current = present.get(field, [])
         added = flags[f"{flag}_add"]
         removed = flags[f"{flag}_rm"]

@@ -23,14 +23,14 @@ def setting_options(of: str) -> Iterator[tuple[str, dict[str, Any]]]:
         text = f"{setting.help} (default {setting.default})" if setting.default else setting.help
         if setting.type.flag == "switch":
             # The default is None, so that `--sticky=false` differs from leaving the flag out.
-            kind: dict[str, Any] = {"is_flag": True, "default": None}
+            click_arguments: dict[str, Any] = {"is_flag": True, "default": None}
         else:
-            kind = {
+            click_arguments = {
                 "type": Parsed(*_PARSERS[setting.type.flag]),
                 "multiple": setting.type.flag == "list",
             }
         metavar = "DURATION" if setting.is_duration else None
-        yield setting.flag, {"help": text, "metavar": metavar, **kind}
+        yield setting.flag, {"help": text, "metavar": metavar, **click_arguments}
 
 
 def setting_labels(of: str, flags: Mapping[str, Any]) -> dict[str, str]:

@@ -31,7 +31,8 @@ def format_failures(hosts: Sequence[Json]) -> str:
     rows: list[Sequence[str]] = [_HEADER]
     for host in hosts:
         for number, cells in enumerate(_list_lines(host)):
-            rows.append([one_line(cell) for cell in ("" if number else host["Hostname"], *cells)])
+            host_cell = host["Hostname"] if number == 0 else ""
+            rows.append([one_line(cell) for cell in (host_cell, *cells)])
     notes = [one_line(note) for note in dict.fromkeys(_list_notes(hosts))]
     return "\n".join([table(rows), *notes, ""]) if notes else table(rows)
 
@@ -44,6 +45,7 @@ def _list_lines(host: Json) -> Iterator[Sequence[str]]:
     elif not host["Effects"]:
         yield "nothing", "-", "nothing"
     ranks = {outcome: rank for rank, outcome in enumerate(_DURATIONS)}
+    # Services with the same duration and loss share lines.
     groups: dict[tuple[str, str], list[str]] = {}
     for effect in sorted(host["Effects"], key=lambda effect: ranks.get(effect["Outcome"], 0)):
         lines = groups.setdefault((_describe_duration(effect), _describe_loss(effect)), [])
@@ -52,8 +54,8 @@ def _list_lines(host: Json) -> Iterator[Sequence[str]]:
             lines[-1] += f", {name}"
         else:
             lines.append(name)
-    for fate, lines in groups.items():
-        yield from ((names, *fate) for names in lines)
+    for (duration, loss), lines in groups.items():
+        yield from ((names, duration, loss) for names in lines)
 
 
 def _name_service(effect: Json) -> str:
@@ -63,19 +65,19 @@ def _name_service(effect: Json) -> str:
         return f"{service} (with {slot})"
     if slot and effect["Tasks"] <= 1:
         return slot
-    is_whole = effect["Tasks"] == effect["Running"]
-    return service if is_whole else f"{service} ({effect['Tasks']} of {effect['Running']})"
+    affects_all_tasks = effect["Tasks"] == effect["Running"]
+    return service if affects_all_tasks else f"{service} ({effect['Tasks']} of {effect['Running']})"
 
 
 def _describe_duration(effect: Json) -> str:
     if effect.get("Risk") and effect["Outcome"] == "fails-over":
         return "it may not come back: see below"
     seconds = effect["DelaySeconds"]
-    delay = (
-        re.sub(r"(?<=[hm])0[ms]", "", duration_text(seconds * _NANOS_PER_SECOND))
-        if seconds
-        else "seconds"
-    )
+    if seconds:
+        go_text = duration_text(seconds * _NANOS_PER_SECOND)
+        delay = re.sub(r"(?<=[hm])0[ms]", "", go_text)  # "1h0m0s" becomes "1h"
+    else:
+        delay = "seconds"
     # A newer leader may know further outcomes.
     text = _DURATIONS.get(effect["Outcome"])
     if text is None:

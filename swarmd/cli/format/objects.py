@@ -28,19 +28,19 @@ def inspect_all(
     if pretty is not None and format_:
         raise InvalidArgumentError("--format is incompatible with human friendly format")
     render = pretty or _renderer(format_, value_of)
-    found: list[Json] = []
+    objects: list[Json] = []
     problems: list[SwarmError] = []
     for reference in references:
         try:
-            found.append(find(reference))
+            objects.append(find(reference))
         except SwarmError as error:
             problems.append(error)
     if render is not None:
-        click.echo("".join(map(render, found)), nl=False)
+        click.echo("".join(map(render, objects)), nl=False)
     elif format_ == "json":
-        click.echo(json_text(found))
+        click.echo(json_text(objects))
     else:
-        click.echo(json_text(found, indent=4))
+        click.echo(json_text(objects, indent=4))
     if problems:
         raise SeveralError(problems)
 

@@ -62,10 +62,10 @@ def _tls_info(info: Json | None) -> Json | None:
 
 
 def _plugins(plugins: Sequence[Json]) -> Mapping[str, str]:
-    found: dict[str, list[str]] = {}
+    names_by_type: dict[str, list[str]] = {}
     for plugin in plugins:
-        found.setdefault(plugin["Type"], []).append(plugin["Name"])
-    return {kind: ", ".join(names) for kind, names in found.items()}
+        names_by_type.setdefault(plugin["Type"], []).append(plugin["Name"])
+    return {kind: ", ".join(names) for kind, names in names_by_type.items()}
 
 
 def pretty_service(service: Json, network_name: Callable[[str], str]) -> str:
@@ -121,24 +121,24 @@ def _update_status(status: Json | None) -> Json | None:
     if not status or not status.get("State"):
         return None
     now = utc_now()
-    found = {"Message": "", **status}
+    view = {"Message": "", **status}
     for moment in ("StartedAt", "CompletedAt"):
         if status.get(moment):
-            found[moment] = age(status[moment], now)
+            view[moment] = age(status[moment], now)
     if status["State"] != "completed":
-        found.pop("CompletedAt", None)
-    return found
+        view.pop("CompletedAt", None)
+    return view
 
 
 def _policy(policy: Json | None) -> Json | None:
     if policy is None:
         return None
-    shown = {
+    durations = {
         name: duration_text(policy.get(name, 0))
         for name in ("Delay", "Monitor")
         if policy.get(name)
     }
-    return {"MaxFailureRatio": 0, "FailureAction": "", "Order": "", **policy, **shown}
+    return {"MaxFailureRatio": 0, "FailureAction": "", "Order": "", **policy, **durations}
 
 
 def _resources(resources: Json | None) -> Json:

@@ -41,17 +41,18 @@ def format_headline(problem: Json, remark: str = "") -> str:
 
 def _list_steps(problem: Json, effects: Sequence[Json]) -> list[str]:
     """Return a line for each step, and one for the problem's command unless a step has it."""
-    own = _read_advice(problem).steps
-    further = (step for effect in effects for step in _read_advice(effect).steps if step.args)
-    steps = merge_steps((*own, *further))
-    lines = [
-        line for step in steps for line in format_step(step._replace(purpose=_reword(step.purpose)))
-    ]
+    own_steps = _read_advice(problem).steps
+    effect_commands = (
+        step for effect in effects for step in _read_advice(effect).steps if step.args
+    )
+    steps = merge_steps((*own_steps, *effect_commands))
+    reworded = [step._replace(purpose=_reword(step.purpose)) for step in steps]
+    lines = [line for step in reworded for line in format_step(step)]
     if any(problem["Command"] in (step.command, join_commands(step)) for step in steps):
         return lines
     line, _, host = problem["Command"].partition("  # on ")
     place = f", on {host}" if host else ""  # see `NextStep.place`
-    if own:
+    if own_steps:
         return [*lines, f"more{place}: {line.rstrip()}"]
     return [f"next{place}: {line.rstrip()}", *lines]
 
@@ -66,8 +67,8 @@ def _reword(text: str) -> str:
     return _TIME_OR_COMMAND.sub(_localize, drop_rpc_prefix(text))
 
 
-def _localize(found: re.Match[str]) -> str:
+def _localize(match: re.Match[str]) -> str:
     try:
-        return local_time(found["time"]) if found["time"] else found[0]
+        return local_time(match["time"]) if match["time"] else match[0]
     except (ValueError, OverflowError):  # A container's output may only look like a time.
-        return found[0]
+        return match[0]

@@ -1,4 +1,4 @@
-"""Computes a service's progress lines and verdict from its tasks and nodes.  Pure.
+"""Computes a service's progress lines, and whether the wait for it is over.  Pure.
 
 A service has converged when every task it wants is running and no update is under way.  Docker's
 own client then waits five more seconds "to verify that tasks are stable".  This one does not,
@@ -85,50 +85,52 @@ def progress(service: Json, tasks: Sequence[Json], nodes: Sequence[Json]) -> Pro
     status = service.get("UpdateStatus") or {}
     state = status.get("State", "")
     message = status.get("Message", "")
-    trial = (Line("canary", status["Trial"]),) if status.get("Trial") else ()
+    canary_lines = (Line("canary", status["Trial"]),) if status.get("Trial") else ()
     if status.get("Awaits") == "verdict":
-        return Progress((Line("update", message), *trial), is_done=False)
+        return Progress((Line("update", message), *canary_lines), is_done=False)
     if status.get("Awaits") == "promotion":
-        return Progress(trial, is_done=True, notice=f"The {message}")
+        return Progress(canary_lines, is_done=True, notice=f"The {message}")
     if state in _PAUSED:
         return Progress((), is_done=False, error=f"{_PAUSED[state]}: {message}")
     is_rolling_back = state.startswith("rollback")
     mode = service["Spec"]["Mode"]
-    active = {node["ID"] for node in nodes if node.get("Status", {}).get("State", "") != "down"}
+    live_nodes = {node["ID"] for node in nodes if node.get("Status", {}).get("State", "") != "down"}
     if "ReplicatedJob" in mode or "GlobalJob" in mode:
-        found = _job_progress(service, tasks)
+        task_progress = _job_progress(service, tasks)
     elif "Replicated" in mode:
-        found = _replicated_progress(
-            mode["Replicated"], tasks, active, is_rolling_back=is_rolling_back
+        task_progress = _replicated_progress(
+            mode["Replicated"], tasks, live_nodes, is_rolling_back=is_rolling_back
         )
     else:
-        found = _global_progress(tasks, active, is_rolling_back=is_rolling_back)
+        task_progress = _global_progress(tasks, live_nodes, is_rolling_back=is_rolling_back)
     if state == "rollback_started":  # the last line has the warning
         message = message.partition("; warning: ")[0]
-    rollback = (Line("rollback", message),) if is_rolling_back and message else ()
-    is_done = (found.is_done or _has_finished(service["Spec"], tasks)) and state not in _UPDATING
+    rollback_lines = (Line("rollback", message),) if is_rolling_back and message else ()
+    is_done = (
+        task_progress.is_done or _has_finished(service["Spec"], tasks)
+    ) and state not in _UPDATING
     is_rolled_back = is_done and is_rolling_back
-    warning = (
+    warning_lines = (
         (Line("update", message),) if state == "completed" and "; warning: " in message else ()
     )
-    lines = found.lines + (rollback or trial) + warning
-    return Progress(lines, is_done, found.error, is_rolled_back)
+    lines = task_progress.lines + (rollback_lines or canary_lines) + warning_lines
+    return Progress(lines, is_done, task_progress.error, is_rolled_back)
 
 
 def run_progress(service: Json, tasks: Sequence[Json], run: int) -> Progress:
     """Compute a job run's progress after a later one has begun.  `tasks` are those of all runs."""
-    found = _job_progress({**service, "JobStatus": {"JobIteration": {"Index": run}}}, tasks)
-    own = [task for task in tasks if run_of(task) == run]
-    is_done = found.is_done
+    job_progress = _job_progress({**service, "JobStatus": {"JobIteration": {"Index": run}}}, tasks)
+    run_tasks = [task for task in tasks if run_of(task) == run]
+    is_done = job_progress.is_done
     if "GlobalJob" in service["Spec"]["Mode"]:  # a task that the later run stopped counts too
-        is_done &= all(map(_has_completed, _by_place(own, "NodeID").values()))
-    if is_done or _is_active([task for task in own if _is_wanted(task)]):
-        return Progress(found.lines, is_done)
+        is_done &= all(map(_has_completed, _group_tasks(run_tasks, "NodeID").values()))
+    if is_done or _is_active([task for task in run_tasks if _is_meant_to_run(task)]):
+        return Progress(job_progress.lines, is_done)
     error = (
         "this run was not seen to complete, and a later one has begun. To see how it ended: "
         f"swarmd service runs {service['Spec']['Name']}"
     )
-    return Progress(found.lines, is_done=False, error=error)
+    return Progress(job_progress.lines, is_done=False, error=error)
 
 
 def given_up(service: Json, tasks: Sequence[Json]) -> list[Json]:
@@ -136,10 +138,18 @@ def given_up(service: Json, tasks: Sequence[Json]) -> list[Json]:
     mode = service["Spec"]["Mode"].get("Replicated")
     if mode is None or (service.get("UpdateStatus") or {}).get("State") in _UPDATING:
         return []
-    slots = _by_place([task for task in tasks if task["DesiredState"] != "remove"], "Slot").values()
-    lost = [slot[0] for slot in slots if _is_given_up(slot[:1]) and not any(map(_is_wanted, slot))]
-    good = sum(any(map(_is_running, slot)) or _has_completed(slot[:1]) for slot in slots)
-    return lost if len(lost) + good == len(slots) == mode.get("Replicas", 1) else []
+    unremoved = [task for task in tasks if task["DesiredState"] != "remove"]
+    slots = _group_tasks(unremoved, "Slot").values()
+    failed_tasks = []
+    good_slots = 0
+    for slot in slots:
+        newest = slot[0]
+        if _is_given_up([newest]) and not any(map(_is_meant_to_run, slot)):
+            failed_tasks.append(newest)
+        if any(map(_is_running, slot)) or _has_completed([newest]):
+            good_slots += 1
+    are_all_settled = len(failed_tasks) + good_slots == len(slots) == mode.get("Replicas", 1)
+    return failed_tasks if are_all_settled else []
 
 
 def _has_finished(spec: Json, tasks: Sequence[Json]) -> bool:
@@ -152,16 +162,16 @@ def _has_finished(spec: Json, tasks: Sequence[Json]) -> bool:
         return bool(by_node) and all(_has_completed(slot[:1]) for slot in by_node)
     if "Replicated" not in spec["Mode"]:
         return False
-    slots = _by_place(tasks, "Slot").values()
+    slots = _group_tasks(tasks, "Slot").values()
     finished = sum(_has_completed(slot[:1]) for slot in slots)
     return bool(finished == spec["Mode"]["Replicated"].get("Replicas", 1))
 
 
 def _replicated_progress(
-    mode: Json, tasks: Sequence[Json], active: set[str], *, is_rolling_back: bool
+    mode: Json, tasks: Sequence[Json], live_nodes: set[str], *, is_rolling_back: bool
 ) -> Progress:
     replicas = mode.get("Replicas", 1)
-    usable = [task for task in tasks if not task.get("NodeID") or task["NodeID"] in active]
+    usable = [task for task in tasks if not task.get("NodeID") or task["NodeID"] in live_nodes]
     by_slot = _pick_current_tasks(usable, "Slot")
     running = sum(map(_is_running, by_slot.values()))
     overall = _format_overall(running, replicas, is_rolling_back=is_rolling_back)
@@ -173,9 +183,11 @@ def _replicated_progress(
     return Progress((overall, *bars), running == replicas)
 
 
-def _global_progress(tasks: Sequence[Json], active: set[str], *, is_rolling_back: bool) -> Progress:
+def _global_progress(
+    tasks: Sequence[Json], live_nodes: set[str], *, is_rolling_back: bool
+) -> Progress:
     """Compute a global service's progress over the nodes that the scheduler gave a task."""
-    eligible = active & _by_node(tasks).keys()
+    eligible = live_nodes & _by_node(tasks).keys()
     by_node = _pick_current_tasks(
         [task for task in tasks if task.get("NodeID") in eligible], "NodeID"
     )
@@ -193,8 +205,8 @@ def _job_progress(service: Json, tasks: Sequence[Json]) -> Progress:
     """Compute a job's progress from its completed, active and finally failed slots."""
     iteration = run_of(service.get("JobStatus"))
     mode = service["Spec"]["Mode"].get("ReplicatedJob")
-    own = [task for task in tasks if run_of(task) == iteration]
-    slots = _by_node(own) if mode is None else _by_place(own, "Slot")
+    run_tasks = [task for task in tasks if run_of(task) == iteration]
+    slots = _by_node(run_tasks) if mode is None else _group_tasks(run_tasks, "Slot")
     if mode is None and not slots:
         return Progress((Line("job progress", "waiting for tasks"),), is_done=False)
     total = len(slots) if mode is None else mode.get("TotalCompletions", 1)
@@ -212,8 +224,8 @@ def _job_progress(service: Json, tasks: Sequence[Json]) -> Progress:
             )
             for place, slot in sorted(slots.items())
         )
-    lost = sum(map(_is_given_up, slots.values()))
-    if lost and completed + lost >= total:
+    failed = sum(map(_is_given_up, slots.values()))
+    if failed and completed + failed >= total:
         error = (
             f"job ended with {completed} out of {total} complete: its restart policy or time limit "
             f"allows no retry.  More: swarmd service explain {service['Spec']['Name']}"
@@ -222,12 +234,15 @@ def _job_progress(service: Json, tasks: Sequence[Json]) -> Progress:
     return Progress(tuple(lines), is_done=completed >= total)
 
 
-def _by_place(tasks: Sequence[Json], key: str) -> dict[int | str, list[Json]]:
-    """Group the tasks by `key`, which is "Slot" or "NodeID", newest first."""
-    found: dict[int | str, list[Json]] = {}
+def _group_tasks(tasks: Sequence[Json], key: str) -> dict[int | str, list[Json]]:
+    """Group the tasks by `key`, which is "Slot" or "NodeID", newest first.
+
+    This module calls either kind of group a slot, so `slot[0]` is always the newest task.
+    """
+    groups: dict[int | str, list[Json]] = {}
     for task in sorted(tasks, key=lambda task: parse_time(task["CreatedAt"]), reverse=True):
-        found.setdefault(task.get(key, 0), []).append(task)
-    return found
+        groups.setdefault(task.get(key, 0), []).append(task)
+    return groups
 
 
 def _by_node(tasks: Sequence[Json]) -> dict[int | str, list[Json]]:
@@ -237,13 +252,13 @@ def _by_node(tasks: Sequence[Json]) -> dict[int | str, list[Json]]:
     """
     return {
         node: slot
-        for node, slot in _by_place(tasks, "NodeID").items()
-        if any(map(_is_wanted, slot))
+        for node, slot in _group_tasks(tasks, "NodeID").items()
+        if any(map(_is_meant_to_run, slot))
         or slot[0]["Status"]["State"] in ("complete", "failed", "rejected")
     }
 
 
-def _is_wanted(task: Json) -> bool:
+def _is_meant_to_run(task: Json) -> bool:
     return task["DesiredState"] not in ("shutdown", "remove")
 
 
@@ -258,7 +273,7 @@ def _is_active(slot: Sequence[Json]) -> bool:
 def _is_given_up(slot: Sequence[Json]) -> bool:
     """Whether the slot's last attempt failed, and no other is to come."""
     has_failed = slot[0]["Status"]["State"] in ("failed", "rejected")
-    return has_failed and not any(map(_is_wanted, slot)) and not _has_completed(slot)
+    return has_failed and not any(map(_is_meant_to_run, slot)) and not _has_completed(slot)
 
 
 def _describe_job_slot(slot: Sequence[Json]) -> str:
@@ -278,16 +293,18 @@ def _pick_current_tasks(tasks: Sequence[Json], key: str) -> Mapping[int | str, J
 
     There are several after a failure, and during an update that starts the new task first.
     """
-    found: dict[int | str, Json] = {}
+    current: dict[int | str, Json] = {}
     for task in tasks:
         place = task.get(key, 0)
         rank = _rank(task)
-        if 0 not in rank and (place not in found or rank < _rank(found[place])):
-            found[place] = task
-    return found
+        has_known_states = 0 not in rank
+        if has_known_states and (place not in current or rank < _rank(current[place])):
+            current[place] = task
+    return current
 
 
 def _rank(task: Json) -> tuple[int, int]:
+    """Return the numbers of the desired and the observed state.  An unknown state has 0."""
     return STATES.get(task["DesiredState"], 0), STATES.get(task["Status"]["State"], 0)
 
 

@@ -20,7 +20,7 @@ Json = dict[str, Any]
 _SHORT_ID = 12
 _CELL_WIDTH = 10
 _CELL_GAP = 3
-_NUMBER = re.compile(r"\d+|\D")
+_NUMBER_OR_CHAR = re.compile(r"\d+|\D")
 
 
 def table(rows: Sequence[Sequence[str]]) -> str:
@@ -28,17 +28,17 @@ def table(rows: Sequence[Sequence[str]]) -> str:
     widths: dict[int, int] = {}
     for row in rows:
         for column, cell in enumerate(row[:-1]):
-            wanted = max(display_width(cell) + _CELL_GAP, _CELL_WIDTH)
-            widths[column] = max(widths.get(column, 0), wanted)
-    return "".join(
-        "".join(
+            padded_width = max(display_width(cell) + _CELL_GAP, _CELL_WIDTH)
+            widths[column] = max(widths.get(column, 0), padded_width)
+    lines = []
+    for row in rows:
+        padded_cells = [
             cell + " " * (widths[column] - display_width(cell))
             for column, cell in enumerate(row[:-1])
-        )
-        + (row[-1] if row else "")
-        + "\n"
-        for row in rows
-    )
+        ]
+        last_cell = row[-1] if row else ""
+        lines.append("".join(padded_cells) + last_cell + "\n")
+    return "".join(lines)
 
 
 def display_width(text: str) -> int:
@@ -57,14 +57,14 @@ def ellipsis(text: str, width: int) -> str:
     """Cut `text` to `width` columns, and end it with "…" if anything was cut."""
     if display_width(text) <= width:
         return text
-    kept = ""
-    used = 0
+    prefix = ""
+    prefix_width = 0
     for char in text:
-        used += display_width(char)
-        if used > width - 1:
+        prefix_width += display_width(char)
+        if prefix_width > width - 1:
             break
-        kept += char
-    return kept + "…"
+        prefix += char
+    return prefix + "…"
 
 
 def capitalized(text: str) -> str:
@@ -79,7 +79,7 @@ def natural_key(text: str) -> list[tuple[int, int, int]]:
     """
     return [
         (ord("0"), int(chunk), len(chunk)) if chunk.isdecimal() else (ord(chunk), 0, 0)
-        for chunk in _NUMBER.findall(text)
+        for chunk in _NUMBER_OR_CHAR.findall(text)
     ]
 
 

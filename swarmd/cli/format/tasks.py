@@ -61,7 +61,7 @@ class Names:
     def __init__(self, client: Client, *, is_resolving: bool = True) -> None:
         self._client = client
         self._is_resolving = is_resolving
-        self._known: dict[str, Json] = {}
+        self._cache: dict[str, Json] = {}
 
     def service(self, service_id: str) -> str:
         """The service's name."""
@@ -86,14 +86,14 @@ class Names:
         return "ReplicatedJob" in spec.get("Mode", {})
 
     def _name(self, kind: str, object_id: str) -> str:
-        found = self._fetch(kind, object_id)
-        name = found.get("Name") or found.get("Spec", {}).get("Name")
-        return name or found.get("Description", {}).get("Hostname") or object_id
+        api_object = self._fetch(kind, object_id)
+        name = api_object.get("Name") or api_object.get("Spec", {}).get("Name")
+        return name or api_object.get("Description", {}).get("Hostname") or object_id
 
     def _fetch(self, kind: str, object_id: str) -> Json:
-        if self._is_resolving and object_id and object_id not in self._known:
-            self._known[object_id] = self._client.find(path(kind, object_id)) or {}
-        return self._known.get(object_id, {})
+        if self._is_resolving and object_id and object_id not in self._cache:
+            self._cache[object_id] = self._client.find(path(kind, object_id)) or {}
+        return self._cache.get(object_id, {})
 
 
 def print_tasks(
@@ -107,21 +107,21 @@ def print_tasks(
 ) -> None:
     """Print tasks by name, newest first; older tasks of the same slot are indented in a table."""
     is_default = format_ in ("", "table") and not is_quiet
-    named = [(_task_name(task, names, is_dockers=not is_default), task) for task in tasks]
+    named = [(_task_name(task, names, is_default_table=is_default), task) for task in tasks]
     named.sort(key=lambda pair: parse_time(pair[1].get("CreatedAt", "")), reverse=True)
     errors = list(_list_truncated_errors(named)) if is_default and is_truncating else []
     named.sort(key=lambda pair: natural_key(pair[0]))
     is_table = not format_ or format_.startswith("table")
     rows: list[Row] = []
-    last = ""
+    previous_name = ""
     for name, task in named:
-        shown = f" \\_ {name}" if is_table and name == last else name
+        name_cell = f" \\_ {name}" if is_table and name == previous_name else name
         node_id = task.get("NodeID", "")
         node = names.node_for_people(node_id) if is_default else names.node(node_id)
         rows.append(
-            {"Name": shown, "Node": node, **task_row(task, now, is_truncating=is_truncating)}
+            {"Name": name_cell, "Node": node, **task_row(task, now, is_truncating=is_truncating)}
         )
-        last = name
+        previous_name = name
     text = listed(rows, _HEADINGS, format_=format_, default=_COLUMNS, is_quiet=is_quiet, raw=_RAW)
     click.echo(text, nl=False)
     if errors:
@@ -132,39 +132,41 @@ def print_tasks(
 
 def print_warnings(named: Sequence[tuple[str, Json]]) -> None:
     """Print each warning of the engines once, with the names of the current tasks that have it."""
-    found: dict[str, set[str]] = {}
+    slots_by_warning: dict[str, set[str]] = {}
     for name, task in named:
         if task.get("DesiredState") not in ("shutdown", "remove"):
             for warning in task.get("Status", {}).get("Warnings", ()):
-                found.setdefault(warning, set()).add(name)
-    if found:
-        lines = (_format_remark(warning, slots) for warning, slots in found.items())
+                slots_by_warning.setdefault(warning, set()).add(name)
+    if slots_by_warning:
+        lines = (_format_remark(warning, slots) for warning, slots in slots_by_warning.items())
         click.echo("\n".join(["", "Warnings of the engine:", *lines]), err=True)
 
 
-def _task_name(task: Json, names: Names, *, is_dockers: bool) -> str:
+def _task_name(task: Json, names: Names, *, is_default_table: bool) -> str:
     service_id = task.get("ServiceID", "")
-    is_numbered = not is_dockers and names.is_replicated_job(service_id)
+    # Docker names a task in slot 0 after its node, although that is a job's first slot.
+    is_numbered = is_default_table and names.is_replicated_job(service_id)
     place = task.get("Slot") or (0 if is_numbered else task.get("NodeID", ""))
     return f"{names.service(service_id)}.{place}"
 
 
 def _list_truncated_errors(named: Sequence[tuple[str, Json]]) -> Iterator[str]:
     """Yield a line for each error that is too long for its column, with the slots that have it."""
-    found: dict[str, set[str]] = {}
+    slots_by_error: dict[str, set[str]] = {}
     for name, task in named:
         error = task.get("Status", {}).get("Err", "")
         if ellipsis(error, _ERROR_WIDTH) != error:
-            found.setdefault(error, set()).add(name)
-    for error, slots in list(found.items())[:_MAX_ERRORS]:
+            slots_by_error.setdefault(error, set()).add(name)
+    for error, slots in list(slots_by_error.items())[:_MAX_ERRORS]:
         yield _format_remark(error, slots)
-    if len(found) > _MAX_ERRORS:
+    if len(slots_by_error) > _MAX_ERRORS:
         yield "  To see the others, use --no-trunc."
 
 
 def _format_remark(text: str, slots: set[str]) -> str:
     more = f" and {len(slots) - _MAX_NAMES} more" if len(slots) > _MAX_NAMES else ""
-    return one_line(f"  {', '.join(sorted(slots, key=natural_key)[:_MAX_NAMES])}{more}: {text}")
+    names = ", ".join(sorted(slots, key=natural_key)[:_MAX_NAMES])
+    return one_line(f"  {names}{more}: {text}")
 
 
 def task_row(task: Json, now: float, *, is_truncating: bool) -> dict[str, str]:
@@ -197,9 +199,8 @@ def _current_state(status: Json, now: float) -> str:
 
 def tells_of_failure(event: Json) -> bool:
     """Whether a task's event says that it failed.  The text of its error does not count."""
-    return any(
-        part.split()[:1] == ["failed"] for part in event["Text"].partition(":")[0].split(",")
-    )
+    text_before_error = event["Text"].partition(":")[0]
+    return any(clause.split()[:1] == ["failed"] for clause in text_before_error.split(","))
 
 
 def last_lines_hint(task_id: str) -> str:

@@ -86,5 +86,6 @@ def _group(
             for name in names:
                 groups.setdefault(heading, {})[name] = remaining.pop(name)
     if remaining:
-        groups[f"Other {default_heading.lower()}" if groups else default_heading] = remaining
+        last_heading = f"Other {default_heading.lower()}" if groups else default_heading
+        groups[last_heading] = remaining
     return groups

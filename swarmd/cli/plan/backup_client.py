@@ -45,13 +45,15 @@ class _OfflineClient(Client):
         )
         response = asyncio.run(self._api.answer(request))
         assert isinstance(response.body, bytes), path
-        found = json.loads(response.body)
+        decoded = json.loads(response.body)
         if response.status >= 400:
-            error = ApiError(response.status, found["message"], response.headers[ERROR_CODE_HEADER])
+            error = ApiError(
+                response.status, decoded["message"], response.headers[ERROR_CODE_HEADER]
+            )
             # Name the backup file in the message, since no daemon was involved.
             error.args = (f"{self.host}: {error.message}",)
             raise error
-        return JsonResponse({"Status": response.status, "Body": found})
+        return JsonResponse({"Status": response.status, "Body": decoded})
 
 
 class BackupClient(PlannedClient, _OfflineClient):
@@ -60,7 +62,8 @@ class BackupClient(PlannedClient, _OfflineClient):
     def __init__(self, file: str, passphrase_file: str) -> None:
         super().__init__(file)
         try:
-            view = restore(unpack(read_backup(Path(file), passphrase_file), State).slices)
+            packed_state = read_backup(Path(file), passphrase_file)
+            view = restore(unpack(packed_state, State).slices)
         except WireError as error:
             raise InvalidArgumentError(f"{file}: this backup cannot be read: {error}") from error
         self._api = Offline(view, X509Crypto(), os.urandom)

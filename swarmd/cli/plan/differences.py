@@ -21,10 +21,14 @@ _ACTION_WORDS = {"create": "to create", "update": "to change", "remove": "to rem
 _DIGEST = re.compile(r"((?:@|^)sha256:[0-9a-f]{12})[0-9a-f]{52}")
 _NOT_BUILT = re.compile(rf"^({re.escape(BUILT)}[^:]+):\w+-{NOT_BUILT}$")
 #: Warning for a service that has no running task during the change.
-_GAP = "  ! For a moment none of its tasks runs."
-GAP = f"{_GAP} With the update order start-first, new tasks run before old ones stop."
-_STAY = "    To keep a task with its data, make the service sticky: --sticky, or the label swarmd.sticky=yes"
-_PIN = "    To keep a task with its data, name its node in deploy.placement.constraints"
+_GAP_WITHOUT_ADVICE = "  ! For a moment none of its tasks runs."
+GAP = (
+    f"{_GAP_WITHOUT_ADVICE} With the update order start-first, new tasks run before old ones stop."
+)
+_STICKY_ADVICE = "    To keep a task with its data, make the service sticky: --sticky, or the label swarmd.sticky=yes"
+_CONSTRAINT_ADVICE = (
+    "    To keep a task with its data, name its node in deploy.placement.constraints"
+)
 #: The most tasks of a service that are listed one by one.
 _MAX_TASKS = 12
 #: The most nodes whose remaining capacity is shown for a service.
@@ -37,9 +41,8 @@ def told(differences: Sequence[Json], *, is_exact: bool = True) -> Iterator[Line
         yield "Nothing would change.", ""
         return
     yield from objects(differences)
-    for quota in dict.fromkeys(
-        difference["Quota"] for difference in differences if difference.get("Quota")
-    ):
+    quotas = [difference["Quota"] for difference in differences if difference.get("Quota")]
+    for quota in dict.fromkeys(quotas):
         yield one_line(f"Quota: afterwards, {quota}."), ""
     yield _summarize(differences), ""
     if not is_exact:
@@ -58,12 +61,12 @@ def objects(differences: Sequence[Json]) -> Iterator[Line]:
 def _describe_object(difference: Json) -> Iterator[Line]:
     sign, colour = _SIGNS.get(difference["Action"], (" ", ""))
     summary = difference.get("Summary") if difference["Action"] else "tasks move"
-    also = f": {summary}" if summary else ""
-    yield one_line(f"{sign} {difference['Kind']} {difference['Name']}{also}"), colour
+    suffix = f": {summary}" if summary else ""
+    yield one_line(f"{sign} {difference['Kind']} {difference['Name']}{suffix}"), colour
     for change in difference["Fields"]:
         yield from _describe_field(change)
-    listed = () if summary and difference["Action"] == "create" else difference["Tasks"]
-    tasks = [text for task in listed if (text := _describe_task(task))]
+    listed_tasks = () if summary and difference["Action"] == "create" else difference["Tasks"]
+    tasks = [text for task in listed_tasks if (text := _describe_task(task))]
     for text in tasks[:_MAX_TASKS]:
         yield f"    {text}", ""
     if len(tasks) > _MAX_TASKS:
@@ -84,7 +87,8 @@ def _describe_object(difference: Json) -> Iterator[Line]:
         why = "The update waits for them: " if difference["Waiting"] else ""
         yield f"  ! {why}{_count_tasks(difference['Outdated'])} would stay as before.", "red"
     if difference["HasGap"]:
-        yield _GAP if difference.get("HasData") or difference.get("IsSticky") else GAP, "yellow"
+        has_data = difference.get("HasData") or difference.get("IsSticky")
+        yield _GAP_WITHOUT_ADVICE if has_data else GAP, "yellow"
     if difference["LeftVolumes"]:
         names = ", ".join(difference["LeftVolumes"])
         yield (
@@ -96,7 +100,7 @@ def _describe_object(difference: Json) -> Iterator[Line]:
 
 def _advise_on_volumes(service: Json) -> Iterator[str]:
     if not service.get("IsSticky"):
-        yield _PIN if service.get("IsOfProject") else _STAY
+        yield _CONSTRAINT_ADVICE if service.get("IsOfProject") else _STICKY_ADVICE
         return
     placed = (task for task in service["Tasks"] if task["Before"] and task["After"])
     moving = [task for task in placed if task["Before"] != task["After"]]
@@ -118,7 +122,8 @@ def _count_tasks(count: int) -> str:
 
 def _describe_field(change: Json) -> Iterator[Line]:
     name = one_line(change["Field"])
-    before, after = (_with_short_digests(change[key] or "") for key in ("Before", "After"))
+    before = _with_short_digests(change["Before"] or "")
+    after = _with_short_digests(change["After"] or "")
     if change["Before"] is None:
         yield f"  + {name}: {_abbreviate(after)}".rstrip(), "green"
     elif change["After"] is None:

@@ -37,9 +37,11 @@ def record(
         with contextlib.redirect_stdout(io.StringIO()):
             command(Session(client.host, client))
     except SwarmError:
-        if client.has_written and not is_json and (found := client.outcome())["Differences"]:
-            click.echo("These changes would be made before the error below:\n")
-            show(found, is_json=False)
+        if client.has_written and not is_json:
+            forecast = client.outcome()
+            if forecast["Differences"]:
+                click.echo("These changes would be made before the error below:\n")
+                show(forecast, is_json=False)
         raise
     return client
 
