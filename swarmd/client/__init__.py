@@ -9,13 +9,13 @@ only functions that are safe to repeat.
     remembered    the swarm that commands go to, and the logins of its hosts
     named_swarms  further swarms, by the names that the user gave them
     managers      sends requests to one of a swarm's managers that works
-    manager_choice  decides which one that is
+    manager_choice  decides which manager to use
     https         verifies a manager's remote API by a token
     duplex        a raw stream in both directions, also over TLS
     planned       a client that only plans its writes
     digests       pins an image to its digest
     docker_swarm  reads the objects of a swarm, for an import or a take-over
-    expiries      when stacks expire
+    expiries      reads and changes when stacks expire
     payload_refs  finds the secrets and configs that services name
     services      reads a service's spec, and the warnings about it
     nodes         changes a node's spec, in spite of other writers
@@ -24,7 +24,7 @@ only functions that are safe to repeat.
     progress      reports on a step that takes long
     operations    chooses a backup by its time, and follows moves and restores
     undo          follows a rollback with data
-    files         the bytes of files that a user names
+    files         reads the files that a user names
 
 It prints nothing.  Every command imports a part of it, so it uses the standard library only.
 """

@@ -48,13 +48,11 @@ class Digests:
         # No registry knows an image id, or a built image.
         if name not in self._answers and not name.startswith(("sha256:", BUILT)):
             warning = self._look_up(name, headers)
-        found = self._answers.get(name)
-        if found is None:
+        distribution = self._answers.get(name)
+        if distribution is None:
             return spec, warning
-        changed = _with_image(
-            spec, name if "@" in name else f"{name}@{found['Descriptor']['digest']}"
-        )
-        return _with_platforms(changed, found), ""
+        pinned_name = name if "@" in name else f"{name}@{distribution['Descriptor']['digest']}"
+        return _with_platforms(_with_image(spec, pinned_name), distribution), ""
 
     def _look_up(self, image: str, headers: dict[str, str]) -> str:
         """Ask the registry about an image, and record its answer.
@@ -68,10 +66,10 @@ class Digests:
         except (ApiError, UnavailableError) as error:
             reason = one_line(error.message if isinstance(error, ApiError) else str(error))
             advice = login_advice(reason, image, has_login=bool(headers))
-            told = (advice or reason, "@" in image)
-            if told in self._reported_reasons:
+            reason_key = (advice or reason, "@" in image)
+            if reason_key in self._reported_reasons:
                 return f"image {image} {SAME_REASON}"
-            self._reported_reasons.add(told)
+            self._reported_reasons.add(reason_key)
             return f"{_describe_unreachable(image)}Reason: {reason}\n{advice}".rstrip() + "\n"
         return ""
 
@@ -82,13 +80,13 @@ def _with_image(spec: Json, image: str) -> Json:
     return {**spec, "TaskTemplate": {**template, "ContainerSpec": container}}
 
 
-def _with_platforms(spec: Json, found: Json) -> Json:
+def _with_platforms(spec: Json, distribution: Json) -> Json:
     template = spec["TaskTemplate"]
-    placement = {**(template.get("Placement") or {}), "Platforms": _platforms(found)}
+    placement = {**(template.get("Placement") or {}), "Platforms": _platforms(distribution)}
     return {**spec, "TaskTemplate": {**template, "Placement": placement}}
 
 
-def _platforms(found: Json) -> list[Json]:
+def _platforms(distribution: Json) -> list[Json]:
     # Variants of arm are not told apart by nodes (moby#34875), so any of them will do.
     return [
         {
@@ -97,7 +95,7 @@ def _platforms(found: Json) -> list[Json]:
             else platform["architecture"],
             "OS": platform["os"],
         }
-        for platform in found.get("Platforms") or ()
+        for platform in distribution.get("Platforms") or ()
     ]
 
 

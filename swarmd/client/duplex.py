@@ -69,7 +69,7 @@ class TlsDuplex(Duplex):
         while True:
             with contextlib.suppress(ssl.SSLWantReadError):
                 self._tls.do_handshake()
-                return  # its last message goes with the request
+                return  # The handshake's last message stays buffered, and is sent with the request.
             super().send(self._outgoing.read())
             self._incoming.write(self._receive())
 
@@ -82,7 +82,9 @@ class TlsDuplex(Duplex):
         """Wait for some bytes, and return their number, or 0 at the end of the stream."""
         while not (self._received or self._has_ended):
             data = self._receive()
-            # All is decrypted at once, because `unwrap` fails if it finds unread data.
+            # All is decrypted at once, because `unwrap` fails if it finds unread data.  Usually
+            # SSLWantReadError leaves this block, so `_has_ended` is set only after the peer's
+            # close_notify.
             with self._lock, contextlib.suppress(ssl.SSLWantReadError):
                 self._incoming.write(data)
                 with contextlib.suppress(ssl.SSLZeroReturnError):

@@ -7,7 +7,10 @@ from swarmd.errors import ErrorCode, PreconditionError
 
 
 def fetch_expiries(client: Client) -> Json:
-    """Return the expiries by stack.  Docker and older managers have none, and `discover` sees none."""
+    """Return the expiries by stack.
+
+    The result is empty for Docker, for older managers, and for a caller with the role discover.
+    """
     try:
         return client.find("/swarmd/expiries") or {}
     except ApiError as error:

@@ -21,14 +21,14 @@ def payload_data(name: str, kind: str) -> bytes:
     Raises:
         InvalidArgumentError: the file cannot be read, is empty or too large.
     """
-    shown = "STDIN" if name == STDIN else name
+    source = "STDIN" if name == STDIN else name
     try:
         data = _read_up_to(name, PAYLOAD_BYTES[kind])
     except OSError as error:
-        raise InvalidArgumentError(f"error reading from {shown}: {explained(error)}") from error
+        raise InvalidArgumentError(f"error reading from {source}: {explained(error)}") from error
     problem = payload_problem(kind, len(data)) if data else "data is empty"
     if problem:
-        raise InvalidArgumentError(f"error reading from {shown}: {problem}")
+        raise InvalidArgumentError(f"error reading from {source}: {problem}")
     return data
 
 
@@ -52,14 +52,14 @@ def text(name: str) -> str:
         )
     encoding = _detect_encoding(data)
     try:
-        found = data.decode(encoding)
+        decoded = data.decode(encoding)
     except UnicodeDecodeError as error:
         line = data.count(b"\n", 0, error.start) + 1
         raise InvalidArgumentError(
             f"{name}:{line}: the byte 0x{data[error.start]:02x} is not valid {encoding.upper()}: "
             "save the file as UTF-8"
         ) from error
-    return io.StringIO(found, newline=None).read()
+    return io.StringIO(decoded, newline=None).read()
 
 
 def _detect_encoding(data: bytes) -> str:
@@ -73,5 +73,6 @@ def _detect_encoding(data: bytes) -> str:
 
 def explained(error: OSError) -> str:
     """Go's message for a file that cannot be read: "open x: no such file or directory"."""
-    problem = (error.strerror or "")[:1].lower() + (error.strerror or "")[1:]
+    reason = error.strerror or ""
+    problem = reason[:1].lower() + reason[1:]
     return f"open {error.filename}: {problem}" if error.filename else str(error)

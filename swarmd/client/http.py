@@ -68,7 +68,7 @@ class ApiError(SwarmError):
         status: the HTTP status.
         message: what the daemon said.
         code: what the daemon sent, or what an older daemon's message implies.
-        missing_grants: likewise, the grants that would allow the request.
+        missing_grants: the grants that would allow the request, as sent or as the message implies.
     """
 
     def __init__(
@@ -180,7 +180,10 @@ class Managers(Protocol):
 
 
 class SwarmHost(str):
-    """The address of a manager that others may stand in for.  A plain string has no stand-ins."""
+    """A manager's address that also carries the swarm's other `managers`, to fall back on.
+
+    A client whose host is a plain string talks to that host only.
+    """
 
     __slots__ = ("managers",)
     managers: Managers
@@ -206,13 +209,13 @@ class Client:
             ApiError: the daemon refused.
             UnavailableError: no daemon answers.
         """
-        found: Json = json.loads(self.call("GET", path, query).read())
-        return found
+        api_object: Json = json.loads(self.call("GET", path, query).read())
+        return api_object
 
     def list(self, path: str, query: Mapping[str, str] | None = None) -> builtins.list[Json]:
         """The JSON objects at `path`."""
-        found: list[Json] | None = json.loads(self.call("GET", path, query).read())
-        return found or []
+        api_objects: list[Json] | None = json.loads(self.call("GET", path, query).read())
+        return api_objects or []
 
     def find(self, path: str, query: Mapping[str, str] | None = None) -> Json | None:
         """The JSON object at `path`, or None if there is none."""
@@ -274,8 +277,8 @@ class Client:
     def _exchange(self, request: Request) -> Response:
         method, path, query, headers, body = request
         data = _encoded(body)
-        for mark, complaint in _NEWER_LABELS.items():
-            if mark in data:
+        for label, complaint in _NEWER_LABELS.items():
+            if label in data:
                 self._check_level(complaint)
         if self.host.startswith("https://"):
             from swarmd.client import https  # noqa: PLC0415 - slow to import
@@ -346,15 +349,17 @@ class Client:
         return _open_socket(self.host, self._locate(), self._patience_s)
 
     def _locate(self) -> str:
+        """Return the address to connect to.  For ssh://, that is the local end of a tunnel."""
         return local_host(self.host)
 
     def _await_response(self, connection: socket.socket) -> None:
-        """Wait for the response.
+        """Do nothing.  This hook is called between sending a request and reading its response.
 
-        A subclass may time out earlier than the socket, with an OSError.
+        A subclass may wait here, and raise OSError to time out earlier than the socket.
         """
 
     def _check_level(self, complaint: str) -> None:
+        """Raise PreconditionError if the daemon is too old to know the `_NEWER_LABELS`."""
         from swarmd.model.features import PORT_ADDRESSES_LEVEL  # noqa: PLC0415 - slow to import
 
         response = self.call("GET", "/_ping")
@@ -480,7 +485,7 @@ def _encode_head(
     query: Mapping[str, str] | None,
     headers: Mapping[str, str] | None,
     size: int | None,
-    kind: str = "application/json",
+    content_type: str = "application/json",
 ) -> bytes:
     if query:
         target += "?" + "&".join(f"{name}={quoted(value)}" for name, value in query.items())
@@ -488,9 +493,9 @@ def _encode_head(
     lines = [f"{method} {target} HTTP/1.1", "Host: swarmd", f"Connection: {connection}"]
     lines += [f"{name}: {value}" for name, value in (headers or {}).items()]
     if size is None:
-        lines += [f"Content-Type: {kind}", "Transfer-Encoding: chunked"]
+        lines += [f"Content-Type: {content_type}", "Transfer-Encoding: chunked"]
     elif size or method == "POST":
-        lines += [f"Content-Type: {kind}", f"Content-Length: {size}"]
+        lines += [f"Content-Type: {content_type}", f"Content-Length: {size}"]
     return "\r\n".join([*lines, "", ""]).encode("latin-1")
 
 

@@ -91,13 +91,14 @@ def server_at(host: str) -> Server:
 
 
 @functools.cache
-def _verify(host: str, address: tuple[str, int], pin: str) -> Server:
+def _verify(host: str, address: tuple[str, int], token_fingerprint: str) -> Server:
     try:
         roots = _fetch_roots(address)
-        own = [root for root in roots if fingerprint(root) == pin]
-        for root in (*own[:1], ""):
+        matching_roots = [root for root in roots if fingerprint(root) == token_fingerprint]
+        # Try the root that the token names, and then ("") the CAs that this machine trusts.
+        for root in (*matching_roots[:1], ""):
             context = ssl.create_default_context(cadata=root or None)
-            # A root that an operator has made may say less than strict verification asks for.
+            # A root that an operator has made may lack extensions that strict verification needs.
             context.verify_flags &= ~ssl.VERIFY_X509_STRICT
             server = Server(address, context, root)
             try:
@@ -111,7 +112,7 @@ def _verify(host: str, address: tuple[str, int], pin: str) -> Server:
     cause = (
         "The token is for another swarm, or the swarm's root certificate was rotated: ask for a new "
         "token"
-        if roots and not own
+        if roots and not matching_roots
         else "If it has a certificate of your own CA, name that CA's file in SSL_CERT_FILE"
     )
     raise UnavailableError(f"cannot verify the server at {host} ({reason}). {cause}")
@@ -135,9 +136,8 @@ def _fetch_roots(address: tuple[str, int]) -> list[str]:
     ) as connection:
         connection.request("GET", "/_ping")
         try:
-            return _CERTIFICATE.findall(
-                json.loads(connection.getresponse().read(_MAX_RESPONSE_BYTES))["Roots"]
-            )
+            body = connection.getresponse().read(_MAX_RESPONSE_BYTES)
+            return _CERTIFICATE.findall(json.loads(body)["Roots"])
         except (HTTPException, ValueError, LookupError, TypeError, RecursionError):
             return []
 

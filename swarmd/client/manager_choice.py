@@ -17,7 +17,7 @@ class Usability(Enum):
     MANAGER = "manager"
     #: a manager without a leader, which can still say what is wrong if no manager has one
     LEADERLESS = "leaderless"
-    #: the first host, in a state in which it cannot show its swarm
+    #: the first host (`Record.host`), if it cannot show which swarm it belongs to
     LAST_RESORT = "last resort"
     #: only for the commands that act on this very host
     WORKER = "worker"
@@ -50,9 +50,10 @@ class Record(NamedTuple):
     @property
     def first_id(self) -> str:
         """The id that `host` had when it was last added; empty if none is recorded."""
-        return next(
-            (key for key, host in reversed([*self.logins.items()]) if host == self.host), ""
-        )
+        for node_id, host in reversed(list(self.logins.items())):
+            if host == self.host:
+                return node_id
+        return ""
 
 
 def parse_record(stored: Mapping[str, Any], logins: Mapping[str, Any]) -> Record:
@@ -69,14 +70,14 @@ def parse_record(stored: Mapping[str, Any], logins: Mapping[str, Any]) -> Record
 
 def format_record(record: Record) -> dict[str, Any]:
     """The content of the file `swarm`."""
-    known = {
+    fields = {
         "Host": record.host,
         "ClusterID": record.cluster_id,
         "Managers": list(record.manager_ids),
         "FailedAt": dict(record.failed_at),
         "IsSlow": record.is_slow,
     }
-    return {key: value for key, value in known.items() if value}
+    return {key: value for key, value in fields.items() if value}
 
 
 def list_candidates(record: Record, now: float) -> list[str]:
@@ -111,23 +112,28 @@ def judge(record: Record, host: str, swarm: Mapping[str, Any], *, knows_first: b
         return Verdict(Usability.NONE, "belongs to another swarm")
     if not swarm.get("ControlAvailable") and swarm["NodeID"] not in _list_manager_ids(swarm):
         return Verdict(Usability.WORKER, "is a worker")
-    has_leader = swarm.get("ControlAvailable") and NO_LEADER_WARNING not in (
-        swarm.get("Warnings") or ()
-    )
+    warnings = swarm.get("Warnings") or ()
+    has_leader = swarm.get("ControlAvailable") and NO_LEADER_WARNING not in warnings
     if swarm.get("Error") or not has_leader:
         return Verdict(Usability.LEADERLESS, "has no contact with a leader")
     return Verdict(Usability.MANAGER)
 
 
 def _is_member(record: Record, host: str, swarm: Mapping[str, Any]) -> bool:
+    """Whether the host belongs to the recorded swarm.
+
+    This uses the best evidence that the record has: the cluster's id, else the managers' ids, else
+    the ids of the logins.
+    """
     if record.cluster_id and swarm.get("Cluster"):
         return bool(swarm["Cluster"]["ID"] == record.cluster_id)
     # A node's id is valid in one swarm only.
     node_ids = {swarm["NodeID"], *_list_manager_ids(swarm)}
     if record.manager_ids:
         return not node_ids.isdisjoint(record.manager_ids)
-    if host == record.host:  # it may have left and joined again
-        return not (record.first_id and node_ids.isdisjoint(record.logins))
+    if host == record.host:
+        # The first host may have left and joined again under a new id, so any known id will do.
+        return not record.first_id or not node_ids.isdisjoint(record.logins)
     return record.first_id in node_ids
 
 
@@ -145,7 +151,9 @@ def learn(record: Record, swarm: Mapping[str, Any]) -> Record:
 
 def describe_choice(record: Record, host: str, verdicts: Mapping[str, Verdict]) -> str:
     """Return the note that names a stand-in manager, and what was wrong with those tried before."""
-    troubles = [f"{other} {found.trouble}" for other, found in verdicts.items() if other != host]
+    troubles = [
+        f"{other} {verdict.trouble}" for other, verdict in verdicts.items() if other != host
+    ]
     if not troubles and host != record.host:
         troubles = [f"{record.host} failed a moment ago"]
     reason = f", because {' and '.join(troubles)}" if troubles else ""
@@ -155,6 +163,6 @@ def describe_choice(record: Record, host: str, verdicts: Mapping[str, Verdict]) 
 def describe_failure(verdicts: Mapping[str, Verdict]) -> str:
     """A line for each host that was tried."""
     return "\n".join(
-        f"  {host} {found.trouble}{f': {found.remedy}' if found.remedy else ''}"
-        for host, found in verdicts.items()
+        f"  {host} {verdict.trouble}{f': {verdict.remedy}' if verdict.remedy else ''}"
+        for host, verdict in verdicts.items()
     )

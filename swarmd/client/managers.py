@@ -26,7 +26,7 @@ _LONG_TIMEOUT_S = 20
 _LIVENESS_INTERVAL_S = 2.0
 _READS_BY_POST = ("/swarmd/plan", "/swarmd/whatif")
 _SILENT = Verdict(Usability.NONE, "does not answer")
-_CHECK_FIRST = "It may have been carried out: check that before you run the command again"
+_CHECK_OUTCOME_ADVICE = "It may have been carried out: check that before you run the command again"
 
 
 def open_swarm(
@@ -81,69 +81,81 @@ class _Managers:
     def __init__(
         self, record: Record, record_name: str, say: Callable[[str], None], *, is_pinned: bool
     ) -> None:
-        self._record = self._saved = record
+        self._record = record
+        self._saved_record = record
         self._record_name = record_name
         self._notify = say
         self._is_pinned = is_pinned
         self._lock = threading.RLock()
         #: The tunnels stay open after a change of manager, since a stream may still use one.
         self._tunnels: dict[str, ssh.Tunnel] = {}
-        self._current = ""
+        self._current_host = ""
         #: Whether the current manager may be used without probing it again.
         self._is_trusted = False
         #: After this deadline, a write probes the manager even if it is trusted.
         self._fresh_until = Deadline(0)
         #: the manager that got each write with an unknown outcome
-        self._unconfirmed: dict[bytes, str] = {}
+        self._receiver_by_unconfirmed_write: dict[bytes, str] = {}
         #: Whether the pinned host is in no swarm, which this command is about to change.
-        self._is_vacant = False
+        self._is_in_no_swarm = False
 
     def choose(self, *, is_checked: bool = True) -> ssh.Tunnel:
-        """See `Managers`."""
+        """See `Managers`.
+
+        With `is_checked`, the manager is probed again unless it has answered a moment ago.  A read
+        skips that probe, because it can be repeated on another manager.
+        """
         with self._lock:
             is_stale = is_checked and self._fresh_until.has_passed
-            if is_stale or not (self._is_trusted and self._tunnels[self._current].is_open):
+            if is_stale or not (self._is_trusted and self._tunnels[self._current_host].is_open):
                 self._is_trusted = False
                 self._search()
-            return self._tunnels[self._current]
+            return self._tunnels[self._current_host]
 
     def send(self, request: Request, patience_s: float | None) -> Response:
         """See `Managers`."""
         if request.method not in ("GET", "HEAD") and request.path not in _READS_BY_POST:
             return self._write(request, patience_s)
-        tried: list[ssh.Tunnel] = []
+        failed_tunnels: list[ssh.Tunnel] = []
         tunnel = self.choose(is_checked=False)
         while True:
             try:
                 return self._read(tunnel, request, patience_s)
             except SwarmError as error:
-                tried.append(tunnel)
-                if not is_outage(error) or (tunnel := self.choose(is_checked=False)) in tried:
+                failed_tunnels.append(tunnel)
+                if not is_outage(error):
+                    raise
+                tunnel = self.choose(is_checked=False)
+                if tunnel in failed_tunnels:
                     raise
 
     def _read(self, tunnel: ssh.Tunnel, request: Request, patience_s: float | None) -> Response:
-        is_alive = (lambda: self._is_alive(tunnel)) if len(self._list_candidates()) > 1 else None
+        # Giving up on a silent manager early helps only if there is another one to ask.
+        has_fallback = len(self._list_candidates()) > 1
+        is_alive = (lambda: self._is_alive(tunnel)) if has_fallback else None
         return self._call(_TunnelClient(tunnel, patience_s, is_alive), request)
 
     def _write(self, request: Request, patience_s: float | None) -> Response:
         tunnel = self.choose()
-        if self._unconfirmed:
-            receiver = self._unconfirmed.get(_fingerprint(request), tunnel.host)
+        if self._receiver_by_unconfirmed_write:
+            receiver = self._receiver_by_unconfirmed_write.get(_fingerprint(request), tunnel.host)
             if receiver != tunnel.host:
-                raise PreconditionError(f"{receiver} did not confirm a change. {_CHECK_FIRST}")
+                raise PreconditionError(
+                    f"{receiver} did not confirm a change. {_CHECK_OUTCOME_ADVICE}"
+                )
         try:
             response = self._call(_TunnelClient(tunnel, patience_s), request)
         except ApiError as error:
             if error.code is ErrorCode.OUTCOME_UNKNOWN:
-                self._unconfirmed[_fingerprint(request)] = tunnel.host
+                self._receiver_by_unconfirmed_write[_fingerprint(request)] = tunnel.host
             raise
         except UnavailableError as error:
-            self._unconfirmed[_fingerprint(request)] = tunnel.host
+            self._receiver_by_unconfirmed_write[_fingerprint(request)] = tunnel.host
             raise UnavailableError(
-                f"the connection to {tunnel.host} broke before it confirmed a change. {_CHECK_FIRST}"
+                f"the connection to {tunnel.host} broke before it confirmed a change. {_CHECK_OUTCOME_ADVICE}"
             ) from error
-        if self._is_vacant:
-            self._adopt(tunnel)
+        if self._is_in_no_swarm:
+            self._record_new_swarm(tunnel)
         return response
 
     def _call(self, client: _TunnelClient, request: Request) -> Response:
@@ -168,13 +180,13 @@ class _Managers:
             return False
         return True
 
-    def _adopt(self, tunnel: ssh.Tunnel) -> None:
+    def _record_new_swarm(self, tunnel: ssh.Tunnel) -> None:
         """Follow the first host into the swarm that this command has made it form, join or restore."""
         with contextlib.suppress(SwarmError, OSError):  # the write has succeeded
             swarm = _TunnelClient(tunnel, _LONG_TIMEOUT_S).get("/info")["Swarm"]
             if swarm.get("NodeID"):
                 self._record = choice.learn(Record(self._record.host, self._record.logins), swarm)
-                self._is_vacant = False
+                self._is_in_no_swarm = False
                 self._save()
 
     # ---- the search
@@ -185,8 +197,8 @@ class _Managers:
             return [self._record.host]
         now = _now()
         hosts = choice.list_candidates(self._record, now)
-        if self._current and not choice.is_avoided(self._record, self._current, now):
-            return list(dict.fromkeys((self._current, *hosts)))
+        if self._current_host and not choice.is_avoided(self._record, self._current_host, now):
+            return list(dict.fromkeys((self._current_host, *hosts)))
         return hosts
 
     def _choose_timeout_s(self) -> int:
@@ -200,18 +212,17 @@ class _Managers:
         """
         verdicts: dict[str, Verdict] = {}
         timed_out = []
-        # A worker's answer may name further managers.
-        while host := next(
-            (candidate for candidate in self._list_candidates() if candidate not in verdicts), ""
-        ):
-            limit_s = self._choose_timeout_s()
-            deadline = Deadline(limit_s)
-            verdicts[host] = self._probe(host, limit_s)
+        # The candidates are listed anew each time, because a worker's answer may name more managers.
+        while host := self._find_unprobed(verdicts):
+            timeout_s = self._choose_timeout_s()
+            deadline = Deadline(timeout_s)
+            verdicts[host] = self._probe(host, timeout_s)
             if verdicts[host].usability is Usability.MANAGER:
                 break
-            if limit_s < _LONG_TIMEOUT_S and deadline.has_passed:
+            if timeout_s < _LONG_TIMEOUT_S and deadline.has_passed:
                 timed_out.append(host)
-        if timed_out and not self._pick(verdicts):  # this machine's own link may be slow
+        if timed_out and not self._pick(verdicts):
+            # This machine's own link may be slow, so give one host the long timeout.
             verdicts[timed_out[0]] = self._probe(timed_out[0], _LONG_TIMEOUT_S)
         if not (host := self._pick(verdicts)):
             is_logged_in = any(tunnel.is_open for tunnel in self._tunnels.values())
@@ -219,10 +230,15 @@ class _Managers:
             raise failure(self._describe_failure(verdicts))
         self._switch(host, verdicts)
 
+    def _find_unprobed(self, verdicts: dict[str, Verdict]) -> str:
+        """Return the first candidate that has no verdict yet, or an empty string."""
+        return next((host for host in self._list_candidates() if host not in verdicts), "")
+
     def _pick(self, verdicts: dict[str, Verdict]) -> str:
         """Return the most usable host, or an empty string if none is usable."""
         usable = [Usability.MANAGER, Usability.LEADERLESS, Usability.LAST_RESORT]
-        usable += [Usability.WORKER] if self._is_pinned else []
+        if self._is_pinned:
+            usable.append(Usability.WORKER)
         hosts = (
             host
             for kind in usable
@@ -232,13 +248,14 @@ class _Managers:
         return next(hosts, "")
 
     def _switch(self, host: str, verdicts: dict[str, Verdict]) -> None:
+        """Use this host from now on, tell the user of a fallback, and record who has failed."""
         record = self._record
         now = _now()
-        is_stand_in = host != (self._current or record.host)
+        is_stand_in = host != (self._current_host or record.host)
         is_last_resort = len(verdicts) > 1 and verdicts[host].usability is not Usability.MANAGER
-        if is_stand_in or (is_last_resort and not self._current):
-            has_failed = self._current and choice.is_avoided(record, self._current, now)
-            troubles = {self._current: _SILENT} | verdicts if has_failed else verdicts
+        if is_stand_in or (is_last_resort and not self._current_host):
+            has_failed = self._current_host and choice.is_avoided(record, self._current_host, now)
+            troubles = {self._current_host: _SILENT} | verdicts if has_failed else verdicts
             self._notify(choice.describe_choice(record, host, troubles))
         failed_at = {**record.failed_at, **dict.fromkeys(verdicts, now)}
         failed_at = {
@@ -247,7 +264,7 @@ class _Managers:
             if now - at < choice.AVOIDED_S and failed_host != host
         }
         self._record = record._replace(failed_at=failed_at)
-        self._current = host
+        self._current_host = host
         self._is_trusted = True
         self._fresh_until = Deadline(_LIVENESS_INTERVAL_S)
         self._save()
@@ -268,16 +285,16 @@ class _Managers:
             return Verdict(usability, "has a swarmd that does not work", error.message)
         except (UnavailableError, OSError):
             return _SILENT._replace(remedy="see `systemctl status swarmd` there")
-        self._is_vacant = self._is_pinned and swarm.get("LocalNodeState") == "inactive"
+        self._is_in_no_swarm = self._is_pinned and swarm.get("LocalNodeState") == "inactive"
         if swarm.get("NodeID") and verdict.usability is not Usability.NONE:
             self._record = choice.learn(self._record, swarm)
         return verdict
 
     def _log_in(self, host: str, limit_s: int) -> ssh.Tunnel:
         if host not in self._tunnels or not self._tunnels[host].is_open:
-            quick = Deadline(_SHORT_TIMEOUT_S)
+            short_deadline = Deadline(_SHORT_TIMEOUT_S)
             self._tunnels[host] = ssh.open_tunnel(host, limit_s)
-            self._record = self._record._replace(is_slow=quick.has_passed)
+            self._record = self._record._replace(is_slow=short_deadline.has_passed)
         return self._tunnels[host]
 
     def _knows_first(self, client: Client, swarm: Json) -> bool:
@@ -308,21 +325,20 @@ class _Managers:
 
         Errors are ignored, because a command works without the file.
         """
-        if self._record == self._saved:
+        if self._record == self._saved_record:
             return
         with contextlib.suppress(OSError, StateError):
             stored = remembered.read(self._record_name)
-            is_same = stored.get("ClusterID", "") in ("", self._saved.cluster_id)
-            if is_same and stored.get("Host") == self._record.host:
+            is_same_swarm = stored.get("ClusterID", "") in ("", self._saved_record.cluster_id)
+            if is_same_swarm and stored.get("Host") == self._record.host:
                 remembered.keep(self._record_name, choice.format_record(self._record))
-                self._saved = self._record
+                self._saved_record = self._record
 
 
 def _fingerprint(request: Request) -> bytes:
     body = request.body if isinstance(request.body, bytes | dict | list) else None
-    return hashlib.sha256(
-        repr((request.method, request.path, request.query, body)).encode()
-    ).digest()
+    text = repr((request.method, request.path, request.query, body))
+    return hashlib.sha256(text.encode()).digest()
 
 
 def _now() -> float:

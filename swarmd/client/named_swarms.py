@@ -53,9 +53,9 @@ def read_record(name: str) -> dict[str, Any]:
     record = remembered.read(record_name(name))
     if isinstance(record.get("Host"), str):
         return record
-    if name in (known := list_names()):
+    if name in (known_names := list_names()):
         raise StateError(f"{remembered.file(record_name(name))} cannot be read: delete it")
-    others = f", only {', '.join(known)}" if known else ""
+    others = f", only {', '.join(known_names)}" if known_names else ""
     raise InvalidArgumentError(
         f"this machine knows no swarm named {name}{others}: add it with "
         f"`swarmd remote add {name} ssh://USER@HOST`"

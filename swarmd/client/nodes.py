@@ -27,7 +27,8 @@ def refer_to_node(nodes: Iterable[Json], node_id: str) -> str:
 def fetch_node(client: Client, reference: str, *, prefers_living: bool = False) -> Json:
     """Return a node.  Raises ApiError, also if several nodes have that name.
 
-    A command that takes nothing from the node may prefer the only one of them that is not down.
+    With `prefers_living`, such a name means the only one of those nodes that is not down.  That is
+    for commands that take nothing away from the node.
     """
     try:
         return client.get(path("nodes", reference))

@@ -20,7 +20,7 @@ _POLL_INTERVAL_S = 0.2
 _BACKUP_ID = "[0-9a-f]{8,64}"
 _FINAL_PHASES = ("done", "failed")
 _DAYS_AGO = {"today": 0, "yesterday": 1}
-_GOES_ON = "The operation goes on without this command: see `swarmd volume ps`"
+_CONTINUES_ADVICE = "The operation goes on without this command: see `swarmd volume ps`"
 
 
 def local_time(text: str) -> str:
@@ -36,9 +36,9 @@ def chosen_backup(backups: Sequence[Json], at: str, what: str) -> Json:
     if not backups:
         raise PreconditionError(f"{what} has no backup: check the name, and where the backups are")
     if re.fullmatch(_BACKUP_ID, at):
-        if named := [backup for backup in backups if backup["ID"].startswith(at)]:
-            return named[-1]
-        if not re.fullmatch("[0-9]{10}", at):  # a Unix time
+        if matching := [backup for backup in backups if backup["ID"].startswith(at)]:
+            return matching[-1]
+        if not re.fullmatch("[0-9]{10}", at):  # Ten digits may be a Unix time instead.
             raise NotFoundError("backup", at, hint=f"{what} has none with that id")
     earlier = _list_until(backups, at)
     if not earlier:
@@ -46,12 +46,12 @@ def chosen_backup(backups: Sequence[Json], at: str, what: str) -> Json:
         raise InvalidArgumentError(
             f"the oldest backup of {what} is from {oldest}: name a later time"
         )
-    own = [backup for backup in earlier if not backup.get("IsForeign")]
-    if not own:
+    own_backups = [backup for backup in earlier if not backup.get("IsForeign")]
+    if not own_backups:
         raise PreconditionError(
             f"only another swarm has made a backup of {what}{' until then' if at else ''}"
         ).with_steps(_advise_foreign(earlier[-1]))
-    return own[-1]
+    return own_backups[-1]
 
 
 def describe_foreign_backups(backups: Sequence[Json], chosen: Json, at: str) -> str:
@@ -103,7 +103,8 @@ def pin_time(at: str) -> str:
     """
     if re.fullmatch(_BACKUP_ID, at):
         return at
-    return f"{datetime.fromtimestamp(int(_parse_time(at.strip().lower())), UTC):%Y-%m-%dT%H:%M:%SZ}"
+    unix_time = int(_parse_time(at.strip().lower()))
+    return f"{datetime.fromtimestamp(unix_time, UTC):%Y-%m-%dT%H:%M:%SZ}"
 
 
 def _parse_time(text: str) -> float:
@@ -116,10 +117,13 @@ def _parse_time(text: str) -> float:
                 if text in _DAYS_AGO
                 else date.fromisoformat(text)
             )
+            # A day means its last moment, in the local time zone.
             return datetime.combine(day, datetime.max.time()).timestamp()
         if days := re.fullmatch(r"(\d{1,5})d", text):
             text = f"{24 * int(days[1])}h"
-        return moment_ns(text if text[-1:] in "smh" else text.upper(), now) / 1e9
+        # An age such as "6h" needs lower case, and an RFC 3339 time its upper-case T and Z.
+        is_age = text[-1:] in "smh"
+        return moment_ns(text if is_age else text.upper(), now) / 1e9
     except (ValueError, OverflowError):
         raise InvalidArgumentError(
             f"--at {text}: write a backup's id, yesterday, an age such as 6h or 3d, a date, or a "
@@ -132,16 +136,18 @@ def followed(
 ) -> Iterator[Json]:
     """Yield each of these operations when it ends.  `show` gets the open ones at each poll."""
     waiting = {operation["ID"]: operation for operation in begun}
-    answers = poll(lambda: client.get(OPERATIONS), interval_s=_POLL_INTERVAL_S, advice=_GOES_ON)
+    answers = poll(
+        lambda: client.get(OPERATIONS), interval_s=_POLL_INTERVAL_S, advice=_CONTINUES_ADVICE
+    )
     while waiting:
         listed = {operation["ID"]: operation for operation in next(answers)["Operations"]}
-        for operation_id, last in list(waiting.items()):
-            lost = {
-                **last,
+        for operation_id, last_seen in list(waiting.items()):
+            superseded = {
+                **last_seen,
                 "Phase": "failed",
                 "Text": "a later one took its place: see `swarmd history`",
             }
-            waiting[operation_id] = listed.get(operation_id, lost)
+            waiting[operation_id] = listed.get(operation_id, superseded)
         show(list(waiting.values()))
         yield from (
             waiting.pop(operation_id)

@@ -11,8 +11,8 @@ _ID = re.compile(r"[0-9a-z]{25}")
 
 def name_of(client: Client, kind: str, reference: str) -> str:
     """Return the name of the secret or config with this id, or any other reference unchanged."""
-    found = client.find(path(f"{kind}s", reference)) if _ID.fullmatch(reference) else None
-    return str(found["Spec"]["Name"]) if found else reference
+    payload = client.find(path(f"{kind}s", reference)) if _ID.fullmatch(reference) else None
+    return str(payload["Spec"]["Name"]) if payload else reference
 
 
 def named(client: Client, kind: str, names: Sequence[str]) -> dict[str, Json]:
@@ -20,8 +20,8 @@ def named(client: Client, kind: str, names: Sequence[str]) -> dict[str, Json]:
     if not names:
         return {}
     # `name` is the only filter that Docker has for both kinds.  It also matches longer names.
-    found = client.list(f"/{kind}s", filters({"name": list(names)}))
-    return {item["Spec"]["Name"]: item for item in found if item["Spec"]["Name"] in names}
+    payloads = client.list(f"/{kind}s", filters({"name": list(names)}))
+    return {item["Spec"]["Name"]: item for item in payloads if item["Spec"]["Name"] in names}
 
 
 def with_ids(kind: str, references: Sequence[Json], found: Mapping[str, Json]) -> list[Json]:

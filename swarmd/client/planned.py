@@ -33,8 +33,8 @@ class PlannedClient(Client):
         super().__init__(host)
         self._freed_networks = freed_networks
         self._written: list[Json] = []
-        #: the next writes, each with its answer
-        self._foreseen: deque[tuple[Json, Json]] = deque()
+        #: The writes that `foresee` expects next, each with its answer.
+        self._prefetched: deque[tuple[Json, Json]] = deque()
         self._seed = os.urandom(12).hex()
         #: The leader's warnings about the recorded writes.
         self.warnings: list[str] = []
@@ -62,18 +62,19 @@ class PlannedClient(Client):
         request = _encode_write(Write(method, path, query, headers, body))
         if path == "/networks/create":
             self._check_engine(body)
-        if self._foreseen and self._foreseen[0][0] == request:
-            _, answer = self._foreseen.popleft()
+        expected_request, _ = self._prefetched[0] if self._prefetched else (None, None)
+        if request == expected_request:
+            _, answer = self._prefetched.popleft()
         else:
-            self._foreseen.clear()
+            self._prefetched.clear()
             (answer,) = self._fetch_answers([request])
         if answer["Status"] >= 400:
             # A caller learns of all its missing rights at once.
-            later = [
-                other for _, other in self._foreseen if other["Status"] == answer["Status"] == 403
+            later_refusals = [
+                other for _, other in self._prefetched if other["Status"] == answer["Status"] == 403
             ]
-            self._foreseen.clear()  # without this write, later ones make other ids
-            raise _merge_refusals([answer, *later])
+            self._prefetched.clear()  # Without this write, the later writes would get other ids.
+            raise _merge_refusals([answer, *later_refusals])
         if is_write:
             self._written.append(request)
             answer_body = answer["Body"] if isinstance(answer["Body"], dict) else {}
@@ -82,21 +83,21 @@ class PlannedClient(Client):
         return JsonResponse(answer)
 
     def foresee(self, writes: Sequence[Write]) -> None:
-        """Fetch the answers to the next writes in one request.  The answers do not change by this.
+        """Fetch the answers to the next writes in one request.  This is only an optimisation.
 
-        Every request repeats all earlier writes, so one for each write takes quadratic time.
+        Every request repeats all earlier writes, so a request per write would take quadratic time.
         """
-        asked = list(map(_encode_write, writes))
-        if not asked:
+        requests = list(map(_encode_write, writes))
+        if not requests:
             return
         try:
-            self._foreseen = deque(zip(asked, self._fetch_answers(asked), strict=True))
+            self._prefetched = deque(zip(requests, self._fetch_answers(requests), strict=True))
         except SwarmError:
-            self._foreseen.clear()  # `call` meets the error again, at the write that causes it
+            self._prefetched.clear()  # `call` meets the error again, at the write that causes it
 
-    def _fetch_answers(self, asked: Sequence[Json]) -> list[Json]:
-        answers: list[Json] = self._plan([*self._written, *asked], {"answers": "1"})["Answers"]
-        return answers[-len(asked) :]
+    def _fetch_answers(self, requests: Sequence[Json]) -> list[Json]:
+        answers: list[Json] = self._plan([*self._written, *requests], {"answers": "1"})["Answers"]
+        return answers[-len(requests) :]
 
     def _check_engine(self, body: object) -> None:
         """Refuse a new network whose name this host's engine uses, which the leader cannot know."""
@@ -117,8 +118,8 @@ class PlannedClient(Client):
         """Where tasks would run after all recorded writes and the changes in `query`."""
         body = self.describe_writes() if self._written else None
         answer = super().call("POST" if body else "GET", "/swarmd/whatif", query, body=body)
-        found: Json = json.loads(answer.read())
-        return found
+        forecast: Json = json.loads(answer.read())
+        return forecast
 
     def save(
         self, stack: str, files: Sequence[Json], warn: Callable[[str], None] = warnings.warn
@@ -131,15 +132,15 @@ class PlannedClient(Client):
             reason = "this swarmd is too old" if error.is_not_found else error.message
             warn(f"The plan was not saved: {reason}")
             return self.outcome()
-        found: Json = json.loads(answer.read())
-        return found
+        forecast: Json = json.loads(answer.read())
+        return forecast
 
     def _plan(self, requests: list[Json], query: Mapping[str, str]) -> Json:
         answer = super().call(
             "POST", "/swarmd/plan", query, body={"Requests": requests, "Seed": self._seed}
         )
-        found: Json = json.loads(answer.read())
-        return found
+        forecast: Json = json.loads(answer.read())
+        return forecast
 
 
 def _merge_refusals(answers: Sequence[Json]) -> ApiError:

@@ -28,7 +28,11 @@ def read(name: str) -> dict[str, Any]:
     try:
         with open(file(name), encoding="utf-8") as opened:  # noqa: PTH123
             return dict(json.load(opened))
-    except (FileNotFoundError, NotADirectoryError, PermissionError):  # sudo may keep another's home
+    except (
+        FileNotFoundError,
+        NotADirectoryError,
+        PermissionError,
+    ):  # under sudo, HOME may be another user's
         return {}
     except (ValueError, TypeError) as error:
         raise StateError(f"{file(name)} is damaged: delete it") from error
@@ -38,12 +42,12 @@ def keep(name: str, content: dict[str, Any]) -> None:
     """Replace a file's content atomically.  Only the user can read the file."""
     from pathlib import Path  # noqa: PLC0415 - slow to import
 
-    new = Path(f"{file(name)}.{os.getpid()}")
-    new.parent.mkdir(parents=True, exist_ok=True)
-    new.unlink(missing_ok=True)
-    new.touch(0o600, exist_ok=False)
-    new.write_text(json.dumps(content, indent=4) + "\n", encoding="utf-8")
-    new.replace(file(name))
+    temporary = Path(f"{file(name)}.{os.getpid()}")
+    temporary.parent.mkdir(parents=True, exist_ok=True)
+    temporary.unlink(missing_ok=True)
+    temporary.touch(0o600, exist_ok=False)
+    temporary.write_text(json.dumps(content, indent=4) + "\n", encoding="utf-8")
+    temporary.replace(file(name))
 
 
 def has_own_daemon() -> bool:

@@ -20,4 +20,7 @@ def warnings_of(answer: object, warning: str, *, about: str = "") -> list[str]:
         f"service {about}: {text}" if about and about not in text.split() else text
         for text in warnings or ()
     )
-    return [*map(one_line, named), *([in_lines(warning)] if warning else ())]
+    lines = [one_line(text) for text in named]
+    if warning:
+        lines.append(in_lines(warning))
+    return lines

@@ -48,7 +48,7 @@ _GREETING_TIMEOUT_S = 30.0
 
 
 class LoginError(UnavailableError):
-    """A login has failed, or was of no use.  A firewall may punish a quick repetition."""
+    """A login has failed, or was of no use.  A firewall may block a client that retries at once."""
 
 
 class Tunnel(NamedTuple):
@@ -65,40 +65,45 @@ class Tunnel(NamedTuple):
 
 
 def _parse_address(host: str) -> re.Match[str]:
-    found = _ADDRESS.fullmatch(host)
-    if found is None:
+    match = _ADDRESS.fullmatch(host)
+    if match is None:
         raise InvalidArgumentError(
             f"cannot read the host {host}: write ssh://USER@HOST or ssh://USER@HOST:PORT"
         )
-    return found
+    return match
 
 
 def destination(host: str) -> tuple[str, ...]:
     """Return ssh's arguments that name the host, ending with USER@HOST.  Raises SwarmError."""
-    found = _parse_address(host)
+    address = _parse_address(host)
     if sys.platform == "win32":
         raise UnavailableError(
             "ssh:// needs Unix sockets, which Python lacks on Windows: run swarmd in WSL"
         )
     if shutil.which("ssh") is None:
         raise UnavailableError(f"{host} needs the ssh command: install openssh-client")
-    target = (found["user"] or "") + (found["name"] or found["ipv6"])
-    return (*(("-p", found["port"]) if found["port"] else ()), "--", target)
+    target = (address["user"] or "") + (address["name"] or address["ipv6"])
+    port_arguments = ("-p", address["port"]) if address["port"] else ()
+    return (*port_arguments, "--", target)
 
 
 def find_address(host: str) -> str:
     """Return the IP address to which ssh connects; empty if it means nothing on other machines."""
-    done = subprocess.run(
+    result = subprocess.run(
         ("ssh", "-G", *destination(host)), input="", capture_output=True, text=True, check=False
     )
-    settings = dict(line.partition(" ")[::2] for line in done.stdout.splitlines())
+    settings = {}
+    for line in result.stdout.splitlines():
+        key, _, value = line.partition(" ")
+        settings[key] = value
     if "hostname" not in settings or {"proxyjump", "proxycommand"} & settings.keys():
         return ""
     try:
         answers = socket.getaddrinfo(settings["hostname"], None)
     except socket.gaierror:
         return ""
-    address = min((ip_address(answer[4][0]) for answer in answers), key=lambda ip: ip.version)
+    addresses = (ip_address(socket_address[0]) for *_, socket_address in answers)
+    address = min(addresses, key=lambda ip: ip.version)  # IPv4 is preferred
     return "" if address.is_loopback or address.is_link_local else str(address)
 
 
@@ -111,9 +116,11 @@ def share_connection(host: str) -> tuple[str, ...]:
     return ("-oControlMaster=auto", f"-oControlPath={folder}/ssh", "-oControlPersist=60")
 
 
-def _close_shared(folder: str, where: tuple[str, ...]) -> None:
+def _close_shared(folder: str, ssh_arguments: tuple[str, ...]) -> None:
     if os.path.exists(control := f"{folder}/ssh"):  # noqa: PTH110 - pathlib is slow to import
-        subprocess.run(("ssh", "-S", control, "-Oexit", *where), capture_output=True, check=False)
+        subprocess.run(
+            ("ssh", "-S", control, "-Oexit", *ssh_arguments), capture_output=True, check=False
+        )
     shutil.rmtree(folder, ignore_errors=True)
 
 
@@ -131,8 +138,8 @@ def open_tunnel(host: str, connect_s: int | None = None) -> Tunnel:
     target = destination(host)[-1]
     remote = (_parse_address(host)["socket"] or "").rstrip("/") or API_HOST.removeprefix("unix://")
     script = f"if test -w {remote}; then echo {_READY}; exec cat; else echo {_CLOSED}; fi"
-    limit = (f"-oConnectTimeout={connect_s}",) if connect_s else ()
-    if tunnel := _start_tunnel(host, remote, script, *limit):
+    timeout_options = (f"-oConnectTimeout={connect_s}",) if connect_s else ()
+    if tunnel := _start_tunnel(host, remote, script, *timeout_options):
         return tunnel
     raise LoginError(
         f"{target} cannot use {remote}: start swarmd there, and log in as root or as a member of "
@@ -164,13 +171,13 @@ def _start_tunnel(host: str, remote: str, script: str, *options: str) -> Tunnel 
 
     Return None if it prints `_CLOSED`.
     """
-    *where, target = destination(host)
-    fits = _FITTING_FOLDER.fullmatch(tempfile.gettempdir())
-    folder = tempfile.mkdtemp(prefix="swarmd-", dir=None if fits else "/tmp")  # noqa: S108 - the new folder is private
+    *ssh_arguments, target = destination(host)
+    is_tmpdir_suitable = _FITTING_FOLDER.fullmatch(tempfile.gettempdir())
+    folder = tempfile.mkdtemp(prefix="swarmd-", dir=None if is_tmpdir_suitable else "/tmp")  # noqa: S108 - the new folder is private
     atexit.register(shutil.rmtree, folder, ignore_errors=True)
     argv = (
         *("ssh", "-T", *_OPTIONS, *options),
-        *("-L", f"{folder}/api:{remote}", *where, target, shlex.join(("sh", "-c", script))),
+        *("-L", f"{folder}/api:{remote}", *ssh_arguments, target, shlex.join(("sh", "-c", script))),
     )
     process = subprocess.Popen(
         [*_IGNORE_SIGINT, *argv], stdin=subprocess.PIPE, stdout=subprocess.PIPE
