@@ -29,8 +29,10 @@ def set_value(texts: Mapping[str, str], path: Sequence[str], value: int | str) -
     ]
     if not documents:
         raise PreconditionError(f"they have no service {path[1]}")
-    setting = [found for found in documents if _look_up(found.values, path) is not None]
-    document = setting[-1] if setting else documents[0]
+    documents_with_key = [
+        candidate for candidate in documents if _look_up(candidate.values, path) is not None
+    ]
+    document = documents_with_key[-1] if documents_with_key else documents[0]
     key = ".".join(path[2:])
     if "$" in str(_look_up(document.values, path)):
         raise PreconditionError(f"{key} comes from a variable")
@@ -60,11 +62,13 @@ def _rewrite(text: str, node: yaml.Node, path: Sequence[str], value: int | str) 
     for key, child in node.value:
         if key.value == path[0]:
             return _rewrite(text, child, path[1:], value)
-    first = node.value[0][0].start_mark
+    # The key is missing, so add it to this mapping, in the mapping's own style.
+    first_key, _ = node.value[0]
+    start = first_key.start_mark
     if node.flow_style:
-        entry = json.dumps(_replace({}, path, value))[1:-1]
-        return f"{text[: first.index]}{entry}, {text[first.index :]}"
-    lines = [f"{' ' * (first.column + 2 * depth)}{key}:" for depth, key in enumerate(path)]
+        entry = json.dumps(_replace({}, path, value))[1:-1]  # without the outer braces
+        return f"{text[: start.index]}{entry}, {text[start.index :]}"
+    lines = [f"{' ' * (start.column + 2 * depth)}{key}:" for depth, key in enumerate(path)]
     lines[-1] += f" {_format_scalar(value)}"
     return _append(text, node.end_mark.index, lines)
 

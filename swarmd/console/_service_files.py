@@ -1,4 +1,4 @@
-"""Keeps a service's buttons and its stack's files in agreement.
+"""Keeps the stack's files in step with changes that a user makes on a service's page.
 
 A new number of replicas or a new image goes into the project's stored file, which is then deployed.
 That needs the role deploy, and a deployment that changes nothing else; `chores` checks that.  Any
@@ -53,6 +53,7 @@ async def plan(client: Client, user: User, action: Action, run_chore: RunChore) 
 
 async def apply(client: Client, user: User, action: Action, run_chore: RunChore) -> None:
     """Carry out an action in the way that its plan has shown."""
+    # A plan that edits the files has a digest as its version.  Other plans have a number.
     if not isinstance(action.version, str):
         await actions.apply(client, user, action)
         return

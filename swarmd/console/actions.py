@@ -101,11 +101,10 @@ def _reword_conflict(error: HttpError) -> HttpError:
 async def _build_request(client: Client, user: User, action: Action) -> Json:
     require(user, UserRole.DEPLOY if isinstance(action, Update) else UserRole.OPERATE)
     path = f"/{'nodes' if isinstance(action, Availability) else 'services'}/{action.id}"
-    found = await client.get(path)
-    query = {
-        "version": str(found["Version"]["Index"] if action.version is None else action.version)
-    }
-    if isinstance(action, Restart) and "JobStatus" in found:
+    api_object = await client.get(path)
+    version = api_object["Version"]["Index"] if action.version is None else action.version
+    query = {"version": str(version)}
+    if isinstance(action, Restart) and "JobStatus" in api_object:
         return {"Method": "POST", "Path": f"/swarmd{path}/run", "Query": query, "Body": {}}
     if isinstance(action, Steer):
         return {
@@ -116,7 +115,7 @@ async def _build_request(client: Client, user: User, action: Action) -> Json:
         }
     if isinstance(action, Rollback):
         query["rollback"] = "previous"
-    body = _change_spec(found["Spec"], action)
+    body = _change_spec(api_object["Spec"], action)
     return {"Method": "POST", "Path": f"{path}/update", "Query": query, "Body": body}
 
 
@@ -130,8 +129,8 @@ def _change_spec(spec: Json, action: Scale | Restart | Rollback | Update | Avail
             return {**spec, "Mode": {"Replicated": {"Replicas": action.replicas}}}
         case Restart():
             template = spec["TaskTemplate"]
-            forced = template.get("ForceUpdate", 0) + 1
-            return {**spec, "TaskTemplate": {**template, "ForceUpdate": forced}}
+            force_count = template.get("ForceUpdate", 0) + 1
+            return {**spec, "TaskTemplate": {**template, "ForceUpdate": force_count}}
         case Rollback():
             return spec
         case Update():

@@ -1,4 +1,7 @@
-"""What the page of a stack loads and asks for.  `chores` makes its plans, in the planner's process."""
+"""Serves a stack's page: its source, its files, and requests to change the whole stack.
+
+Such a change is a `Chore`.  `chores` plans and applies it, in the planner's process.
+"""
 
 import hashlib
 import logging
@@ -27,6 +30,7 @@ _ROLES = {
     **dict.fromkeys(("stop", "start"), UserRole.OPERATE),
     **dict.fromkeys(("protect", "unprotect", "trial"), UserRole.ADMINISTER),
 }
+#: Matches a git URL, also as `git@host:path`.  The groups are the scheme, host, port and path.
 _REPOSITORY = re.compile(
     r"(?:(\w+)://)?(?:[^/@]*@)?([\w.-]+)(:\d+(?=/))?[:/](?!//)([\w./~-]+?)(?:\.git)?/?"
 )
@@ -78,12 +82,12 @@ def _link_repository(url: str) -> str:
 
 async def _fetch(client: Client, stack: str) -> DeployedProject:
     try:
-        found = await client.get(f"/swarmd/stacks/{stack}/project", {"files": "1"})
+        project = await client.get(f"/swarmd/stacks/{stack}/project", {"files": "1"})
     except HttpError as error:
         if error.status != 404:
             raise
-        found = {}  # the daemon is older than 0.5
-    return msgspec.convert(found, DeployedProject)
+        project = {}  # the daemon is older than 0.5
+    return msgspec.convert(project, DeployedProject)
 
 
 async def describe_source(client: Client, stack: str) -> Json:
@@ -111,8 +115,8 @@ async def load_files(client: Client, stack: str) -> Json:
 
 async def load_revision_files(client: Client, stack: str, number: str) -> Json:
     """The files that a revision has deployed, with their variables if the leader tells them."""
-    found = await client.get(f"/swarmd/stacks/{stack}/revisions/{number}", {"inputs": "1"})
-    return _describe_files(msgspec.convert(found["Files"], tuple[StackFile, ...]))
+    revision = await client.get(f"/swarmd/stacks/{stack}/revisions/{number}", {"inputs": "1"})
+    return _describe_files(msgspec.convert(revision["Files"], tuple[StackFile, ...]))
 
 
 async def _find_failed_revision(client: Client, stack: str) -> int | None:
@@ -145,10 +149,10 @@ def _describe_files(stored: Sequence[StackFile]) -> Json:
 
 async def list_protections(client: Client) -> list[Json]:
     """How well the data of each service is protected."""
-    found = await client.get("/swarmd/operations", {"protection": "1"})
-    if "Protections" not in found:
+    answer = await client.get("/swarmd/operations", {"protection": "1"})
+    if "Protections" not in answer:
         raise HttpError(404, "The leader's swarmd is too old. Upgrade it on all managers.")
-    return list(found["Protections"])
+    return list(answer["Protections"])
 
 
 async def run(client: Client, user: User, chore: Chore, *, is_applied: bool) -> Json:

@@ -1,6 +1,7 @@
 """Plans and applies the changes of a whole stack, in the process of `planner`.
 
-Applying plans again, and goes on only if it arrives at the plan that the user has seen.
+To apply a change, this module makes the plan a second time.  It goes on only if the new plan is
+the same as the one that the user has seen.
 """
 
 import graphlib
@@ -83,8 +84,8 @@ def run(client: Client, job: Json) -> Json:
 
 
 def _fetch_project(client: Client, stack: str) -> DeployedProject:
-    found = client.get(path("swarmd", "stacks", stack, "project"), {"files": "1"})
-    return msgspec.convert(found, DeployedProject)
+    project = client.get(path("swarmd", "stacks", stack, "project"), {"files": "1"})
+    return msgspec.convert(project, DeployedProject)
 
 
 def _list_members(client: Client, stack: str, kind: str) -> list[Json]:
@@ -137,17 +138,19 @@ def _plan_service_edit(client: Client, chore: Chore) -> _Plan:
     _check_grants(client, chore.stack)
     # A new deployment would end the leader's watch over this one, and with it the automatic
     # rollback.
-    if watched := (fetch_progress(client, chore.stack) or {}).get("Revision"):
-        raise PreconditionError(f"the deployment of revision {watched['Number']} has not ended yet")
+    if open_revision := (fetch_progress(client, chore.stack) or {}).get("Revision"):
+        raise PreconditionError(
+            f"the deployment of revision {open_revision['Number']} has not ended yet"
+        )
     warnings = list[str]()
     plan = plan_stored(client, chore.stack, edit, Request(deployed=deployed), warnings.append)
     outcome = plan.preview(warnings.append).outcome(needs_of=chore.stack)
     _check_only_change(plan, outcome["Differences"], change)
     verb = "updated" if isinstance(change.value, str) else "scaled"
-    worded = _describe_deployment(
+    deployment = _describe_deployment(
         plan, outcome, warnings, f"{change.service} {verb} in the console"
     )
-    return replace(worded, extras={"editedFile": min(edit.texts)})
+    return replace(deployment, extras={"editedFile": min(edit.texts)})
 
 
 def _write_value(stack: str, deployed: DeployedProject, change: ServiceEdit) -> dict[str, str]:
@@ -168,6 +171,7 @@ def _write_value(stack: str, deployed: DeployedProject, change: ServiceEdit) -> 
     else:
         key = ["image"]
     main = deployed.inputs.main_files
+    # The main files go last, because `set_value` lets a later file override an earlier one.
     files = sorted(deployed.files, key=lambda file: file.name in main)
     texts = {file.name: file.text for file in files}
     return set_value(texts, ["services", name, *key], change.value)
@@ -196,24 +200,28 @@ def _check_only_change(plan: ProjectPlan, differences: Sequence[Json], change: S
     if (spec := plan.specs.services.get(name)) is None:
         raise PreconditionError(f"they do not deploy {name}")
     if isinstance(change.value, str):
-        expected = _IMAGE_FIELDS
+        expected_fields = _IMAGE_FIELDS
         is_effective = spec["Labels"][STACK_IMAGE_LABEL] == change.value
     else:
-        expected = _REPLICA_FIELDS
+        expected_fields = _REPLICA_FIELDS
         is_effective = spec["Mode"].get("Replicated", {}).get("Replicas") == change.value
     if not is_effective:
         raise PreconditionError("another of their settings would override the new one")
     if plan.tasks.starts_services:
         raise PreconditionError("deploying them would also start what has stopped")
-    others = list[str]()
-    for found in differences:
-        if (found["Kind"], found["Name"], found["Action"]) == ("service", name, "update"):
-            keys = {changed["Field"] for changed in found["Fields"]}
-            others += (f"{key} of {name}" for key in sorted(keys - expected))
-        elif found["Action"]:
-            others.append(found["Name"])
-    if others:
-        raise PreconditionError(f"deploying them would also change {', '.join(others)}")
+    other_changes = list[str]()
+    for difference in differences:
+        if (difference["Kind"], difference["Name"], difference["Action"]) == (
+            "service",
+            name,
+            "update",
+        ):
+            keys = {changed["Field"] for changed in difference["Fields"]}
+            other_changes += (f"{key} of {name}" for key in sorted(keys - expected_fields))
+        elif difference["Action"]:
+            other_changes.append(difference["Name"])
+    if other_changes:
+        raise PreconditionError(f"deploying them would also change {', '.join(other_changes)}")
 
 
 def _list_dependencies(service: Json) -> list[str]:
@@ -249,11 +257,11 @@ def _describe_anonymous_volumes(
         for volume in listed["Volumes"]
         if volume["IsAnonymous"] and state in ("", volume["State"])
     )
-    users = {task.partition(".")[0] for volume in volumes for task in volume["UsedBy"]}
+    mounting_services = {task.partition(".")[0] for volume in volumes for task in volume["UsedBy"]}
     risks = [
         f"{name} loses the data of a volume without a name, because its next task gets an empty one."
         for name in map(name_of, services)
-        if name in users
+        if name in mounting_services
     ]
     return risks + [
         f"{node['Hostname']} does not answer. Volumes without a name would be lost there."
@@ -321,16 +329,19 @@ def _plan_removal(client: Client, chore: Chore) -> _Plan:
                 raise PreconditionError("\n".join(failures))
 
     planned = PlannedClient(client.host)
-    remove(planned, _KINDS[:-1])  # the leader cannot plan the removal of a network
-    differences = [{**found, "Fields": []} for found in planned.outcome()["Differences"]]
+    # The leader cannot plan the removal of a network.
+    remove(planned, [kind for kind in _KINDS if kind != "network"])
+    differences = [{**difference, "Fields": []} for difference in planned.outcome()["Differences"]]
     risks = _describe_anonymous_volumes(client, members["service"])
-    if secrets := [found["Name"] for found in differences if found["Kind"] == "secret"]:
+    if secrets := [
+        difference["Name"] for difference in differences if difference["Kind"] == "secret"
+    ]:
         risks.append(f"No rollback brings these secrets back: {', '.join(secrets)}.")
     if deployed.source is Source.BRANCH:
         risks.append("New commits of its branch are no longer deployed.")
     return _Plan(
         risks=risks,
-        differences=[found for found in differences if found["Kind"] == "service"],
+        differences=[difference for difference in differences if difference["Kind"] == "service"],
         terms=[compute_version(differences), risks],
         apply=lambda: remove(DeploymentClient(client.host), _KINDS),
     )

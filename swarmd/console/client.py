@@ -100,10 +100,10 @@ class Client:
     ) -> AsyncIterator[tuple[asyncio.StreamReader, asyncio.StreamWriter]]:
         """Post JSON, then use the connection as a raw stream, which aiohttp's client cannot do."""
         data = msgspec.json.encode(body)
-        own = "".join(f"{name}: {value}\r\n" for name, value in self.headers.items())
+        header_lines = "".join(f"{name}: {value}\r\n" for name, value in self.headers.items())
         head = (
             f"POST {path} HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n"
-            f"{own}Content-Type: application/json\r\nContent-Length: {len(data)}\r\n\r\n"
+            f"{header_lines}Content-Type: application/json\r\nContent-Length: {len(data)}\r\n\r\n"
         )
         try:
             reader, writer = await (
@@ -113,7 +113,8 @@ class Client:
             )
             with contextlib.closing(writer):
                 writer.write(head.encode() + data)
-                status = int((await reader.readuntil(b"\r\n\r\n")).split()[1])
+                response_head = await reader.readuntil(b"\r\n\r\n")
+                status = int(response_head.split()[1])
                 if status >= 400:
                     raise _refusal(status, await reader.read(4096))
                 yield reader, writer

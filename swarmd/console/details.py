@@ -30,8 +30,8 @@ async def tasks(client: Client, service: str) -> list[Json]:
 
     async def listed(filters: Json) -> list[ListedTask]:
         query = {"filters": json.dumps({"service": [service], **filters})}
-        found: list[ListedTask] = await client.get("/tasks", query, list[ListedTask])
-        return found
+        listed_tasks: list[ListedTask] = await client.get("/tasks", query, list[ListedTask])
+        return listed_tasks
 
     everything = await listed({})
     current = {task.id for task in await listed({"_up-to-date": ["true"]})}
@@ -61,11 +61,12 @@ def _phases(listed: Sequence[ListedTask], current: Collection[str]) -> dict[str,
 
     A slot counts even if its last task has ended by itself, but not if the swarm has stopped it.
     """
+    # The last task of a slot wins: one that is meant to run, and among those the newest.
     ordered = sorted(listed, key=lambda task: (task.is_wanted, task.created_at))
-    last = {task.slot or task.node_id: task for task in ordered}
+    task_by_slot = {task.slot or task.node_id: task for task in ordered}
     return {
         task.id: _PHASES.get(task.status.state, "changing") if task.id in current else "old"
-        for task in last.values()
+        for task in task_by_slot.values()
         if task.is_wanted or (task.status.state.is_terminal and task.status.state in _PHASES)
     }
 
@@ -73,20 +74,20 @@ def _phases(listed: Sequence[ListedTask], current: Collection[str]) -> dict[str,
 async def load_timeline(client: Client, service: str) -> Json:
     """Load a service's deployments, and the tasks that `tasks` no longer lists, in the same form."""
     try:
-        found = await client.get(f"/swarmd/services/{service}/timeline")
+        timeline = await client.get(f"/swarmd/services/{service}/timeline")
     except HttpError as error:
         if error.status != 404:
             raise
         await client.get(f"/services/{service}")  # if it exists, the daemon is older than 0.4
         return {"now": None, "since": None, "deployments": [], "tasks": []}
     return {
-        "now": found["Now"],
-        "since": found["TasksSince"],
+        "now": timeline["Now"],
+        "since": timeline["TasksSince"],
         "deployments": [
             {**deployment, "Image": short_image(deployment["Image"])}
-            for deployment in found["Deployments"]
+            for deployment in timeline["Deployments"]
         ],
-        "tasks": [_describe_past_task(task, found["TasksSince"]) for task in found["Tasks"]],
+        "tasks": [_describe_past_task(task, timeline["TasksSince"]) for task in timeline["Tasks"]],
     }
 
 
@@ -114,34 +115,34 @@ async def routes(client: Client, service: str) -> Json:
 async def all_routes(client: Client, service_name: str = "") -> Json:
     """The routes that the client may see, and the faults of the nodes that should answer them."""
     try:
-        found = await client.get("/swarmd/routes", {"service": service_name})
+        answer = await client.get("/swarmd/routes", {"service": service_name})
     except HttpError as error:
         if error.status != 404:
             raise
         return {"Routes": [], "Problems": []}  # the daemon is older than routes
-    return {"Routes": found["Routes"], "Problems": found["Problems"]}
+    return {"Routes": answer["Routes"], "Problems": answer["Problems"]}
 
 
 async def backups(client: Client) -> list[Json]:
     """The latest backup of each slot that the client may see, and that of the swarm's state."""
-    found = await client.get("/swarmd/operations")
-    return [operation for operation in found["Operations"] if operation["Action"] == "backup"]
+    answer = await client.get("/swarmd/operations")
+    return [operation for operation in answer["Operations"] if operation["Action"] == "backup"]
 
 
 async def specs(client: Client, service: str) -> Json:
     """A service's spec, and the one that a rollback restores."""
-    found = await client.get(f"/services/{service}")
+    inspected = await client.get(f"/services/{service}")
     return {
-        "version": found["Version"]["Index"],
-        "current": found["Spec"],
-        "previous": found.get("PreviousSpec"),
+        "version": inspected["Version"]["Index"],
+        "current": inspected["Spec"],
+        "previous": inspected.get("PreviousSpec"),
     }
 
 
 async def history(client: Client, user: User, query: Mapping[str, str]) -> Json:
     """A page of events.  Changed fields and refusals quote specs, which need the role operate."""
-    asked = {key: query.get(key, "") for key in ("object", "node", "kind", "before")}
-    page: Json = await client.get("/swarmd/history", {**asked, "limit": str(_EVENTS_PER_PAGE)})
+    filters = {key: query.get(key, "") for key in ("object", "node", "kind", "before")}
+    page: Json = await client.get("/swarmd/history", {**filters, "limit": str(_EVENTS_PER_PAGE)})
     if not user.role.includes(UserRole.OPERATE):
         page["Events"] = [_without_specs(event) for event in page["Events"]]
     return page
@@ -158,15 +159,15 @@ async def revisions(client: Client, user: User, stack: str) -> list[Json]:
     A warning may quote a file, so it needs the role deploy.  The cause of a failure may quote a
     spec, so it needs the role operate.
     """
-    found: list[Json] = await client.get(f"/swarmd/stacks/{stack}/revisions")
+    stack_revisions: list[Json] = await client.get(f"/swarmd/stacks/{stack}/revisions")
     if not user.role.includes(UserRole.DEPLOY):
-        for revision in found:
+        for revision in stack_revisions:
             revision.pop("Warnings", None)
     if user.role.includes(UserRole.OPERATE):
-        return found
+        return stack_revisions
     return [
         {**revision, "Outcome": "failed"} if revision["Outcome"].startswith("failed") else revision
-        for revision in found
+        for revision in stack_revisions
     ]
 
 
@@ -174,13 +175,13 @@ async def deployments(client: Client, user: User) -> list[Json]:
     """The newest revision of each of the stacks that were deployed last, newest first."""
     revised = [stack for stack in await client.get("/swarmd/stacks") if stack.get("RevisedAt")]
     revised.sort(key=lambda stack: parse_rfc3339(stack["RevisedAt"]))
-    found = [
+    latest = [
         {**revision, "Stack": stack["Name"]}
         for stack in revised[-_MAX_DEPLOYMENTS:]
         for revision in (await revisions(client, user, quote(stack["Name"], safe="")))[-1:]
     ]
-    found.sort(
+    latest.sort(
         key=lambda revision: (parse_rfc3339(revision["CreatedAt"]), revision["Number"]),
         reverse=True,
     )
-    return found
+    return latest

@@ -39,7 +39,7 @@ class Feed:
         self._client = client
         self._mirror = Mirror(client)
         self._pages: set[Bell] = set()
-        self._wanted = Bell()
+        self._page_opened = Bell()
         self._index: object = None
         self._tables: Tables = {}
         self._problems: list[Json] = []
@@ -48,7 +48,7 @@ class Feed:
         #: How long that request took.
         self._problems_load_s = 0.0
         self._error = ""
-        #: counts the changes
+        #: Grows with each change, so that a page's stream can tell whether it has sent the latest.
         self._serial = 0
 
     async def run(self) -> None:
@@ -59,7 +59,7 @@ class Feed:
                 self._tables = {}
                 self._error = ""
                 self._mirror = Mirror(self._client)
-                await self._wanted.wait()
+                await self._page_opened.wait()
             try:
                 duration_s = await self._poll()
             except HttpError as error:
@@ -74,19 +74,21 @@ class Feed:
     async def messages(self, rights: Rights) -> AsyncGenerator[str, None]:
         """Yield the state as far as `rights` allow, and then its changes."""
         bell = Bell()
-        seen = None
+        sent_serial = None
         sent: Tables = {}
         self._pages.add(bell)
-        self._wanted.ring()
+        self._page_opened.ring()
         try:
             while True:
-                if seen != self._serial and (self._tables or self._error):
-                    seen = self._serial
+                if sent_serial != self._serial and (self._tables or self._error):
+                    sent_serial = self._serial
                     before = sent
                     sent = self._filter_tables(rights)
-                    news = {"changes": delta(before, sent)} if before else {"tables": sent or None}
-                    del before  # a whole copy of the state
-                    yield _encode_message(**news, error=self._error)
+                    update = (
+                        {"changes": delta(before, sent)} if before else {"tables": sent or None}
+                    )
+                    del before  # Do not hold a whole copy of the state while suspended.
+                    yield _encode_message(**update, error=self._error)
                 if not await bell.wait(_KEEPALIVE_S):
                     yield "{}"
         finally:
@@ -121,15 +123,17 @@ class Feed:
         self._problems_loaded_at = clock()
         self._publish(tables, await problems.load(self._client), "")
         # One slow answer is no sign of load: now and then the leader waits for the nodes' disks.
-        earlier_s = self._problems_load_s
+        # So the faster of the last two requests for problems counts.
+        previous_load_s = self._problems_load_s
         self._problems_load_s = clock() - self._problems_loaded_at
-        return self._problems_loaded_at - began + min(earlier_s, self._problems_load_s)
+        tables_load_s = self._problems_loaded_at - began
+        return tables_load_s + min(previous_load_s, self._problems_load_s)
 
-    def _publish(self, tables: Tables, found: list[Json], error: str) -> None:
-        if (tables, found, error) == (self._tables, self._problems, self._error):
+    def _publish(self, tables: Tables, new_problems: list[Json], error: str) -> None:
+        if (tables, new_problems, error) == (self._tables, self._problems, self._error):
             return
         self._tables = tables
-        self._problems = found
+        self._problems = new_problems
         self._error = error
         self._serial += 1
         for bell in self._pages:

@@ -40,7 +40,11 @@ class Decoder:
 
     def _split_frames(self) -> Iterator[bytearray]:
         buffer = self._buffer
-        while len(buffer) >= (end := _HEADER_BYTES + int.from_bytes(buffer[4:_HEADER_BYTES])):
+        while True:
+            # A frame's header ends with the size of its payload, in four bytes.
+            end = _HEADER_BYTES + int.from_bytes(buffer[4:_HEADER_BYTES])
+            if len(buffer) < end:
+                return
             yield buffer[_HEADER_BYTES:end]
             del buffer[:end]
 
@@ -53,14 +57,18 @@ class Decoder:
 def _parse_line(data: bytearray) -> Json:
     whole = data[:_MAX_LINE_BYTES].decode(errors="replace").rstrip("\r\n")
     time, details, text = [*whole.split(" ", 2), "", ""][:3]
-    task, service = (
-        details.partition(f"{label}=")[2].partition(",")[0]
-        for label in (TASK_ID_LABEL, SERVICE_ID_LABEL)
-    )
+    task = _read_label(details, TASK_ID_LABEL)
+    service = _read_label(details, SERVICE_ID_LABEL)
     # The daemon's own errors have no prefix.
     return (
         {"time": time, "task": task, "service": service, "text": text} if task else {"text": whole}
     )
+
+
+def _read_label(details: str, label: str) -> str:
+    """Return a label's value from a line's details, which have the form `key=value,key=value`."""
+    _, _, rest = details.partition(f"{label}=")
+    return rest.partition(",")[0]
 
 
 def messages(client: Client, service: str) -> AsyncGenerator[str, None]:
@@ -79,8 +87,8 @@ async def _follow(
 ) -> AsyncGenerator[str, None]:
     listed = await client.get("/services", {"status": "1", "filters": json.dumps(services)})
     replicas = sum(service["ServiceStatus"]["DesiredTasks"] for service in listed)
-    count = max(5, _BACKLOG_LINES // (replicas or 10))
-    async with client.stream(path, {**_QUERY, **query, "tail": str(count)}) as response:
+    lines_per_task = max(5, _BACKLOG_LINES // (replicas or 10))
+    async with client.stream(path, {**_QUERY, **query, "tail": str(lines_per_task)}) as response:
         yield '{"reset":true}'
         decoder = Decoder()
         async for data in response.content.iter_any():
@@ -102,18 +110,24 @@ async def tail(kind: str, client: Client, name: str) -> list[str]:
 
 
 async def tail_failure(client: Client, service: str) -> list[str]:
-    """Return the last lines of the service's latest failed task, which its successor's would bury."""
+    """Return the last lines of the service's latest failed task.
+
+    In the service's log, the lines of the task that replaced it would hide them.
+    """
     tasks = await client.get("/tasks", {"filters": json.dumps({"service": [service]})})
     failed = [
         (task["CreatedAt"], task["ID"]) for task in tasks if task["Status"]["State"] == "failed"
     ]
-    return await tail("task", client, max(failed)[1]) if failed else []
+    if not failed:
+        return []
+    _, latest_id = max(failed)
+    return await tail("task", client, latest_id)
 
 
 async def tail_node(client: Client, node: str) -> list[str]:
     """The last lines of a node's daemon."""
-    found = await client.get(f"/swarmd/nodes/{node}/logs", {"tail": str(_TAIL_LINES)})
+    node_log = await client.get(f"/swarmd/nodes/{node}/logs", {"tail": str(_TAIL_LINES)})
     return [
         " ".join([entry["Event"], *map("=".join, entry["Fields"].items())])
-        for entry in found["Entries"]
+        for entry in node_log["Entries"]
     ]

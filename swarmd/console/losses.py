@@ -27,7 +27,7 @@ class Decision(msgspec.Struct, frozen=True, kw_only=True):
 
 async def plan(client: Client, _user: User, decision: Decision) -> Json:
     """Say which problems the step decides, and what it costs."""
-    _build_request(decision)
+    _build_request(decision)  # This refuses a step that the console cannot take.
     advising = [
         (problem, step)
         for problem in await client.get("/swarmd/problems")

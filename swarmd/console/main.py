@@ -45,7 +45,8 @@ class Listener(socket.socket):
         }
         self._open[connection] = network_of(address[0])
         if len(self._open) > MAX_CONNECTIONS:
-            ((busiest, _),) = Counter(self._open.values()).most_common(1)
+            counts = Counter(self._open.values())
+            busiest = max(counts, key=counts.__getitem__)
             oldest = next(connection for connection, host in self._open.items() if host == busiest)
             del self._open[oldest]
             with contextlib.suppress(OSError):  # the client has just gone

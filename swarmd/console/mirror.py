@@ -29,15 +29,16 @@ class Mirror:
             await self._load(0)
 
     async def _load(self, since: int) -> bool:
-        found: _Changes = await self._client.get("/swarmd/index", {"since": str(since)}, _Changes)
-        if found.index < since:
+        """Apply the changes since an index.  Return False if they do not fit this copy."""
+        changes: _Changes = await self._client.get("/swarmd/index", {"since": str(since)}, _Changes)
+        if changes.index < since:
             return False
-        nodes = self.nodes | {node["ID"]: node for node in found.nodes}
-        tasks = self.tasks | {task.id: task for task in found.tasks}
+        nodes = self.nodes | {node["ID"]: node for node in changes.nodes}
+        tasks = self.tasks | {task.id: task for task in changes.tasks}
         try:
-            self.nodes = {key: nodes[key] for key in found.node_ids}
-            self.tasks = {key: tasks[key] for key in found.task_ids}
+            self.nodes = {key: nodes[key] for key in changes.node_ids}
+            self.tasks = {key: tasks[key] for key in changes.task_ids}
         except KeyError:
             return False
-        self._index = found.index
+        self._index = changes.index
         return True

@@ -43,8 +43,8 @@ class Cancellation(msgspec.Struct, frozen=True, kw_only=True):
 
 async def list_slots(client: Client) -> Json:
     """List what is known of the slots that the client may see."""
-    found = await client.get(_PATH)
-    return {key: found.get(key, []) for key in SLOT_LISTS}
+    answer = await client.get(_PATH)
+    return {key: answer.get(key, []) for key in SLOT_LISTS}
 
 
 async def list_backups(client: Client, slot: str) -> list[Json]:
@@ -55,7 +55,8 @@ async def list_backups(client: Client, slot: str) -> list[Json]:
 
 async def plan(client: Client, _user: User, change: SlotChange) -> Json:
     """Describe how the operation would begin."""
-    return (await _prepare(client, change))[1]
+    _, planned = await _prepare(client, change)
+    return planned
 
 
 async def apply(client: Client, user: User, change: SlotChange) -> None:
@@ -95,7 +96,9 @@ async def _prepare(client: Client, change: SlotChange) -> tuple[Json, Json]:
     if change.action == "restore":
         backup = await _find_backup(client, change)
         homes = (await list_slots(client))["Homes"]
-        is_home_down = (change.slot, "down") in ((home["Slot"], home["State"]) for home in homes)
+        is_home_down = any(
+            home["Slot"] == change.slot and home["State"] == "down" for home in homes
+        )
         request |= {"Backup": backup["ID"], "Mode": backup["Mode"], "IfLost": is_home_down}
     answer = await client.post(_PATH, request, {"dry-run": "1"})
     operation = answer["Operation"]

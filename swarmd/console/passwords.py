@@ -19,4 +19,5 @@ def hashed(password: str, salt: bytes) -> str:
 
 def matches(password: str, stored: str) -> bool:
     """Whether `stored` is a hash of this password."""
-    return hmac.compare_digest(hashed(password, bytes.fromhex(stored.split("$")[1])), stored)
+    salt = bytes.fromhex(stored.split("$")[1])
+    return hmac.compare_digest(hashed(password, salt), stored)

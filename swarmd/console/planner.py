@@ -30,36 +30,38 @@ def main() -> None:
     The job is an `app` for `installer`, a `chore`, or the options for the upload in the current
     directory.  After an error the plan is null, and the last note says why.
     """
-    asked = json.load(sys.stdin)
-    limit = asked.pop("memory_bytes")
+    job = json.load(sys.stdin)
+    memory_bytes = job.pop("memory_bytes")
     if sys.platform != "darwin":  # macOS refuses the limit, and is no manager
-        resource.setrlimit(resource.RLIMIT_DATA, (limit, limit))
-    host = asked.pop("host")
+        resource.setrlimit(resource.RLIMIT_DATA, (memory_bytes, memory_bytes))
+    host = job.pop("host")
     # On the class: a deployment makes further clients, and each must have only the user's rights.
-    Client.own_headers = asked.pop("headers")
+    Client.own_headers = job.pop("headers")
     notes: list[str] = []
     plan = None
     try:
-        if "app" in asked:
+        if "app" in job:
             from swarmd.console import installer  # noqa: PLC0415 - slow to import
 
-            plan = installer.run(Client(host), asked["app"], notes.append)
-        elif "chore" in asked:
+            plan = installer.run(Client(host), job["app"], notes.append)
+        elif "chore" in job:
             from swarmd.console import chores  # noqa: PLC0415 - slow to import
 
-            plan = chores.run(Client(host), asked["chore"])
+            plan = chores.run(Client(host), job["chore"])
         else:
-            plan = _handle_upload(Client(host), notes.append, asked)
+            plan = _handle_upload(Client(host), notes.append, job)
     except SwarmError as error:
         advice = ". Show the plan again." if error.code is ErrorCode.PLAN_OUTDATED else ""
         notes.append(in_lines(f"{error}{advice}"))
     except OSError as error:
         notes.append(in_lines(explained(error)))
     except MemoryError:
-        notes.append(f"Planning needs more than {limit >> 20} MiB of memory. Split the stack.")
+        notes.append(
+            f"Planning needs more than {memory_bytes >> 20} MiB of memory. Split the stack."
+        )
     # A message may quote bytes of a file that are no UTF-8.
-    shown = [note.encode(errors="backslashreplace").decode() for note in notes]
-    json.dump({"plan": plan, "notes": shown}, sys.stdout)
+    valid_notes = [note.encode(errors="backslashreplace").decode() for note in notes]
+    json.dump({"plan": plan, "notes": valid_notes}, sys.stdout)
 
 
 def _handle_upload(client: Client, warn: Callable[[str], None], job: Json) -> Json:
@@ -97,12 +99,12 @@ def _plan(
     """Save the plan.  It uses no variables and no registry logins of this host."""
     messages = Messages(progress=lambda _: None, warn=warn)
     folder = Path(file).absolute().parent
-    checked: Callable[[str], str] = str if may_read_host else _resolve_in_upload
+    resolve_path: Callable[[str], str] = str if may_read_host else _resolve_in_upload
     loaded, files = load_files(
-        [file], (), variables={}, folder=folder, read_text=lambda name: text(checked(name))
+        [file], (), variables={}, folder=folder, read_text=lambda name: text(resolve_path(name))
     )
     specs = prepare(
-        client, stack, loaded, lambda name, kind: payload_data(checked(name), kind), messages
+        client, stack, loaded, lambda name, kind: payload_data(resolve_path(name), kind), messages
     )
     send(client, specs, Options(prune=prune), messages)
     return client.save(stack, files, warn)

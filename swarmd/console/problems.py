@@ -20,7 +20,7 @@ async def load(client: Client) -> list[Json]:
     A failure to load is returned as an entry, never as an empty list.
     """
     try:
-        found: list[Json] = await client.get("/swarmd/problems")
+        problems: list[Json] = await client.get("/swarmd/problems")
     except HttpError as error:
         is_old = error.status == 404
         return [
@@ -34,24 +34,28 @@ async def load(client: Client) -> list[Json]:
                 "Command": "swarmd doctor",
             }
         ]
-    return found
+    return problems
 
 
 def table(listed: Sequence[Json], rights: Rights) -> dict[str, Json]:
-    """The rows that a user sees.  The first problem of a node or service has that object's id."""
-    seen = {
+    """Return the rows that a user sees.
+
+    The first problem of a node or service is keyed by that object's id, and the others by their
+    own keys.
+    """
+    visible = {
         problem["Key"]: problem
         for problem in listed
         if problem["Kind"] == _UNKNOWN or rights.sees_problem(problem["Kind"], problem["Stack"])
     }
     rows: dict[str, Json] = {}
-    for key, problem in seen.items():
+    for key, problem in visible.items():
         page, target = _target(problem)
-        has_id = page in ("nodes", "services") and target and target not in rows
+        is_keyed_by_object = page in ("nodes", "services") and target and target not in rows
         advice = decode_advice(problem) or Advice(problem["Cause"])
         if not rights.sees_cause(problem["Kind"], problem["ServiceID"]):
             advice = Advice("")
-        rows[target if has_id else key] = {
+        rows[target if is_keyed_by_object else key] = {
             "key": key,
             "rank": len(rows),
             "kind": problem["Kind"],
@@ -62,7 +66,7 @@ def table(listed: Sequence[Json], rights: Rights) -> dict[str, Json]:
             "steps": [_describe_step(step, rights) for step in advice.steps],
             "command": problem["Command"],
             "since": problem["Since"],
-            "follows": problem["Follows"] if problem["Follows"] in seen else "",
+            "follows": problem["Follows"] if problem["Follows"] in visible else "",
             "stack": problem["Stack"],
             "page": page,
             "target": target,

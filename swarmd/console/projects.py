@@ -110,11 +110,16 @@ def _list_gaps(plan: ProjectPlan) -> Iterator[str]:
     services: Mapping[str, Spec] = plan.specs.services
     changed = plan.folders.list_changed()
     for name in services.keys() & deployed.keys():
-        old = _list_modes(deployed[name])
-        new = _list_modes(services[name])
-        changed += (key for key in old.keys() & new.keys() if old[key] & ~new[key] & _EXECUTABLE)
-        private = _list_modes(deployed[name], ["Secrets"]).keys()
-        changed += private & _list_modes(services[name], ["Configs"]).keys()
+        old_modes = _list_modes(deployed[name])
+        new_modes = _list_modes(services[name])
+        for target in old_modes.keys() & new_modes.keys():
+            lost_mode_bits = old_modes[target] & ~new_modes[target]
+            if lost_mode_bits & _EXECUTABLE:
+                changed.append(target)
+        # A file that was deployed as a secret would now become a config.
+        old_secrets = _list_modes(deployed[name], ["Secrets"]).keys()
+        new_configs = _list_modes(services[name], ["Configs"]).keys()
+        changed += old_secrets & new_configs
     for name in sorted(changed):
         yield f"An upload has no owners and modes, which {name} needs: deploy it with `swarmd up`."
 

@@ -387,7 +387,7 @@ class Console:
         try:
             await _send_all(follow(self._client.of(user), request.match_info["id"]), page)
         finally:
-            self._log_streams -= Counter([user.name])
+            self._log_streams -= Counter([user.name])  # This also drops a count of zero.
 
     async def _terminal(
         self, request: web.Request, user: User, page: web.WebSocketResponse
@@ -403,20 +403,22 @@ def _swarm_wide_call(load: Callable[[], Awaitable[object]]) -> _Call:
 
     async def call(_request: web.Request, user: User) -> object:
         if user.stacks:
-            own = ", ".join(user.stacks)
-            raise HttpError(403, f"This concerns the whole swarm, and you are limited to {own}.")
+            stack_names = ", ".join(user.stacks)
+            raise HttpError(
+                403, f"This concerns the whole swarm, and you are limited to {stack_names}."
+            )
         return await load()
 
     return call
 
 
 def _check_origin(request: web.Request) -> None:
-    """Refuse other sites' pages, also those that point a name of their own at the loopback."""
+    """Refuse requests from other sites' pages, also if they reach the loopback by DNS rebinding."""
     host = request.headers.get("Host", "")
     if not request.secure and not _LOOPBACK.fullmatch(host):
         raise HttpError(403, "Open the console as 127.0.0.1 or localhost.")
-    own = f"{request.scheme}://{host}"
-    if request.headers.get("Origin", own) != own:
+    own_origin = f"{request.scheme}://{host}"
+    if request.headers.get("Origin", own_origin) != own_origin:
         raise HttpError(403, "Pages of other sites may not use the console.")
 
 

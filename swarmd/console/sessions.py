@@ -21,7 +21,11 @@ class Tokens:
 
     def add(self, token: str, user: User, now: float) -> None:
         """Make a token valid, and forget the expired ones."""
-        self._entries = {key: entry for key, entry in self._entries.items() if entry[1] > now}
+        self._entries = {
+            digest: (holder, expires_at)
+            for digest, (holder, expires_at) in self._entries.items()
+            if expires_at > now
+        }
         self._entries[_digest(token)] = (user, now + self._lifetime_s)
 
     def find(self, token: str, now: float) -> User | None:

@@ -92,28 +92,28 @@ async def _run_upload(
     }
     with _unpacked(upload) as folder:
         timeout_s = DEPLOY_TIMEOUT_S if version else PLANNER_TIMEOUT_S
-        found = await run_planner(client, job, folder, timeout_s)
-    notes = "\n".join(found["notes"]).replace(f"{folder}/", "").strip()
-    if found["plan"] is None:
+        output = await run_planner(client, job, folder, timeout_s)
+    notes = "\n".join(output["notes"]).replace(f"{folder}/", "").strip()
+    if output["plan"] is None:
         raise HttpError(400, notes)
-    return found["plan"], notes, folder
+    return output["plan"], notes, folder
 
 
 async def plan(client: Client, user: User, upload: Upload) -> Json:
     """Return what deploying the upload would change."""
     planned, notes, folder = await _run_upload(client, user, upload)
     differences = planned["Differences"]
-    saved = planned.get("ID", "")
+    plan_id = planned.get("ID", "")
     if folder.encode() in msgspec.json.encode(differences):
         raise HttpError(400, "An uploaded file cannot mount a relative path. Use an absolute path.")
-    if not saved and any(difference["Action"] for difference in differences):
+    if not plan_id and any(difference["Action"] for difference in differences):
         raise HttpError(409, f"{notes}\nDeploy this file with swarmd stack deploy.")
     # Services with the same image repeat its warning.
     paragraphs = dict.fromkeys(notes.split("\n\n"))
     return {
-        "differences": differences if saved else [],
+        "differences": differences if plan_id else [],
         "notes": "\n\n".join(paragraphs),
-        "version": saved,
+        "version": plan_id,
         "lines": planned.get("Lines", []),
     }
 
@@ -131,25 +131,25 @@ async def deploy(client: Client, user: User, planned: StackChange) -> None:
 
 async def plan_rollback(client: Client, user: User, asked: StackRollback) -> Json:
     """What the rollback would change.  Raises HttpError if one of its images is gone."""
-    found = await client.get(f"/swarmd/stacks/{asked.stack}/rollback", asked.query)
-    data = found.get("Data", [])
+    rollback_plan = await client.get(f"/swarmd/stacks/{asked.stack}/rollback", asked.query)
+    data = rollback_plan.get("Data", [])
     if asked.with_data and not data:
         raise HttpError(409, "The leader cannot roll back data. Upgrade swarmd on all managers.")
-    images = [
+    image_warnings = [
         note
-        for image in found["Images"]
+        for image in rollback_plan["Images"]
         if (note := await _check_image(client, user, asked, image))
     ]
     # Tasks move all the time; the user agrees to the changes of objects.
     keys = ("Kind", "Name", "Action", "Fields")
     changes = [
         [difference[key] for key in keys]
-        for difference in found["Differences"]
+        for difference in rollback_plan["Differences"]
         if difference["Action"]
     ]
     return {
-        "differences": found["Differences"],
-        "notes": "\n".join([*found["Warnings"], *images]),
+        "differences": rollback_plan["Differences"],
+        "notes": "\n".join([*rollback_plan["Warnings"], *image_warnings]),
         "data": data,
         "version": hashlib.sha256(msgspec.json.encode([changes, data])).hexdigest(),
     }
@@ -162,8 +162,8 @@ async def _check_built(client: Client, stack: str, image: str) -> None:
     """
     if not image.startswith(built_prefix(stack)):
         return
-    found = await client.get(f"/swarmd/stacks/{stack}/images", {"name": image})
-    if not (found["Nodes"] or found.get("IsBackedUp")):
+    copies = await client.get(f"/swarmd/stacks/{stack}/images", {"name": image})
+    if not (copies["Nodes"] or copies.get("IsBackedUp")):
         raise HttpError(
             409,
             f"No node that answers has the image {image}.\nNothing was changed. Start a node that "
@@ -171,10 +171,10 @@ async def _check_built(client: Client, stack: str, image: str) -> None:
         )
 
 
-async def _check_image(client: Client, user: User, asked: StackRollback, image: str) -> str:
+async def _check_image(client: Client, user: User, rollback: StackRollback, image: str) -> str:
     """Return a warning unless the image's registry has it.  Raises HttpError if it is gone."""
     if image.startswith(BUILT):
-        await _check_built(client, asked.stack, image)
+        await _check_built(client, rollback.stack, image)
         return ""
     name = quote(image, safe="/:@")
     warning = f"The image {image} was not found on a registry. Only nodes that have it can run it."
@@ -192,7 +192,7 @@ async def _check_image(client: Client, user: User, asked: StackRollback, image: 
                 409,
                 f"The image {image} is not available: {refusal}\n"
                 "Nothing was changed. Push the image again. If its registry needs a login, run "
-                f"`swarmd stack rollback {asked.stack} {asked.to}`. "
+                f"`swarmd stack rollback {rollback.stack} {rollback.to}`. "
                 "Add --no-resolve-image if the nodes still have the image.",
             ) from None
         return warning
@@ -239,7 +239,7 @@ def _environment() -> dict[str, str]:
 
 async def run_planner(client: Client, job: Json, folder: str, timeout_s: int) -> Json:
     """Run `planner.main` in a temporary folder, and return what it prints."""
-    asked = {
+    planner_input = {
         "host": _absolute(client.host),
         "headers": client.headers,
         "memory_bytes": _PLANNER_MEMORY_BYTES,
@@ -255,7 +255,7 @@ async def run_planner(client: Client, job: Json, folder: str, timeout_s: int) ->
     )
     try:
         async with asyncio.timeout(timeout_s):
-            output, errors = await process.communicate(msgspec.json.encode(asked))
+            output, errors = await process.communicate(msgspec.json.encode(planner_input))
     except TimeoutError:
         raise HttpError(504, f"This took more than {timeout_s} seconds, and was stopped.") from None
     finally:

@@ -122,13 +122,13 @@ def summarize(lists: Mapping[str, Sequence[Json]], tasks: Sequence[ListedTask]) 
 
 def limited(tables: Tables, stacks: Collection[str]) -> Tables:
     """The rows of some stacks, and the nodes without what other stacks have on them."""
-    own = {
+    visible = {
         name: {
             key: row for key, row in tables[name].items() if match_stack(stacks, row["stack"] or "")
         }
         for name in ("services", "networks", "secrets", "configs")
     }
-    services = own["services"]
+    services = visible["services"]
     nodes = tables["nodes"]
     names = {"", *(row["name"].lower() for row in services.values())}
 
@@ -141,7 +141,7 @@ def limited(tables: Tables, stacks: Collection[str]) -> Tables:
         return {**row, "labels": labels, "reservedCpus": None, "reservedMemory": None}
 
     return {
-        **own,
+        **visible,
         "nodes": {key: node(row) for key, row in nodes.items()},
         "tasks": {key: row for key, row in tables["tasks"].items() if row["service"] in services},
     }
@@ -223,8 +223,7 @@ def _service_row(service: Json, tasks: Sequence[ListedTask]) -> Json:
         "rollbackTarget": _describe_rollback(spec, service.get("PreviousSpec")),
         "dataOwner": _find_data_owner(spec),
         "ports": [
-            f"{address and f'{bracketed(address)}:'}"
-            f"{port.get('PublishedPort', '*')}→{port.get('TargetPort', '')}/{port['Protocol']}"
+            _format_port(port, address)
             for port in endpoint.get("Ports", ())
             for address in port.get("HostIPs") or ("",)
         ],
@@ -241,12 +240,18 @@ def _service_row(service: Json, tasks: Sequence[ListedTask]) -> Json:
     }
 
 
+def _format_port(port: Json, address: str) -> str:
+    prefix = f"{bracketed(address)}:" if address else ""
+    published = port.get("PublishedPort", "*")
+    return f"{prefix}{published}→{port.get('TargetPort', '')}/{port['Protocol']}"
+
+
 def _describe_reach(spec: Json, endpoint: Json, tasks: Sequence[ListedTask]) -> Json:
     """Where visitors find a service, and whether it has ended by itself, as a migration does."""
     newest = max(tasks, key=lambda task: task.created_at, default=None)
     try:
         routes = option(spec.get("Labels") or {}, ROUTE) or ()
-    except InvalidArgumentError:  # the label is older than its meaning
+    except InvalidArgumentError:  # The label was stored before swarmd gave it a meaning.
         routes = ()
     return {
         "routes": [route.address for route in routes],
@@ -275,13 +280,18 @@ def _describe_rollback(spec: Json, previous: Json | None) -> str:
 def _find_data_owner(spec: Json) -> str:
     """The service under whose name a sticky service's data is kept; empty for other services."""
     labels = spec.get("Labels") or {}
-    return home_slot(labels, spec["Name"], 1)[0] if settings.is_sticky(labels) else ""
+    if not settings.is_sticky(labels):
+        return ""
+    owner, _ = home_slot(labels, spec["Name"], 1)
+    return owner
 
 
 def _job_state(counts: Json, tasks: Sequence[ListedTask]) -> str:
     """The state of a job's newest run."""
-    if state := counts.get("JobState") or ("running" if counts["RunningTasks"] else ""):
+    if state := counts.get("JobState"):
         return str(state)
+    if counts["RunningTasks"]:
+        return "running"
     if any(task.is_wanted and not task.status.state.is_terminal for task in tasks):
         return "waiting"
     return "complete" if counts.get("CompletedTasks") else "no tasks"
@@ -290,7 +300,7 @@ def _job_state(counts: Json, tasks: Sequence[ListedTask]) -> str:
 def _has_failed(update: Json) -> bool:
     """Whether an update was paused by a failure.
 
-    One that waits for a user is called paused too.
+    An update that only waits for a user has a paused state too, but it also has "Awaits".
     """
     return update.get("State", "").endswith("paused") and "Awaits" not in update
 

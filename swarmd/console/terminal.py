@@ -28,7 +28,7 @@ async def run(client: Client, user: User, task_id: str, page: web.WebSocketRespo
     if task["Status"]["State"] != "running":
         raise HttpError(409, "This task is not running.")
     service = await client.get(f"/services/{task['ServiceID']}")
-    # By name: a worker could report the id of any other container.
+    # The container is addressed by name, because a worker could report any other container's id.
     container = f"{service['Spec']['Name']}.{task.get('Slot') or task['NodeID']}.{task['ID']}"
     attached = dict.fromkeys(("AttachStdin", "AttachStdout", "AttachStderr", "Tty"), True)
     path = await _create_exec(client, container, _SHELL, Env=["TERM=xterm-256color"], **attached)
@@ -62,18 +62,18 @@ async def _record(client: Client, user: User, task_id: str) -> None:
     log.info("%s opened a terminal in the task %s", user.name, task_id)
 
 
-def _check_exec_id(identity: str) -> str:
+def _check_exec_id(exec_id: str) -> str:
     """Validate an exec id, which comes from a worker and becomes part of a path."""
-    if not re.fullmatch(ID, identity):
+    if not re.fullmatch(ID, exec_id):
         raise HttpError(502, "The task's node reported an invalid id.")
-    return identity
+    return exec_id
 
 
 async def _create_exec(client: Client, container: str, script: str, **options: object) -> str:
-    made = await client.post(
+    created = await client.post(
         f"/containers/{container}/exec", {"Cmd": ["sh", "-c", script], **options}
     )
-    return f"/exec/{_check_exec_id(made['Id'])}"
+    return f"/exec/{_check_exec_id(created['Id'])}"
 
 
 async def _copy_output(reader: asyncio.StreamReader, page: web.WebSocketResponse) -> None:

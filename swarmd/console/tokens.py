@@ -21,8 +21,8 @@ class Revocation(msgspec.Struct, frozen=True, kw_only=True):
 
 async def listed(client: Client) -> list[Json]:
     """All tokens.  The API shows neither their secrets nor their digests."""
-    found: list[Json] = await client.get("/swarmd/tokens")
-    return found
+    tokens: list[Json] = await client.get("/swarmd/tokens")
+    return tokens
 
 
 async def plan(client: Client, _user: User, asked: Revocation) -> Json:

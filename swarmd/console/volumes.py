@@ -21,26 +21,26 @@ _ANSWER_TIMEOUT_S = 27.0
 _TOO_OLD = "This manager's swarmd is too old for this page. Upgrade it on all managers."
 
 
-class _Shared:
+class _SharedAnswer:
     """An answer that all pages share.
 
     It is loaded by one request at a time, and only on demand.  The request goes on if its page
     closes.
     """
 
-    def __init__(self, client: Client, path: str, fresh_s: float, *keys: str) -> None:
+    def __init__(self, client: Client, path: str, max_age_s: float, *keys: str) -> None:
         self._client = client
         self._path = path
-        self._fresh_s = fresh_s
+        self._max_age_s = max_age_s
         self._keys = keys
-        self._wanted = asyncio.Event()
+        self._requested = asyncio.Event()
         self._fresh = asyncio.Event()
         self._answer = msgspec.Raw()
         self._error: HttpError | None = None
 
     async def get(self) -> msgspec.Raw:
         """The answer's `keys`, and its `Time` in milliseconds.  Raises HttpError."""
-        self._wanted.set()
+        self._requested.set()
         try:
             async with asyncio.timeout(_ANSWER_TIMEOUT_S):
                 await self._fresh.wait()
@@ -54,22 +54,22 @@ class _Shared:
         """Load the answer whenever it is wanted and not fresh."""
         clock = SystemClock()
         while True:
-            await self._wanted.wait()
+            await self._requested.wait()
             began = clock.monotonic()
             try:
-                found = await self._client.get(self._path, kind=dict[str, msgspec.Raw])
+                answer = await self._client.get(self._path, kind=dict[str, msgspec.Raw])
             except HttpError as error:
                 self._error = error
             else:
-                shown: Json = {key: part for key, part in found.items() if key in self._keys}
+                shown: Json = {key: part for key, part in answer.items() if key in self._keys}
                 shown["Time"] = clock.wall() // 10**6
                 self._answer = msgspec.Raw(msgspec.json.encode(shown))
                 self._error = None
             self._fresh.set()
-            least_s = _ERROR_MAX_AGE_S if self._error else self._fresh_s
-            await asyncio.sleep(max(least_s, _PAUSE_FACTOR * (clock.monotonic() - began)))
+            min_pause_s = _ERROR_MAX_AGE_S if self._error else self._max_age_s
+            await asyncio.sleep(max(min_pause_s, _PAUSE_FACTOR * (clock.monotonic() - began)))
             self._fresh.clear()
-            self._wanted.clear()
+            self._requested.clear()
 
 
 class Volumes:
@@ -77,9 +77,9 @@ class Volumes:
 
     def __init__(self, client: Client) -> None:
         lists = ("Volumes", "Missing")
-        self.listed = _Shared(client, "/swarmd/volumes", _VOLUMES_MAX_AGE_S, *lists)
-        self.measured = _Shared(client, "/swarmd/volumes?sizes=1", _VOLUMES_MAX_AGE_S, *lists)
-        self.operations = _Shared(
+        self.listed = _SharedAnswer(client, "/swarmd/volumes", _VOLUMES_MAX_AGE_S, *lists)
+        self.measured = _SharedAnswer(client, "/swarmd/volumes?sizes=1", _VOLUMES_MAX_AGE_S, *lists)
+        self.operations = _SharedAnswer(
             client, "/swarmd/operations", _OPERATIONS_MAX_AGE_S, "Problems", *SLOT_LISTS
         )
 
