@@ -6,8 +6,8 @@ Each package's `__init__.py` lists its modules.
     cli         the command line: commands, flags, and all that they print
     console     the web console
     apps        applications from templates
-    deploy      the steps of a deployment, for all three
-    client      their client of the daemon's API
+    deploy      the steps of a deployment, shared by cli, console and apps
+    client      the client of the daemon's API, which those packages use
     daemon      the daemon's process; `swarm init`, `join` and `leave`
     node        what runs on every host, such as the renewal of its certificate
     manager     what a manager adds: the store, the CA's server, the leader's loops
@@ -32,7 +32,7 @@ Each package's `__init__.py` lists its modules.
     dataplane   applies a node's networks: bridges, VXLAN, DNS and `ingress`
     ingress     nftables rules of published ports and virtual addresses
 
-    store raft  the replicated records, and their log
+    store raft  the replicated records, and the Raft log that replicates them
     gossip      detects failed nodes
     ca          rules of tokens and certificates
     peers net   calls between nodes, and their connections
@@ -40,7 +40,7 @@ Each package's `__init__.py` lists its modules.
     keepalived  configures and supervises keepalived
     wire        Docker's JSON
     model       the records and specs; `model.settings` has the settings that Docker lacks
-    ports       the Protocols of all I/O; published ports are in `ingress`
+    ports       the interfaces (`typing.Protocol`) of all I/O; not network ports
     linux       disk, clock, netlink, nftables
     sim         the simulator
     lib         helpers that know nothing of swarms

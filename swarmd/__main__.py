@@ -2,7 +2,7 @@
 
 try:
     from swarmd.cli.main import main
-except KeyboardInterrupt:  # as `main` ends, without a traceback
+except KeyboardInterrupt:  # Ctrl-C during the imports exits as it does later: without a traceback.
     raise SystemExit(130) from None
 
 __all__ = ["main"]

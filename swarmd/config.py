@@ -29,7 +29,7 @@ class AgentConfig(msgspec.Struct, metaclass=RenamedFields, frozen=True, kw_only=
     pull_s: float = 3600.0
     #: timeout for a registry's first response if the node may have an older image of that name
     registry_s: float = 3.0
-    #: longest wait for the node's own part of a task's networks (swarmkit: 30 s)
+    #: longest wait until this node has set up a task's networks (swarmkit: 30 s)
     networks_s: float = 30.0
     #: longest wait for all secrets and configs of a task
     files_s: float = 600.0
@@ -37,8 +37,9 @@ class AgentConfig(msgspec.Struct, metaclass=RenamedFields, frozen=True, kw_only=
     look_s: float = 30.0
     #: timeout and interval of the engine's health checks
     health_s: float = 5.0
-    #: minimum time from withdrawal to stop signal, for tasks in cluster networks, so that requests
-    #: in progress can finish; a service's last task skips it if it has no clients
+    #: minimum time between taking a task out of load balancing and sending its stop signal, so that
+    #: requests in progress can finish. It applies to tasks in cluster networks. A service's last task
+    #: skips it if it has no clients.
     signal_delay_s: float = 0.5
     #: longest wait for all live nodes to stop sending traffic to a task (Swarm always waits 2 s)
     drain_connections_s: float = 12.0
@@ -46,7 +47,7 @@ class AgentConfig(msgspec.Struct, metaclass=RenamedFields, frozen=True, kw_only=
     report_s: float = 1.0
     #: the longest delay before changes that no action waits for are saved to disk
     save_s: float = 1.0
-    #: statuses in one report (swarmkit: 1024)
+    #: the most statuses in one report (swarmkit: 1024)
     report_most: int = 1024
     #: longest wait for a manager's answer (swarmkit: 5 s)
     manager_call_s: float = 5.0
@@ -58,7 +59,7 @@ class AgentConfig(msgspec.Struct, metaclass=RenamedFields, frozen=True, kw_only=
     describe_s: float = 20.0
     #: rate limit per second, and burst size, of logs sent to managers (swarmkit: 10 MB)
     log_rate_bytes: int = 10_000_000
-    #: lines of one subscription that wait to be sent
+    #: the most log lines of one subscription that may wait to be sent
     log_queue_lines: int = 1024
 
 
@@ -83,9 +84,9 @@ class DaemonConfig(msgspec.Struct, frozen=True, kw_only=True):
     log_level: str = "info"
     #: text | json
     log_format: str = "text"
-    #: address or interface to advertise where `init` and `join` name none
+    #: address or interface to advertise if `init` or `join` is not given one
     swarm_default_advertise_addr: str = ""
-    #: NAME=VALUE, VALUE a count or the name of one unit
+    #: each is NAME=VALUE, where VALUE is a count or the name of one unit
     node_generic_resources: tuple[str, ...] = ()
     #: address:port on which `/metrics` is served; empty = nowhere
     metrics_addr: str = ""

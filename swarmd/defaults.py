@@ -31,11 +31,14 @@ STOP_GRACE = 10 * 10**9
 RESTART_DELAY = 5 * 10**9
 UPDATE_MONITOR = 5 * 10**9
 UPDATE_PARALLELISM = 1
-#: By this header, a client of the socket asks with a user's rights instead of root's.
+
+# ---- Other values
+
+#: Names a user whose rights apply to a request on the socket, instead of root's.
 AS_HEADER = "x-swarmd-as"
 #: Where the follower of a git branch finds the API, inside its sandbox.
 FOLLOWER_SOCKET = "/run/swarmd-follower.sock"
-#: Begins a warning in `docker info`, which `swarm update` looks for.
+#: The first words of a warning in `docker info`.  `swarm update` finds the warning by them.
 API_PROBLEM = "the remote API does not follow its settings on this manager"
 #: The size limit for the headers of a request or a response on an HTTP route.
 MAX_HEADER_BYTES = 32 * 1024

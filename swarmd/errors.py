@@ -21,14 +21,15 @@
     │   ├── NoQuorumError         too few managers are online
     │   ├── NotManagerError       ask a manager
     │   └── OutcomeUnknownError   it may have happened: retry with the same request id
-    ├── WireError                 the peer sent what nobody can read
+    ├── WireError                 the peer sent data that cannot be decoded
     ├── EngineError               the local Docker Engine refused; carries its status and message
     ├── ProgramError              rsync, restic or a command in a task failed; says what to do
     └── StateError                this daemon's own files or environment: mend them, then start again
 
-Errors carry parts, and `str()` makes the sentence, in Docker's words where Docker has them.
-Programs decide by an error's class or `code`, never by its sentence. The class, the code and the
-next steps all reach other nodes and clients. `str()` ends with the steps.
+An error keeps its details as attributes, and `str()` turns them into a message, in Docker's words
+where Docker has them.  Programs decide by an error's class or `code`, never by its message.  An error
+may also advise next steps, which `str()` appends to the message.  The class, the code and the steps
+are all passed on to other nodes and to clients.
 """
 
 from enum import StrEnum

@@ -25,7 +25,7 @@ _PATTERNS = {
     ErrorCode.UNREACHABLE: r"cannot connect to |\S+ does not answer$",
     ErrorCode.QUORUM_AT_RISK: ".*a swarm that has lost consensus",
 }
-#: The grant is quoted for a shell.
+#: Matches a line that names a missing grant.  The grant is either bare or quoted for a shell.
 _MISSING_GRANT = r"(?m)^  .* needs the grant (?:([\w@%+=:,./-]+)|'([^'\n]+)')$"
 
 

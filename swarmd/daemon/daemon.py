@@ -76,6 +76,7 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
+#: The longest time that a stopping daemon spends on `goodbye`.
 GOODBYE_S = 3.0
 #: Together with `GOODBYE_S`, this fits into the `TimeoutStopSec` of swarmd's unit.
 _STANDBY_TIMEOUT_S = 10.0
@@ -196,7 +197,10 @@ class Daemon:
         return self.node is not None and bool(self.node.identity.lock.key)
 
     def needs_quick_restart(self) -> bool:
-        """Whether a hang would cost a slot its lease, and a restart could prevent that."""
+        """Whether a hung daemon would let a slot's lease expire, and a restart could prevent that.
+
+        The answer is no if the restart would lock this manager, or the node is being vacated.
+        """
         is_leased = self.node is not None and self.node.agent.is_leased
         return is_leased and not (self.would_restart_lock() or self.vacating.is_pending())
 
@@ -287,24 +291,24 @@ class Daemon:
 
     def silent_nodes(self) -> Sequence[NodeID]:
         """See `Cluster`."""
-        up = (
+        live_nodes = (
             node.id
             for node in self.view().nodes().values()
             if node.status.state is not NodeState.DOWN
         )
-        return list(filter(self._get_leader_loops().dispatcher.is_silent, up))
+        return list(filter(self._get_leader_loops().dispatcher.is_silent, live_nodes))
 
     async def problems(self) -> Found:
         """See `Cluster`."""
-        if (leading := self._manager().leading) is None:
+        if (leader_loops := self._manager().leading) is None:
             return await self._manager().quorum.find_problems()
-        await leading.survey.measure()
-        return await leading.survey.search()
+        await leader_loops.survey.measure()
+        return await leader_loops.survey.search()
 
     def _get_leader_loops(self) -> LeaderLoops:
-        if (leading := self._manager().leading) is None:
+        if (leader_loops := self._manager().leading) is None:
             raise NoLeaderError
-        return leading
+        return leader_loops
 
     async def hand_over(self, to: NodeID | None) -> NodeID:
         """See `Cluster`."""
@@ -360,16 +364,16 @@ class Daemon:
         self, select: SelectTasks, options: LogOptions
     ) -> AsyncGenerator[LogBatch, None]:
         """See `Cluster`."""
-        leading = self._get_leader_loops()
+        leader_loops = self._get_leader_loops()
         subscription_id = id_of(self.token(16))
-        reading = leading.dispatcher.logs.read(subscription_id, select, options)
+        batches = leader_loops.dispatcher.logs.read(subscription_id, select, options)
         try:
-            async for batch in reading:
-                if self._manager().leading is not leading:
+            async for batch in batches:
+                if self._manager().leading is not leader_loops:
                     raise NoLeaderError
                 yield batch
         finally:
-            await reading.aclose()
+            await batches.aclose()
 
     async def search_logs(self, query: Query, caller: str) -> Gathering:
         """See `Cluster`."""
@@ -475,8 +479,9 @@ class Daemon:
         if manager.raft.has_room:
             address = manager.leader_address()
         else:
-            # This manager's disk is full, but the others keep a leader, which its agent knows.  It
-            # refuses writes, because its own copy of the state could not show them.
+            # This manager's disk is full.  The other managers still have a leader, and this node's
+            # agent knows its address, so reads go there.  Writes are refused, because this
+            # manager's own copy of the state could not show them.
             if is_write:
                 manager.raft.check_room()
             address = node.manager_picker.leader

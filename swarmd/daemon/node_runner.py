@@ -54,7 +54,7 @@ class NodeRunner:
         self._changed = Broadcast()
         #: Whether a client waits for the node to start.  A failure then goes to that client, and
         #: does not stop the daemon.
-        self._is_on_trial = False
+        self._has_waiting_client = False
 
     async def run(self) -> None:
         """Run each node from `begin` until cancelled.  Raises a node's StateError or OSError."""
@@ -68,16 +68,18 @@ class NodeRunner:
         try:
             await node.run()
         except (StateError, OSError, ExceptionGroup) as error:
-            first = leaves(error)[0]
-            if isinstance(first, CorruptError):
-                cause = f"{first}: this manager must not act on what is left of the swarm's log"
+            first_error = leaves(error)[0]
+            if isinstance(first_error, CorruptError):
+                cause = (
+                    f"{first_error}: this manager must not act on what is left of the swarm's log"
+                )
                 steps = advise_on_damage(node.identity.node_id, Role.MANAGER)
                 raise StateError(cause).with_steps(*steps) from error
-            if not self._is_on_trial or not isinstance(first, StateError | OSError):
+            if not self._has_waiting_client or not isinstance(first_error, StateError | OSError):
                 raise
-            self.error = str(first)
+            self.error = str(first_error)
             self._notify_waiters()
-            log.warning("this node could not start", extra={"reason": first})
+            log.warning("this node could not start", extra={"reason": first_error})
 
     # ---- starting and stopping
 
@@ -126,11 +128,11 @@ class NodeRunner:
     @contextmanager
     def on_trial(self) -> Iterator[None]:
         """Within this block, a node failure goes to the waiting client; the daemon stays up."""
-        self._is_on_trial = True
+        self._has_waiting_client = True
         try:
             yield
         finally:
-            self._is_on_trial = False
+            self._has_waiting_client = False
 
     # ---- waiting
 

@@ -1,4 +1,4 @@
-"""What a daemon says about its own node: its standing for `info`, and its facts for the doctor."""
+"""What a daemon says about its own node: its state in the swarm for `info`, and its facts for the doctor."""
 
 from collections.abc import Sequence
 

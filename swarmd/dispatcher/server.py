@@ -1,8 +1,8 @@
 """The dispatcher: the leader's side of the agents' sessions.
 
 Each term of leadership gets a new dispatcher.  It answers agents' calls, writes their reports and
-sends each node its changes.  It detects failed nodes through `sessions` and gossip.  The cores
-decide; this module does their I/O.
+sends each node its changes.  It detects failed nodes through `sessions` and gossip.  The other
+modules of this package make the decisions, and this one does their I/O.
 """
 
 import asyncio
@@ -284,11 +284,13 @@ class Dispatcher:
             self._plane_reload.ring()
             self._wake_all_streams()
             return
-        before = self._planes.end
+        previous_plane_end = self._planes.end
         if self._planes.changed(self._store.glance(), touched):
             # A new backend must be sent at once, because the task that it replaces is told to stop
             # at once.
-            self._plane_streams.wake_all(can_wait=self._planes.is_only_nodes_since(before))
+            self._plane_streams.wake_all(
+                can_wait=self._planes.is_only_nodes_since(previous_plane_end)
+            )
         kinds = {change.kind for change in touched}
         if kinds & {Kind.NODE, Kind.CLUSTER}:
             announced = self._floating
@@ -327,9 +329,9 @@ class Dispatcher:
         check_description(len(pack(request.description)))
         node_id = NodeID(peer.node_id)
         session_id = id_of(self._random.token(16))
-        old = self._sessions.register(node_id, session_id, self._clock.monotonic())
+        replaced_session = self._sessions.register(node_id, session_id, self._clock.monotonic())
         self.reports.record(node_id, request.health, self._store.now())
-        if old:
+        if replaced_session:
             # Wake the old session's streams, so that they notice that they are replaced, and end.
             self._streams.wake(node_id)
             self._plane_streams.wake(node_id)

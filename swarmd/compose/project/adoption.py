@@ -68,18 +68,20 @@ def plan_adoptions(specs: StackSpecs, swarm: Swarm, chosen: Collection[str]) -> 
     is then only what a rollback has started empty.
     """
     services = specs.services
-    found: dict[tuple[str, str], Adoption] = {}
+    adoptions: dict[tuple[str, str], Adoption] = {}
     for old in list_task_volumes(swarm):
         if not old.path or (spec := services.get(old.service)) is None:
             continue
         name = expand_slot(make_source(specs.stack, spec, old.path), old.slot)
-        current = {copy["NodeID"] for copy in swarm.copies(name) if copy["State"] != "old copy"}
-        is_elsewhere = is_sticky(spec["Labels"]) and bool(current - {old.node_id})
+        current_nodes = {
+            copy["NodeID"] for copy in swarm.copies(name) if copy["State"] != "old copy"
+        }
+        is_elsewhere = is_sticky(spec["Labels"]) and bool(current_nodes - {old.node_id})
         is_set_aside = is_elsewhere or old.path not in find_kept(specs.stack, spec)
-        # By `volumes_from`, several services have one volume.
-        if (key := (old.node_id, old.volume)) not in found or not is_set_aside:
-            found[key] = Adoption(old, name, is_set_aside)
-    return sorted(adoption for adoption in found.values() if adoption.old.service in chosen)
+        # With `volumes_from`, several services share a volume.  An adoption that keeps it mounted wins.
+        if (key := (old.node_id, old.volume)) not in adoptions or not is_set_aside:
+            adoptions[key] = Adoption(old, name, is_set_aside)
+    return sorted(adoption for adoption in adoptions.values() if adoption.old.service in chosen)
 
 
 def assume_adopted(swarm: Swarm, adoptions: Sequence[Adoption]) -> Swarm:
@@ -124,27 +126,29 @@ def describe_empty_volumes(
             if not (volume.keeps_data and volume.is_local) or volume.device or has_own_line:
                 continue
             names = dict.fromkeys(expand_slot(volume.name, slot) for slot in slots)
-            if new := [
+            if missing := [
                 name
                 for name in names
                 if "{{" not in name and name not in filled
                 if _is_missing(swarm, name, homes.get(service, ""))
             ]:
-                short = service.removeprefix(f"{specs.stack}_")
-                more = f" and {len(new) - 1} more" if len(new) > 1 else ""
-                if gone := swarm.names(_find_removed(swarm, new[0])):
+                short_name = service.removeprefix(f"{specs.stack}_")
+                more = f" and {len(missing) - 1} more" if len(missing) > 1 else ""
+                if removed_from := swarm.names(_find_removed(swarm, missing[0])):
                     yield Risk(
-                        f"{short} will wait for its data: volume {new[0]} was removed from {gone}"
+                        f"{short_name} will wait for its data: volume {missing[0]} was removed from {removed_from}"
                     )
                 else:
-                    line = f"{short} starts empty at {volume.target} (volume {new[0]}{more})"
+                    line = (
+                        f"{short_name} starts empty at {volume.target} (volume {missing[0]}{more})"
+                    )
                     if service in swarm.services:
                         yield line
-                    elif new[0] in listed:
+                    elif missing[0] in listed:
                         yield Remark(line)
                     else:
-                        yield Remark(line, "starts empty", f"{volume.target} of {short}")
-                    listed.add(new[0])
+                        yield Remark(line, "starts empty", f"{volume.target} of {short_name}")
+                    listed.add(missing[0])
 
 
 def describe_former_name(specs: StackSpecs, swarm: Swarm) -> Iterator[str]:
@@ -157,14 +161,16 @@ def describe_former_name(specs: StackSpecs, swarm: Swarm) -> Iterator[str]:
     prefix = f"{specs.stack}_"
     mounted = (volume for spec in specs.services.values() for volume in volumes(spec))
     names = {volume.name for volume in mounted if volume.keeps_data and volume.is_local}
-    keys = {name.removeprefix(prefix) for name in names if name.startswith(prefix)}
-    if not keys or any(swarm.copies(prefix + key) for key in keys):
+    volume_keys = {name.removeprefix(prefix) for name in names if name.startswith(prefix)}
+    if not volume_keys or any(swarm.copies(prefix + key) for key in volume_keys):
         return
-    left: dict[str, set[str]] = {}
+    orphans_by_stack: dict[str, set[str]] = {}
     for copy in swarm.volumes()["Volumes"]:
         if copy["State"] == "orphan" and (stack := copy.get("Stack")):
-            left.setdefault(stack, set()).add(copy["Name"].removeprefix(f"{stack}_"))
-    for stack in sorted(stack for stack, found in left.items() if keys <= found):
+            orphans_by_stack.setdefault(stack, set()).add(copy["Name"].removeprefix(f"{stack}_"))
+    for stack in sorted(
+        stack for stack, orphans in orphans_by_stack.items() if volume_keys <= orphans
+    ):
         removal = NextStep(
             f"return to it, if {specs.stack} is that project in a renamed folder",
             ("swarmd", "down", "-p", specs.stack),
@@ -174,11 +180,14 @@ def describe_former_name(specs: StackSpecs, swarm: Swarm) -> Iterator[str]:
                 NextStep("deploy it again", ("swarmd", "up")),
             ),
         )
-        yield str(Advice(f"{stack}_{min(keys)} still has the data of {stack}", [removal]))
+        yield str(Advice(f"{stack}_{min(volume_keys)} still has the data of {stack}", [removal]))
 
 
 def _find_removed(swarm: Swarm, name: str) -> set[str]:
-    """Return the nodes that answered, and should have a volume's current copy.  No node has listed it."""
+    """Return the nodes from which a volume was removed, given that no node has listed it.
+
+    These are the nodes that answered, and that have its current copy according to the records.
+    """
     stamped = (Condition.STAMPED, Condition.CLAIMED, Condition.MISSING)
     silent = {node["NodeID"] for node in swarm.volumes()["Missing"]}
     return {key for key, state in swarm.find_current(name).items() if state in stamped} - silent
@@ -195,7 +204,10 @@ def _is_missing(swarm: Swarm, name: str, home: str) -> bool:
     silent = {node["NodeID"] for node in swarm.volumes()["Missing"]}
     if home:
         return home not in nodes | silent
-    return not nodes and not (silent and _is_mounted(swarm, name))
+    if nodes:
+        return False
+    may_be_on_silent_node = bool(silent) and _is_mounted(swarm, name)
+    return not may_be_on_silent_node
 
 
 def _is_mounted(swarm: Swarm, name: str) -> bool:

@@ -200,8 +200,8 @@ class Swarm:
 
     def find_current(self, name: str) -> dict[str, str]:
         """Return the condition of each current copy of a volume by node id, from the swarm's records."""
-        kept = (copy for copy in self.volumes().get("Kept", ()) if copy["Name"] == name)
-        return {copy["NodeID"]: copy["Condition"] for copy in kept}
+        copies = (copy for copy in self.volumes().get("Kept", ()) if copy["Name"] == name)
+        return {copy["NodeID"]: copy["Condition"] for copy in copies}
 
     def homes(self, service: str) -> set[str]:
         """Return the ids of the nodes that are the home of the service's first slot."""
@@ -221,7 +221,7 @@ class Swarm:
         """Format the hostnames of these nodes for a message."""
         described = {key: self.nodes.get(key, {}).get("Description", {}) for key in node_ids}
         return " and ".join(
-            sorted(found.get("Hostname") or key for key, found in described.items())
+            sorted(description.get("Hostname") or key for key, description in described.items())
         )
 
     def refer_to(self, node_id: str) -> str:
@@ -294,8 +294,10 @@ def groups(specs: StackSpecs, swarm: Swarm, chosen: Collection[str]) -> list[Gro
     links += [(name, other) for name, spec in services.items() for other in list_partners(spec)]
     owners = {store.service for store in stores}
     if swarm.protection:
-        sets = [names for names in find_connected(links) if not owners.isdisjoint(names)]
-        links += link_protected(services, sets, swarm.protection, swarm.may_join)
+        linked_with_data = [
+            names for names in find_connected(links) if not owners.isdisjoint(names)
+        ]
+        links += link_protected(services, linked_with_data, swarm.protection, swarm.may_join)
     stores_by_group: dict[frozenset[str], list[_Store]] = {
         names: [] for names in find_connected(links)
     }
@@ -303,10 +305,10 @@ def groups(specs: StackSpecs, swarm: Swarm, chosen: Collection[str]) -> list[Gro
     for store in stores:
         stores_by_group[group_by_service[store.service]].append(store)
     placings = []
-    for members, own in stores_by_group.items():
+    for members, group_stores in stores_by_group.items():
         is_global = all("Global" in services[name]["Mode"] for name in members)
-        if own and not is_global and not members.isdisjoint(chosen):
-            placings.append(_Placing(specs, swarm, sorted(members), own, chosen))
+        if group_stores and not is_global and not members.isdisjoint(chosen):
+            placings.append(_Placing(specs, swarm, sorted(members), group_stores, chosen))
     if not placings:
         return []
     answer = swarm.choose_homes(specs.stack, [item.describe() for item in placings], services)
@@ -331,8 +333,8 @@ def tied(
             labels = {STICKY: "yes", SHARED_HOME: group.owner}
             placement = template["Placement"]
             container = template["ContainerSpec"]
-            if wanted := list(dict.fromkeys([*placement.get("Constraints", ()), *group.pins])):
-                placement = {**placement, "Constraints": wanted}
+            if constraints := list(dict.fromkeys([*placement.get("Constraints", ()), *group.pins])):
+                placement = {**placement, "Constraints": constraints}
             if "Mounts" in container:
                 mounts = [
                     mount if (name, mount["Target"]) in required else _allow_creation(mount)
@@ -384,39 +386,43 @@ def _list_stores(name: str, spec: api.ServiceSpec, swarm: Swarm) -> Iterator[_St
         if volume.name != mount.get("Source", "") and has_own_homes:
             continue
         is_external = "Labels" not in mount.get("VolumeOptions", {})
-        if (
-            not volume.name
-            or "{{" in volume.name
-            or not (volume.is_local or volume.device == "tmpfs")
-        ):
+        has_fixed_name = volume.name and "{{" not in volume.name
+        is_on_node = volume.is_local or volume.device == "tmpfs"
+        if not (has_fixed_name and is_on_node):
             continue
-        if not (
-            is_external and any(copy["Driver"] != "local" for copy in swarm.copies(volume.name))
-        ):
-            path = volume.device if volume.is_local else ""
-            has_data = volume.is_writable or is_external
-            has_data |= is_folder_volume(volume.name) and not is_store(volume.name)
-            yield _Store(name, volume.name, has_data, path, is_external, not volume.is_local)
+        if is_external and any(copy["Driver"] != "local" for copy in swarm.copies(volume.name)):
+            continue
+        path = volume.device if volume.is_local else ""
+        has_data = volume.is_writable or is_external
+        has_data |= is_folder_volume(volume.name) and not is_store(volume.name)
+        yield _Store(
+            name, volume.name, has_data, path, is_external, is_in_memory=not volume.is_local
+        )
 
 
 def _link_stores(mounted: Sequence[_Store]) -> tuple[list[_Store], list[tuple[str, str]]]:
     """Return the stores that overlap a store with data, and the pairs of services that this links."""
-    at: dict[str, list[_Store]] = {}
-    within: dict[str, list[_Store]] = {}
+    stores_at: dict[str, list[_Store]] = {}
+    stores_below: dict[str, list[_Store]] = {}
     for store in mounted:
         if store.has_data:
-            at.setdefault(store.path.rstrip("/") or store.name, []).append(store)
+            stores_at.setdefault(store.path.rstrip("/") or store.name, []).append(store)
             for folder in list_ancestors(store.path):
-                within.setdefault(folder, []).append(store)
+                stores_below.setdefault(folder, []).append(store)
     stores = []
     links = []
     for store in mounted:
         key = store.path.rstrip("/") or store.name
         # All stores at one place are linked to the first one there, so one link to it is enough.
-        found = [at[place][0] for place in (key, *list_ancestors(store.path)) if place in at]
-        found += within.get(key, ())
-        stores += [store] if found else []
-        links += [(other.service, store.service) for other in found]
+        overlapping = [
+            stores_at[place][0]
+            for place in (key, *list_ancestors(store.path))
+            if place in stores_at
+        ]
+        overlapping += stores_below.get(key, ())
+        if overlapping:
+            stores.append(store)
+        links += [(other.service, store.service) for other in overlapping]
     return stores, links
 
 
@@ -435,7 +441,9 @@ def find_connected(links: Sequence[tuple[str, str]]) -> list[frozenset[str]]:
         if smaller is not larger:
             larger |= smaller
             sets |= dict.fromkeys(smaller, larger)
-    return sorted(map(frozenset, {id(names): names for names in sets.values()}.values()), key=min)
+    # All members of a set refer to the same object, so its identity removes the duplicates.
+    distinct = {id(names): names for names in sets.values()}
+    return sorted(map(frozenset, distinct.values()), key=min)
 
 
 class _Placing:
@@ -460,18 +468,20 @@ class _Placing:
         self._pins = [text for spec in self._members.values() for text in pins(spec).values()]
 
     def _rank(self, name: str) -> tuple[bool, ...]:
+        """Return a member's sort key for becoming the owner.  The lowest wins, and False is lower."""
         spec = self._members[name]
         deployed = self._swarm.services.get(name, {"Labels": {}})
         is_owner = deployed["Labels"].get(SHARED_HOME) == name
         was_owner = self._swarm.protection.get(name, {}).get(SHARED_HOME) == name
+        has_had_home = self._swarm.homes(name) or (
+            not self._swarm.services and self._swarm.is_lost(name)
+        )
         return (
             not (is_owner or name in self._chosen),  # the owner has to have the label
             not (spec["Labels"].get(BACKUP) or spec["Labels"].get(MIRROR)),
             bool(list_partners(spec)),
             not (is_owner or was_owner),
-            not (
-                self._swarm.homes(name) or (not self._swarm.services and self._swarm.is_lost(name))
-            ),
+            not has_had_home,
             not spec["Labels"].get(BACKUP_COMMAND),  # only the owner is dumped
             spec["TaskTemplate"].get("RestartPolicy", {}).get("Condition") != "any",
         )
@@ -531,14 +541,14 @@ class _Placing:
     def _explain(
         self,
         refusal: Refusal,
-        found: Mapping[str, Sequence[str]],
+        nodes_by_volume: Mapping[str, Sequence[str]],
         missing: Sequence[api.MissingNode],
     ) -> ComposeError:
         nodes = set(refusal.nodes)
         volume = refusal.volume
         service = self._volumes[volume].service if volume in self._volumes else self._owner
         # A node may have answered the client's own request, and not the leader's.
-        as_asked = replace(
+        as_leader_saw_it = replace(
             self._swarm, volumes=lambda: {"Missing": list(missing)}, ignored_nodes=()
         )
         match refusal.obstacle:
@@ -549,11 +559,11 @@ class _Placing:
             case Obstacle.ONLY_OLD_COPIES:
                 advice = self._advise_on_old_copies(volume, nodes)
             case Obstacle.UNSEARCHED:
-                advice = as_asked.advise_on_silence(f"volume {volume}", nodes) or Advice("")
+                advice = as_leader_saw_it.advise_on_silence(f"volume {volume}", nodes) or Advice("")
             case Obstacle.MISSING_EXTERNAL:
                 advice = Advice(self._describe_missing_external(volume))
             case Obstacle.SCATTERED:
-                advice = self._advise_on_scattered(found)
+                advice = self._advise_on_scattered(nodes_by_volume)
             case Obstacle.UNPLACED_DIRECTORY:
                 service = self._directories[0].service
                 advice = Advice(
@@ -562,15 +572,15 @@ class _Placing:
                     "(node.hostname==NODE), or mount a named volume"
                 )
             case Obstacle.SILENT_NODE:
-                advice = _advise_on_silent_home(as_asked, nodes)
+                advice = _advise_on_silent_home(as_leader_saw_it, nodes)
             case unknown:
                 advice = Advice(
                     f"the leader finds no node for its data ({unknown}): upgrade swarmd here"
                 )
         # The client does not know the role of its caller.
         error = self._refusal(service, advice.cause).with_steps(*name_administrator(advice.steps))
-        may_pass = refusal.obstacle in (Obstacle.UNSEARCHED, Obstacle.SILENT_NODE)
-        return error.with_code(ErrorCode.UNAVAILABLE) if may_pass else error
+        is_temporary = refusal.obstacle in (Obstacle.UNSEARCHED, Obstacle.SILENT_NODE)
+        return error.with_code(ErrorCode.UNAVAILABLE) if is_temporary else error
 
     def _advise_on_loss(self, nodes: Sequence[str]) -> Advice:
         slot = f"{self._owner}.1"
@@ -653,9 +663,9 @@ class _Placing:
         names = f"{volume}, nor {others}" if others else volume
         return f"no node has the external volume {names}: run `docker volume create` on one"
 
-    def _advise_on_scattered(self, found: Mapping[str, Sequence[str]]) -> Advice:
+    def _advise_on_scattered(self, nodes_by_volume: Mapping[str, Sequence[str]]) -> Advice:
         swarm = self._swarm
-        existing = {name: set(node_ids) for name, node_ids in found.items() if node_ids}
+        existing = {name: set(node_ids) for name, node_ids in nodes_by_volume.items() if node_ids}
         where = [f"{name} is on {swarm.names(node_ids)}" for name, node_ids in existing.items()]
         if len(where) < 2:
             where.append(f"its home is {swarm.names(swarm.homes(self._owner))}")

@@ -27,6 +27,7 @@ from swarmd.wire.swarm import InitRequest
 #: The wait for the other managers to count as lost.  It is long enough to detect a host that lost
 #: power, and to finish an election.
 LOST_S: Seconds = 12.0
+#: The interval at which that wait checks the managers.
 LOOK_S: Seconds = 0.25
 
 _NO_VOTE_MESSAGE = (
@@ -53,12 +54,12 @@ async def begin(request: InitRequest, runner: NodeRunner) -> NodeID:
         # This manager hears no leader, but the swarm has one.  The workers would follow this
         # manager's older state.
         raise BadRequestError.from_advice(REMOVED_ADVICE)
-    before = await _apply_addresses(node.identity, request, runner.ports)
-    # A host without a clock battery may not know the time yet, so never go back before the records.
+    old_identity = await _apply_addresses(node.identity, request, runner.ports)
+    # A host without a clock battery may not know the time yet, so use at least the store's time.
     now = max(runner.ports.clock.wall(), manager.store.now())
-    identity = alone(before, to_logical_time(manager.store.glance().cluster, now))
+    identity = alone(old_identity, to_logical_time(manager.store.glance().cluster, now))
     with runner.on_trial():
-        await _restart_alone(before, identity, runner)
+        await _restart_alone(old_identity, identity, runner)
         try:
             async with asyncio.timeout(READY_S):
                 await runner.until(lambda: has_begun(runner))
@@ -81,7 +82,7 @@ async def _check_lost(manager: Manager) -> None:
         raise UnavailableError(_NO_VOTE_MESSAGE)
     try:
         async with asyncio.timeout(LOST_S):
-            while not _is_lost(manager):  # noqa: ASYNC110  links end without a word
+            while not _is_lost(manager):  # noqa: ASYNC110  no event reports a lost link
                 await asyncio.sleep(LOOK_S)
     except TimeoutError:
         raise BadRequestError.from_advice(NOT_LOST_ADVICE) from None
@@ -91,7 +92,8 @@ def _is_lost(manager: Manager) -> bool:
     """Whether this is the only voter, or it hears no leader and reaches too few to elect one."""
     voters = [member for member in manager.raft.status().members if member.is_voter]
     answering = sum(member.is_connected for member in voters)
-    return len(voters) == 1 or (not manager.raft.hears_leader and 2 * answering <= len(voters))
+    reaches_majority = 2 * answering > len(voters)
+    return len(voters) == 1 or (not manager.raft.hears_leader and not reaches_majority)
 
 
 async def _apply_addresses(identity: Identity, request: InitRequest, ports: Ports) -> Identity:
@@ -99,17 +101,17 @@ async def _apply_addresses(identity: Identity, request: InitRequest, ports: Port
     is_listen_given = request.listen_addr not in ("", LISTEN_ADDRESS)
     if not is_listen_given and not request.advertise_addr:
         return identity
-    system = interfaces(await ports.kernel.list_links())
+    host_interfaces = interfaces(await ports.kernel.list_links())
     listen, advertise = resolve(
         request.listen_addr if is_listen_given else identity.listen_address,
         request.advertise_addr or identity.advertise_address,
         "",
-        system,
+        host_interfaces,
     )
     return identity.at(listen, advertise)
 
 
-async def _restart_alone(before: Identity, identity: Identity, runner: NodeRunner) -> None:
+async def _restart_alone(old_identity: Identity, identity: Identity, runner: NodeRunner) -> None:
     """Stop the node, and start it as the only manager.
 
     On a failure, start it as it was before and raise UnavailableError.
@@ -119,7 +121,7 @@ async def _restart_alone(before: Identity, identity: Identity, runner: NodeRunne
         await save(identity, runner.ports)
         await go_on_alone(identity, runner.ports, runner.settings.raft)
     except (SwarmError, OSError) as error:
-        runner.begin(before).keep(before)
+        runner.begin(old_identity).keep(old_identity)
         raise UnavailableError(f"the swarm could not be recovered: {error}") from error
     except asyncio.CancelledError:
         # The client has gone away.  It is unknown how far the recovery got, so it continues.

@@ -57,10 +57,10 @@ def keep_data_settings(
     # This maps each protected service that the rollback removes to the one that takes its home.
     heirs: dict[str, str] = {}
     for name, spec in specs.items():
-        if keeper := _find_keeper(spec, former, replaced):
-            specs[name] = _at_home_of(keeper, spec)
-            if keeper.name not in former and is_protected(keeper.labels):
-                heirs.setdefault(keeper.name, name)
+        if home_spec := _find_keeper(spec, former, replaced):
+            specs[name] = _at_home_of(home_spec, spec)
+            if home_spec.name not in former and is_protected(home_spec.labels):
+                heirs.setdefault(home_spec.name, name)
     # A home whose owner the rollback removes would get no more copies, so its heir becomes the
     # owner.
     for name, spec in specs.items():
@@ -119,13 +119,17 @@ def keep_named_volumes(current: ServiceSpec, spec: ServiceSpec) -> ServiceSpec:
     """
     if is_compose(spec):
         return spec
-    covered = {_get_path(mount) for mount in spec.mounts if mount.source or mount.type != "volume"}
+    taken_paths = {
+        _get_path(mount) for mount in spec.mounts if mount.source or mount.type != "volume"
+    }
     prefix = f"{current.labels.get(NAMESPACE_LABEL, current.name)}_{UNNAMED}"
     named = [mount for mount in current.mounts if mount.source.startswith(prefix)]
     if not is_compose(current):
         adopted = read_adopted_paths(current.labels)
         named = [mount for mount in named if _get_path(mount) in adopted]
-    return add_named_volumes(spec, [mount for mount in named if _get_path(mount) not in covered])
+    return add_named_volumes(
+        spec, [mount for mount in named if _get_path(mount) not in taken_paths]
+    )
 
 
 def add_named_volumes(spec: ServiceSpec, named: Sequence[Mount]) -> ServiceSpec:
@@ -140,8 +144,8 @@ def add_named_volumes(spec: ServiceSpec, named: Sequence[Mount]) -> ServiceSpec:
     others = (mount for mount in container.mounts if _get_path(mount) not in paths)
     container = replace(container, mounts=(*others, *named))
     spec = replace(spec, task_template=replace(spec.task_template, container_spec=container))
-    record = ":".join(sorted(paths | read_adopted_paths(spec.labels)))
-    return add_labels(spec, {ADOPTED_LABEL: record})
+    adopted_paths = ":".join(sorted(paths | read_adopted_paths(spec.labels)))
+    return add_labels(spec, {ADOPTED_LABEL: adopted_paths})
 
 
 def _get_path(mount: Mount) -> str:
@@ -184,8 +188,8 @@ def _describe_data_settings(spec: ServiceSpec) -> tuple[object, ...]:
     A change of an interval or a schedule alone is rolled back as usual.
     """
     values = (spec.labels.get(label) for label in (STICKY, SHARED_HOME, PROTECTED, ADOPTED_LABEL))
-    copies = (bool(spec.labels.get(label)) for label in (BACKUP, MIRROR, FAILOVER_MAX_LOSS))
-    return (*values, *copies)
+    has_copies = (bool(spec.labels.get(label)) for label in (BACKUP, MIRROR, FAILOVER_MAX_LOSS))
+    return (*values, *has_copies)
 
 
 def _stay_in_home(view: View, current: ServiceSpec, former: ServiceSpec) -> ServiceSpec:
@@ -221,14 +225,14 @@ def _find_keeper(
     candidates = (
         other for other in replaced if other.name == spec.name or other.name not in former
     )
-    keeper = next((other for other in candidates if data & list_local_data(other)), None)
-    if keeper is None or not is_sticky(keeper.labels):
+    home_spec = next((other for other in candidates if data & list_local_data(other)), None)
+    if home_spec is None or not is_sticky(home_spec.labels):
         return None
     if is_sticky(spec.labels):
         # The spec has a home of its own.  It stays in a shared one only if a protection set that up.
-        return keeper if is_protected(keeper.labels) and not move_after(spec.labels) else None
-    has_opted_out = spec.labels.get(STICKY) == "no" and not keeper.labels.get(PROTECTED)
-    return None if has_opted_out else keeper
+        return home_spec if is_protected(home_spec.labels) and not move_after(spec.labels) else None
+    has_opted_out = spec.labels.get(STICKY) == "no" and not home_spec.labels.get(PROTECTED)
+    return None if has_opted_out else home_spec
 
 
 def list_local_data(spec: ServiceSpec) -> set[str]:
@@ -241,11 +245,11 @@ def list_local_data(spec: ServiceSpec) -> set[str]:
     }
 
 
-def _at_home_of(keeper: ServiceSpec, spec: ServiceSpec) -> ServiceSpec:
-    """Return `spec` with the home of `keeper`."""
-    if KEPT_HOME in keeper.labels:
-        spec = add_labels(spec, {KEPT_HOME: keeper.labels[KEPT_HOME]})
-    return put_at_home(spec, keeper.labels.get(SHARED_HOME, ""))
+def _at_home_of(home_spec: ServiceSpec, spec: ServiceSpec) -> ServiceSpec:
+    """Return `spec` with the home of `home_spec`."""
+    if KEPT_HOME in home_spec.labels:
+        spec = add_labels(spec, {KEPT_HOME: home_spec.labels[KEPT_HOME]})
+    return put_at_home(spec, home_spec.labels.get(SHARED_HOME, ""))
 
 
 def put_at_home(spec: ServiceSpec, owner: str) -> ServiceSpec:

@@ -54,7 +54,10 @@ def advise_choosing(view: View, subject: str, node: Node, purpose: str, loss: st
 def list_ways_to(
     view: View, subject: str, node: Node, purpose: str, loss: str = ""
 ) -> tuple[NextStep, ...]:
-    """`advise_choosing` for another node than the slot's own, which may have to get ready first."""
+    """Return the steps that let a slot go on with the copy on another node than its own.
+
+    The last step is that of `advise_choosing`.  If the node is not ready, a step for that precedes it.
+    """
     if node.is_ready:
         return (advise_choosing(view, subject, node, purpose, loss),)
     choice = advise_choosing(view, subject, node, f"{purpose}, once that is ready", loss)

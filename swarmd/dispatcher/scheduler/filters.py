@@ -150,9 +150,9 @@ class Needs(msgspec.Struct, frozen=True, kw_only=True):
 
     def __bool__(self) -> bool:
         """Return whether a task needs anything that other tasks can take."""
-        wanted = self.reserved
+        reserved = self.reserved
         return any(
-            (wanted.nano_cpus, wanted.memory_bytes, wanted.generic_resources, self.host_ports)
+            (reserved.nano_cpus, reserved.memory_bytes, reserved.generic_resources, self.host_ports)
         )
 
 
@@ -190,16 +190,16 @@ def candidate_among(view: View, node: Node, tasks: Mapping[TaskID, Task]) -> Can
 
 def with_task(one: Candidate, spec: ServiceSpec) -> Candidate:
     """Copy the candidate, adding one task's reservations and ports even if they do not fit."""
-    wanted = reservations(spec)
+    reserved = reservations(spec)
     free = dict(one.free_generic)
-    if can_claim(wanted.generic_resources, free):
-        claim(wanted.generic_resources, free)
+    if can_claim(reserved.generic_resources, free):
+        claim(reserved.generic_resources, free)
     else:
         free = {}
     usage = NodeUsage(
         active=one.usage.active + 1,
-        nano_cpus=one.usage.nano_cpus + wanted.nano_cpus,
-        memory_bytes=one.usage.memory_bytes + wanted.memory_bytes,
+        nano_cpus=one.usage.nano_cpus + reserved.nano_cpus,
+        memory_bytes=one.usage.memory_bytes + reserved.memory_bytes,
     )
     ports = one.host_ports | host_ports(spec)
     return msgspec.structs.replace(one, usage=usage, host_ports=ports, free_generic=free)
@@ -225,8 +225,8 @@ def host_ports(spec: ServiceSpec) -> frozenset[tuple[str, int]]:
 
 
 def _host_ports_on(view: View, tasks: Mapping[TaskID, Task]) -> frozenset[tuple[str, int]]:
-    held = [host_ports(view.spec_of(task)) for task in tasks.values() if task.takes_room]
-    return _union(frozenset(filter(None, held)))
+    port_sets = [host_ports(view.spec_of(task)) for task in tasks.values() if task.takes_room]
+    return _union(frozenset(filter(None, port_sets)))
 
 
 @lru_cache(maxsize=16)
@@ -325,7 +325,7 @@ def _pool_filter(
     counts = own_counts(view, task.service_id)
     nodes = (node for node in view.nodes().values() if node.pool)
     candidates = (candidate(view, node, needs, own=counts[node.id]) for node in nodes)
-    if all(first_no(others, found) is not None for found in candidates):
+    if all(first_no(others, pool_node) is not None for pool_node in candidates):
         return None
     return Filter(
         passes=lambda candidate: bool(candidate.node.pool),
@@ -421,8 +421,8 @@ def _grants_filter(spec: ServiceSpec) -> Filter | None:
 
 
 def _resource_filter(spec: ServiceSpec) -> Filter | None:
-    wanted = reservations(spec)
-    if not (wanted.nano_cpus or wanted.memory_bytes or wanted.generic_resources):
+    reserved = reservations(spec)
+    if not (reserved.nano_cpus or reserved.memory_bytes or reserved.generic_resources):
         return None
 
     def passes(candidate: Candidate) -> bool:
@@ -430,16 +430,16 @@ def _resource_filter(spec: ServiceSpec) -> Filter | None:
             return False
         capacity = candidate.node.description.resources
         return (
-            can_claim(wanted.generic_resources, candidate.free_generic)
-            and candidate.usage.nano_cpus + wanted.nano_cpus <= capacity.nano_cpus
-            and candidate.usage.memory_bytes + wanted.memory_bytes <= capacity.memory_bytes
+            can_claim(reserved.generic_resources, candidate.free_generic)
+            and candidate.usage.nano_cpus + reserved.nano_cpus <= capacity.nano_cpus
+            and candidate.usage.memory_bytes + reserved.memory_bytes <= capacity.memory_bytes
         )
 
     return Filter(
         passes=passes,
         explain=lambda count: f"insufficient resources on {_format_nodes(count)}",
         tell=lambda candidate: refusals.no_room(
-            wanted, candidate.node, candidate.usage, candidate.free_generic
+            reserved, candidate.node, candidate.usage, candidate.free_generic
         ),
     )
 
@@ -477,7 +477,7 @@ def _platform_filter(spec: ServiceSpec) -> Filter | None:
     platforms = (spec.task_template.placement or Placement()).platforms
     if not platforms:
         return None
-    fits = cache(lambda actual: any(matches_platform(wanted, actual) for wanted in platforms))
+    fits = cache(lambda actual: any(matches_platform(supported, actual) for supported in platforms))
     return Filter(
         passes=lambda candidate: (
             candidate.node.description is not None and fits(candidate.node.description.platform)
@@ -488,13 +488,13 @@ def _platform_filter(spec: ServiceSpec) -> Filter | None:
 
 
 def _host_port_filter(spec: ServiceSpec) -> Filter | None:
-    wanted = host_ports(spec)
-    if not wanted:
+    needed_ports = host_ports(spec)
+    if not needed_ports:
         return None
     return Filter(
-        passes=lambda candidate: wanted.isdisjoint(candidate.host_ports),
+        passes=lambda candidate: needed_ports.isdisjoint(candidate.host_ports),
         explain=lambda count: f"host-mode port already in use on {_format_nodes(count)}",
-        tell=lambda candidate: refusals.ports(wanted & candidate.host_ports),
+        tell=lambda candidate: refusals.ports(needed_ports & candidate.host_ports),
     )
 
 
@@ -518,10 +518,13 @@ def _taints_filter(labels: Mapping[str, str]) -> Filter:
 
 
 def _nominee_filter(view: View, task: Task) -> Filter | None:
-    """Keep room for other services' nominees, unless the task's priority is higher."""
+    """Keep room for other services' nominees, unless the task's priority is higher.
+
+    A node's nominees are waiting tasks with a priority, for which room is being made there.
+    """
     spec = view.spec_of(task)
-    room = list(filter(None, (_resource_filter(spec), _host_port_filter(spec))))
-    if not room:
+    room_filters = list(filter(None, (_resource_filter(spec), _host_port_filter(spec))))
+    if not room_filters:
         return None
     min_priority = max(1, priority_of(view, task.service_id))
 
@@ -536,7 +539,10 @@ def _nominee_filter(view: View, task: Task) -> Filter | None:
 
     def passes(candidate: Candidate) -> bool:
         specs = rivals(candidate.node) if candidate.node.nominees else ()
-        return not specs or first_no(room, reduce(with_task, specs, candidate)) is None
+        if not specs:
+            return True
+        with_rivals = reduce(with_task, specs, candidate)
+        return first_no(room_filters, with_rivals) is None
 
     return Filter(
         passes=passes,

@@ -158,7 +158,8 @@ def format_age(at: Timestamp, now: Timestamp | None) -> str:
     """Return an age such as `2h ago`.  Without `now`, return the time, for a text that is stored."""
     if now is None:
         return f"{rfc3339(at)[:19]}Z"
-    return f"{duration_text(max(now - at, SECOND) // SECOND * SECOND)} ago"
+    whole_seconds = max(now - at, SECOND) // SECOND
+    return f"{duration_text(whole_seconds * SECOND)} ago"
 
 
 def choose_restore_command(view: View, slot: Slot) -> str:
@@ -171,11 +172,12 @@ def _choose_restore_args(view: View, slot: Slot) -> tuple[str, ...]:
 
     `--lost` skips slots that are scaled away, and those that have new writes to lose.
     """
-    service = view.service_named(slot[0])
+    service_name, number = slot
+    service = view.service_named(service_name)
     label = home_label(*slot)
-    is_wanted = service is not None and slot[1] <= view.scaled_spec(service).replicas
+    is_within_replicas = service is not None and number <= view.scaled_spec(service).replicas
     has_resumed = label in view.losses() and not is_lost(view, slot)
-    if is_wanted and not has_resumed:
+    if is_within_replicas and not has_resumed:
         return _RESTORE_LOST
     return _build_restore_args(slot, find_newest_copy(view, slot))
 
@@ -309,13 +311,13 @@ def format_unmarking(volumes: Sequence[str], node: Node, reference: str = "") ->
 
 def _find_last_target(view: View, volume: str, slot: int) -> Node | None:
     """Return the node to which an operation last brought the volume, unless that copy is old."""
-    switches = [
+    transfers = [
         operation
         for operation in view.operations().values()
         if operation.action in (Action.MOVE, Action.RESTORE, Action.IMPORT)
         if (operation.phase, operation.slot) == (Phase.DONE, slot)
         if any(moved.name == volume for moved in operation.volumes)
     ]
-    last = max(switches, key=lambda operation: operation.since, default=None)
+    last = max(transfers, key=lambda operation: operation.since, default=None)
     node = view.node(last.node_id) if last else None
     return node if node and volume not in node.old_copies else None

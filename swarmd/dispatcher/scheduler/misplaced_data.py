@@ -112,12 +112,16 @@ def _advise_on_claim(view: View, subject: str, label: str, home: Node, claimant:
 
 
 def _is_earlier_rival(view: View, label: str, node: Node) -> bool:
-    copies = ((record, record.find_copy(node.id)) for record in view.volumes_of_home(label))
-    return any(c and c.is_rival and 0 < c.generation < record.generation for record, c in copies)
+    """Whether the node has a rival copy of a volume, of an earlier generation than the record's."""
+    for record in view.volumes_of_home(label):
+        copy = record.find_copy(node.id)
+        if copy and copy.is_rival and 0 < copy.generation < record.generation:
+            return True
+    return False
 
 
 def advise_on_wrong_home(view: View, spec: ServiceSpec, slot: int) -> Advice | None:
-    """Why a sticky slot's home lacks current data, unless the slot can follow that."""
+    """Say why a sticky slot's home lacks current data.  Return None if the slot can move to it."""
     if locate_data(view, spec, slot).verdict is Verdict.FOLLOWS:
         return None
     return advise_on_misplaced(view, spec, slot) or advise_on_old_home(view, spec, slot)
@@ -131,7 +135,7 @@ def advise_on_misplaced(view: View, spec: ServiceSpec, slot: int) -> Advice | No
     home = next(iter(location.nodes.homes), None)
     subject = _name_slot(spec, slot)
     elsewhere = location.elsewhere
-    places = ", and ".join(f"volume {name} is on {_name(n)}" for name, n in elsewhere.items())
+    places = ", and ".join(f"volume {name} is on {_name(node)}" for name, node in elsewhere.items())
     nodes = list({node.id: node for node in elsewhere.values()}.values())
     steps: tuple[NextStep, ...] = (_advise_gathering(view, subject, elsewhere, home or nodes[0]),)
     if home is None:
@@ -225,7 +229,7 @@ def explain_unusable(view: View, spec: ServiceSpec, slot: int, record: VolumeRec
 
 
 def advise_on_data_wait(view: View, spec: ServiceSpec, slot: int) -> Advice | None:
-    """Why a sticky slot lacks a volume that it may start on, wherever it is."""
+    """Say why no node has a usable copy of one of a sticky slot's volumes, or return None."""
     if records := locate_data(view, spec, slot).unusable:
         return explain_unusable(view, spec, slot, records[0])
     return _advise_on_former_loss(view, spec, slot)
@@ -244,7 +248,9 @@ def _advise_on_former_loss(view: View, spec: ServiceSpec, slot: int) -> Advice |
     label = make_home_label(spec, slot)
     if not view.losses() or label in view.losses() or homes_of(view, label):
         return None
-    for record in filter(None, (v.record for v in list_own_volumes(view, spec, slot, None))):
+    for record in filter(
+        None, (volume.record for volume in list_own_volumes(view, spec, slot, None))
+    ):
         for loss in filter(None, map(view.losses().get, record.homes)):
             if loss.awaits_restore:
                 return Advice(

@@ -260,13 +260,14 @@ def constraints(expressions: Sequence[str], node: Node, reference: str = "") -> 
 
 
 def _constraint_refusal(failing: str, node: Node, reference: str) -> Refusal:
-    term, *others = parse(failing).terms
-    needs = {} if others else {"==": term.value, "!=": f"not {term.value}"}
-    need = "set" if term.is_topology else needs.get(term.operator, failing)
+    term, *other_terms = parse(failing).terms
+    # Only a constraint with a single term that uses == or != can be met by changing a label.
+    need_by_operator = {} if other_terms else {"==": term.value, "!=": f"not {term.value}"}
+    need = "set" if term.is_topology else need_by_operator.get(term.operator, failing)
     have = value_of(term.key, node) or "not set"
     correction = f"correct or drop the constraint {failing}"
     gaps = (Gap(term.key, need, have, correction, constraint=failing),)
-    if term.operator not in needs or not term.key.lower().startswith(_LABEL_PREFIX):
+    if term.operator not in need_by_operator or not term.key.lower().startswith(_LABEL_PREFIX):
         return Refusal(text=f"does not meet {failing}", gaps=gaps)
     label = term.key[len(_LABEL_PREFIX) :]
     value = node.spec.labels.get(label)

@@ -103,12 +103,18 @@ def held_back(
     labels = view.spec(service).labels
     reasons = {}
     if pending and is_ordered(labels):
-        wanted = [task for task in view.tasks_of(service.id).values() if task.is_wanted]
-        starting = {task.slot for task in wanted} - {task.slot for task in wanted if task.is_ready}
-        first = min(starting, default=None)
+        wanted_tasks = [task for task in view.tasks_of(service.id).values() if task.is_wanted]
+        unready_slots = {task.slot for task in wanted_tasks} - {
+            task.slot for task in wanted_tasks if task.is_ready
+        }
+        lowest_unready_slot = min(unready_slots, default=None)
         for task in pending:
             # Replacements do not wait: a lower slot may need them to become healthy.
-            if first and first < task.slot and not (task.not_before or task.replaces):
+            if (
+                lowest_unready_slot
+                and lowest_unready_slot < task.slot
+                and not (task.not_before or task.replaces)
+            ):
                 reasons[task.id] = "waiting for the lower replicas to run"
     if is_sticky(labels):
         reasons |= _explain_writer_waits(view, pending)
@@ -125,9 +131,9 @@ def held_back(
                         task.id, "waiting for other replicas to return to their nodes"
                     )
         if labels.get(SHARED_HOME) and pending and not homes(view, pending[0]):
-            later = sorted(pending, key=lambda task: (task.slot, task.id))[1:]
+            other_tasks = sorted(pending, key=lambda task: (task.slot, task.id))[1:]
             reason = "waiting for the first task to choose the home"
-            reasons = {task.id: reason for task in later} | reasons
+            reasons = {task.id: reason for task in other_tasks} | reasons
     else:
         reasons |= {
             task.id: "waiting for the update: this version needs its former home"
@@ -156,17 +162,16 @@ def _needs_former_home(old: ServiceSpec, current: ServiceSpec) -> bool:
 
 
 def _explain_writer_waits(view: View, pending: Sequence[Task]) -> Iterator[tuple[TaskID, str]]:
-    """Yield the tasks whose data a task of its former service still writes to, as after a rename."""
-    removed_ids = (
-        [
-            service_id
-            for service_id in view.services_with_tasks()
-            if view.service(service_id) is None
-        ]
-        if pending
-        else []
-    )
-    removed = [
+    """Yield each pending task whose data another service's stopping task writes to, with a reason.
+
+    That happens after a rename, when the data passes from the old service to the new one.
+    """
+    if not pending:
+        return
+    removed_ids = [
+        service_id for service_id in view.services_with_tasks() if view.service(service_id) is None
+    ]
+    removed_services_tasks = [
         task
         for service_id in removed_ids
         for task in view.tasks_of(service_id).values()
@@ -175,7 +180,7 @@ def _explain_writer_waits(view: View, pending: Sequence[Task]) -> Iterator[tuple
     for task in pending:
         nodes = homes(view, task)
         at_home = (other for node in nodes for other in view.tasks_on(node.id).values())
-        candidates = at_home if nodes else removed
+        candidates = at_home if nodes else removed_services_tasks
         for other in candidates:
             if source := _find_handed_over_data(view, other, task):
                 name = view.spec_of(other).name
@@ -218,8 +223,8 @@ def find_other_server(view: View, task: Task, node_id: NodeID) -> str:
 
 def _is_obsolete_successor(view: View, task: Task) -> bool:
     """Return whether the task replaces one whose node is back.  The next round removes it."""
-    spared = view.task(task.replaces or "")
-    return spared is not None and spared.is_wanted and may_run(view, spared)
+    predecessor = view.task(task.replaces or "")
+    return predecessor is not None and predecessor.is_wanted and may_run(view, predecessor)
 
 
 def _explain_operation_wait(view: View, service: Service, task: Task) -> str:
@@ -267,7 +272,8 @@ def _advise_on_lost_home(view: View, slot: Slot) -> str:
     """Advise a restore, unless the slot may return without one.  `health.stranded` judges that."""
     if operation_id(*slot, Action.RESTORE) in view.open_operations():
         return "It is being restored: see `swarmd volume ps`"
-    owner = view.service_named(slot[0])
+    owner_name, _ = slot
+    owner = view.service_named(owner_name)
     if owner and failover_max_loss(view.spec(owner).labels):
         return "It asks for a fail-over: see `swarmd status`"
     return advise_if_lost(view, [slot], None)
