@@ -1,14 +1,14 @@
-"""A module or folder for each command of `swarmd`; `cli.main` has their table.
+"""The commands of `swarmd`, each in a module or folder.  `cli.main` maps their names to them.
 
 `cli.main` imports a command's module only when it is needed.  To keep `--help` and simple commands
 fast, these modules import slow libraries inside the functions that use them.
 
-service/ stack/ swarm/           the large groups
+service/ stack/ swarm/           the command groups of these names
 hosts/                           `node add`, `upgrade` and `reboot`, by ssh
 swarm_mode/                      the move from Docker's Swarm mode, and back
 swarms/                          `remote`, and `status` and `up` for several swarms
 daily/                           Compose's daily commands, such as ps, logs and exec
-node network config secret user  the other groups
+node network config secret user  the smaller command groups of these names
 node_logs                        the log of a node's daemon
 project                          up and down
 _replacing                       asks before `up` replaces a followed branch or an app
@@ -31,6 +31,6 @@ _old_api                         lets the docker CLI talk to a swarm with an old
 front front_units                make the docker CLI see the swarm without -H
 console console_run              the web console
 version                          the versions of the command, the daemon and the engine
-completion                       completion scripts for shells, and the answers to them
-daemon background                the daemon, and its and the console's helper processes
+completion                       tab completion in bash, zsh and fish
+daemon background                start the daemon, and the helper processes of daemon and console
 """

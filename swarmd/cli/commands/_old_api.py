@@ -1,6 +1,7 @@
 """Lets the docker command talk to a swarm whose engine is older than Docker 25.
 
-docker 29.0 to 29.2 negotiate no version below 1.44, and then send their own newest one.
+docker 29.0 to 29.2 do not negotiate an API version below 1.44.  If the server offers an older
+version, they use their own newest version instead, which the server refuses.
 """
 
 from swarmd.client.http import Client

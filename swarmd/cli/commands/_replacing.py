@@ -21,10 +21,10 @@ def confirm_replacement(stack: str, deployed: DeployedProject, *, is_given: bool
     if is_given:
         return
     is_branch = deployed.source is Source.BRANCH
-    usual = "commit them" if is_branch else f"use `swarmd app upgrade {stack}`"
+    usual_way_to_change = "commit them" if is_branch else f"use `swarmd app upgrade {stack}`"
     problem = one_line(
         f"project {stack} {deployed.describe_source()}, and this would replace its services, which "
-        f"then have its data. For changes, {usual}. For another project, choose a name with -p"
+        f"then have its data. For changes, {usual_way_to_change}. For another project, choose a name with -p"
     )
     confirm(problem, "replace it", "--replace")
 

@@ -33,7 +33,7 @@ from swarmd.errors import InvalidArgumentError
 from swarmd.lib.printable import in_lines, one_line
 from swarmd.model.deployment.rollout import PullPolicy
 
-_ESCAPED = Messages(
+_ESCAPED_MESSAGES = Messages(
     progress=lambda line: PRINTED.progress(in_lines(line)),
     warn=lambda line: PRINTED.warn(in_lines(line)),
 )
@@ -127,7 +127,7 @@ def export(session: Session, args: list[str], /, **flags: Any) -> None:
         note = "Keep its .env, if it has one. Docker Compose ignores routes."
     write(app.project, app.record.stack, app.passwords, Path(args[1]))
     for warning in (*app.project.warnings, *app.project.original.notes):
-        _ESCAPED.warn(str(warning))
+        _ESCAPED_MESSAGES.warn(str(warning))
     click.echo(f"Wrote {args[1]}. {note}")
     click.echo("Read it first: `swarmd up` gives it all that it asks for.")
 
@@ -140,8 +140,8 @@ def _choose_source(record: Record, flags: Mapping[str, Any]) -> str:
 def _make_app(template: str, flags: Mapping[str, Any], client: Client | None = None) -> apps.App:
     entry = find_entry(template, flags)
     stack = flags["name"] or re.sub(r"[^a-z0-9]+", "-", entry.name.lower())
-    old = fetch_record(client, stack) if client else None
-    return apps.new_app(entry, stack, _read_choices(flags), old)
+    existing_record = fetch_record(client, stack) if client else None
+    return apps.new_app(entry, stack, _read_choices(flags), existing_record)
 
 
 def _read_choices(flags: Mapping[str, Any]) -> apps.Choices:
@@ -172,7 +172,9 @@ def _deploy(client: Client, app: apps.App, flags: Mapping[str, Any]) -> int:
         keep_files=flags["keep_files"],
         overwrite_files=flags["overwrite_files"],
     )
-    return repeat_while_outdated(lambda: _try_deploy(client, app, request, flags), _ESCAPED.warn)
+    return repeat_while_outdated(
+        lambda: _try_deploy(client, app, request, flags), _ESCAPED_MESSAGES.warn
+    )
 
 
 def _try_deploy(client: Client, app: apps.App, request: Request, flags: Mapping[str, Any]) -> int:
@@ -180,7 +182,7 @@ def _try_deploy(client: Client, app: apps.App, request: Request, flags: Mapping[
         timeout = flags["timeout"] or 0
         wait_for(client, sent, is_quiet=False, timeout=timeout, is_start_enough=flags["detach"])
 
-    with apps.plan_app(client, app, request, _ESCAPED.warn) as plan:
+    with apps.plan_app(client, app, request, _ESCAPED_MESSAGES.warn) as plan:
         _print_plan(plan)
         if flags["dry_run"]:
             status = show(plan.outcome, is_json=False)
@@ -188,14 +190,14 @@ def _try_deploy(client: Client, app: apps.App, request: Request, flags: Mapping[
             return CHANGES if plan.project.tasks.starts_services else status
         if not plan.app.is_new:
             print_lines(objects(plan.outcome["Differences"]))
-        plan.deploy(flags["allow"], _ESCAPED, wait)
+        plan.deploy(flags["allow"], _ESCAPED_MESSAGES, wait)
     _print_result(client, app)
     return 0
 
 
 def _print_plan(plan: apps.AppPlan) -> None:
     for warning in plan.project.list_warnings():
-        _ESCAPED.warn(warning)
+        _ESCAPED_MESSAGES.warn(warning)
     record = plan.app.record
     title = f"App {record.stack}: {record.template} from {record.source} {record.commit[:12]}"
     for line in (title.rstrip(), *(f"  {line}" for line in plan.project.describe())):

@@ -95,19 +95,13 @@ def ls(session: Session, _args: list[str]) -> None:
     services = session.client.list("/services")
     states = {service["Spec"]["Labels"].get(NAMESPACE_LABEL): "installed" for service in services}
     records = fetch_records(session.client)
-    rows = (
-        (
-            stack,
-            states.get(stack, "removed") if record else "unreadable",
-            app.template,
-            app.version,
-            app.domain,
-            app.source,
-            app.commit[:12],
-        )
-        for stack, record in records.items()
-        for app in [record or Record(stack=stack)]
-    )
+    rows = []
+    for stack, record in records.items():
+        state = states.get(stack, "removed") if record else "unreadable"
+        app = record or Record(stack=stack)
+        commit = app.commit[:12]
+        rows.append((stack, state, app.template, app.version, app.domain, app.source, commit))
     _print_table("NAME STATE TEMPLATE VERSION DOMAIN CATALOGUE COMMIT", rows)
-    for stack in (stack for stack, record in records.items() if record is None):
-        click.echo(one_line(f"WARNING: {describe_damage(stack)}"), err=True)
+    for stack, record in records.items():
+        if record is None:
+            click.echo(one_line(f"WARNING: {describe_damage(stack)}"), err=True)

@@ -16,7 +16,10 @@ def relay(session: Session, args: list[str], *, end: bool) -> None:
     del session, args
     from swarmd.ingress.ipv6_relay import main as process  # noqa: PLC0415 - imports asyncio
 
-    (process.end if end else process.start)()
+    if end:
+        process.end()
+    else:
+        process.start()
 
 
 @command("resolver", "FILE", count=(1, 1))

@@ -102,7 +102,9 @@ def restore(session: Session, args: list[str], /, **flags: Any) -> None:
     location = flags["from_"]
     at = flags["at"]
     nodes = flags["nodes"]
-    if bool(location) == bool(args) or (args and (at or nodes or flags["secret_file"])):
+    has_one_source = bool(location) != bool(args)
+    has_repository_flags = at or nodes or flags["secret_file"]
+    if not has_one_source or (args and has_repository_flags):
         raise InvalidArgumentError("name either a backup file, or a repository with --from")
     at = at and pin_time(at)
     if location:
@@ -240,14 +242,14 @@ def _write(output: str, data: bytes) -> bool:
     file = file.resolve()
     if not file.parent.is_dir():
         raise InvalidArgumentError(f"cannot write {output}: create the directory {file.parent}")
-    with NamedTemporaryFile(dir=file.parent, prefix=f".{file.name}.", delete=False) as new:
+    with NamedTemporaryFile(dir=file.parent, prefix=f".{file.name}.", delete=False) as temporary:
         try:
-            new.write(data)
-            new.flush()
-            os.fsync(new.fileno())
-            Path(new.name).replace(file)
+            temporary.write(data)
+            temporary.flush()
+            os.fsync(temporary.fileno())
+            Path(temporary.name).replace(file)
         except BaseException:
-            Path(new.name).unlink()
+            Path(temporary.name).unlink()
             raise
     _sync_directory(file.parent)
     return True

@@ -78,36 +78,46 @@ def items(root: LazyGroup, words: list[str], incomplete: str) -> "Iterable[Compl
     typed = read(root, words)
     if typed is None:
         return
-    wanted = expected(typed, incomplete)
-    if wanted.is_file:
+    expectation = expected(typed, incomplete)
+    if expectation.is_file:
         yield CompletionItem(incomplete, type="file")
     try:
         names = (
-            list_names() if typed.flag is SWARM_OPTION else _fetch_names(wanted, _find_host(typed))
+            list_names()
+            if typed.flag is SWARM_OPTION
+            else _fetch_names(expectation, _find_host(typed))
         )
     except (SwarmError, OSError):  # the command itself says what is wrong with its swarm
         names = []
-    found = {**wanted.words, **dict.fromkeys(names, "")}
-    for word, text in found.items():
+    help_by_word = {**expectation.words, **dict.fromkeys(names, "")}
+    for word, text in help_by_word.items():
         if word.startswith(incomplete) and word not in typed.arguments:
             yield CompletionItem(prefix + word, help=text or None)
 
 
 def _find_host(typed: Typed) -> str:
-    host = typed.host or (None if typed.swarm else os.environ.get("SWARMD_HOST"))
-    return host or open_host(typed.swarm or os.environ.get(SWARM_VARIABLE) or DEFAULT, print_note)
+    """Return the daemon's address.  The flags typed so far override the environment."""
+    if typed.host:
+        return typed.host
+    if not typed.swarm and (host := os.environ.get("SWARMD_HOST")):
+        return host
+    return open_host(typed.swarm or os.environ.get(SWARM_VARIABLE) or DEFAULT, print_note)
 
 
-def _fetch_names(wanted: Expected, host: str) -> list[str]:
+def _fetch_names(expectation: Expected, host: str) -> list[str]:
     """Return the names of existing objects, or none if the daemon is down, slow or no manager."""
-    if wanted.named not in _NAME_SOURCES or host.startswith("ssh://"):  # ssh may ask for a password
+    if expectation.named not in _NAME_SOURCES or host.startswith(
+        "ssh://"
+    ):  # ssh may ask for a password
         return []
-    endpoint, get_name = _NAME_SOURCES[wanted.named]
+    endpoint, get_name = _NAME_SOURCES[expectation.named]
     try:
-        found = [get_name(item) for item in Client(host, _TIMEOUT_S).list(endpoint)]
+        names = [get_name(item) for item in Client(host, _TIMEOUT_S).list(endpoint)]
     except (SwarmError, OSError, ValueError, LookupError):
         return []
-    return sorted({name + wanted.suffix for name in found if name and _SHELL_SAFE.fullmatch(name)})
+    return sorted(
+        {name + expectation.suffix for name in names if name and _SHELL_SAFE.fullmatch(name)}
+    )
 
 
 def _make_shell(name: str, root: LazyGroup) -> ShellComplete:

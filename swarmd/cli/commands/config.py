@@ -45,11 +45,11 @@ def create(
     payloads.post(session.client, "config", name, data, labels=label, drivers=drivers)
 
 
-def _pretty(found: Json) -> str:
+def _pretty(config: Json) -> str:
     from swarmd.cli.format.template import parse  # noqa: PLC0415 - keep `ls` lean
 
-    data = base64.b64decode(found["Spec"].get("Data") or "")
-    view = {**payloads.pretty_view(found), "Data": data.decode(errors="replace")}
+    data = base64.b64decode(config["Spec"].get("Data") or "")
+    view = {**payloads.pretty_view(config), "Data": data.decode(errors="replace")}
     return parse(_PRETTY).render(view)
 
 

@@ -14,6 +14,7 @@ def _parse_address(text: str) -> tuple[str, int]:
     if not (colon and port.isdecimal() and int(port) < 65536):
         raise InvalidArgumentError("expected IP:PORT, such as 127.0.0.1:9000 or :9443")
     try:
+        # An empty host means all interfaces: the address with the number 0 is 0.0.0.0.
         return str(ipaddress.ip_address(host.strip("[]") or 0)), int(port)
     except ValueError:
         raise InvalidArgumentError(f"{host} is not an IP address") from None

@@ -106,10 +106,12 @@ def daemon(session: Session, args: list[str], *, host: tuple[str, ...], **flags:
     from swarmd.config import DaemonConfig, KeptLogsConfig  # noqa: PLC0415
     from swarmd.daemon.launch import launch  # noqa: PLC0415
 
-    kept = {"size_bytes": flags.pop("kept_logs_size"), "days": flags.pop("kept_logs_days")}
-    kept_logs = KeptLogsConfig(**{name: value for name, value in kept.items() if value is not None})
-    given = {name: value for name, value in {**flags, "hosts": host}.items() if value}
-    sys.exit(launch(DaemonConfig(**given, kept_logs=kept_logs)))
+    # Flags that were not given are left out, so that the defaults of the config classes apply.
+    log_flags = {"size_bytes": flags.pop("kept_logs_size"), "days": flags.pop("kept_logs_days")}
+    log_settings = {name: value for name, value in log_flags.items() if value is not None}
+    kept_logs = KeptLogsConfig(**log_settings)
+    settings = {name: value for name, value in {**flags, "hosts": host}.items() if value}
+    sys.exit(launch(DaemonConfig(**settings, kept_logs=kept_logs)))
 
 
 def _parse_choice(text: str, choices: tuple[str, ...]) -> str:

@@ -60,7 +60,7 @@ class Passed(click.Command):
                 return _wait_for_exit(subprocess.Popen(argv, executable=program))
         host = local_host(session.host)
         argv = ["docker", "--host", host, *command]
-        if host != session.host:
+        if host != session.host:  # The tunnel to the host would end with this process.
             return _wait_for_exit(subprocess.Popen(argv, executable=program))
         return os.execv(program, argv)
 

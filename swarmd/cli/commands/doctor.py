@@ -95,9 +95,9 @@ def told(report: Json) -> str:
         lines.append(f"{finding['Severity'].upper():8} {prefix}{finding['Text']}")
         if finding["Remedy"]:
             lines.append(f"{'':8} try: {finding['Remedy']}")
-    if in_line := report.get("InLine"):  # Older daemons do not report this.
+    if up_to_date_nodes := report.get("InLine"):  # Older daemons do not report this.
         lines.append(
-            f"{', '.join(in_line)}: swarmd's networks, DNS records and port rules are up to date."
+            f"{', '.join(up_to_date_nodes)}: swarmd's networks, DNS records and port rules are up to date."
         )
     # Parts of the text come from other hosts, so control characters are escaped.
     return "".join(f"{one_line(line)}\n" for line in lines)
@@ -135,7 +135,9 @@ def _examine_this_host(engine: str, reason: str) -> Json:
 
     path = engine.removeprefix("unix://")
     state_dir = DaemonConfig().state_dir
-    found: Json = json.loads(json.dumps(report([asyncio.run(examine_this_host(path, state_dir))])))
+    examination = asyncio.run(examine_this_host(path, state_dir))
+    # The round trip through JSON gives the report the types of an answer from the API.
+    host_report: Json = json.loads(json.dumps(report([examination])))
     no_daemon = {"Node": "", "Severity": "warning", "Text": f"{reason.partition('. ')[0]}."}
-    found["Findings"].append({**no_daemon, "Remedy": "systemctl enable --now swarmd"})
-    return found
+    host_report["Findings"].append({**no_daemon, "Remedy": "systemctl enable --now swarmd"})
+    return host_report

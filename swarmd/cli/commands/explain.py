@@ -25,12 +25,12 @@ _MAX_NAMES_PER_ROW = 3
 @switch("--json", text="Print as JSON")
 def explain(session: Session, args: list[str], /, **flags: bool) -> None:
     """Explain why a service does not run, and how to fix it."""
-    found = session.client.get(f"/swarmd/services/{quoted(args[0])}/explain")
-    if found.get("Routes"):
-        found["RouteProblems"] = [
-            *problems(session.client.get("/swarmd/routes", {"service": found["Service"]}))
+    explanation = session.client.get(f"/swarmd/services/{quoted(args[0])}/explain")
+    if explanation.get("Routes"):
+        explanation["RouteProblems"] = [
+            *problems(session.client.get("/swarmd/routes", {"service": explanation["Service"]}))
         ]
-    _print(found, told(found), is_json=flags["json"])
+    _print(explanation, told(explanation), is_json=flags["json"])
 
 
 @command("explain", "TASK", count=(1, 1))
@@ -40,13 +40,13 @@ def task(session: Session, args: list[str], /, **flags: bool) -> None:
 
     TASK is a name or an ID from `swarmd service ps`, such as web.3.
     """
-    found = session.client.get(f"/swarmd/tasks/{quoted(args[0])}/explain")
-    _print(found, task_lines(found, utc_now()), is_json=flags["json"])
+    explanation = session.client.get(f"/swarmd/tasks/{quoted(args[0])}/explain")
+    _print(explanation, task_lines(explanation, utc_now()), is_json=flags["json"])
 
 
-def _print(found: Json, lines: Iterator[str], *, is_json: bool) -> None:
+def _print(explanation: Json, lines: Iterator[str], *, is_json: bool) -> None:
     if is_json:
-        click.echo(json.dumps(found, indent=4, ensure_ascii=False))
+        click.echo(json.dumps(explanation, indent=4, ensure_ascii=False))
     else:
         click.echo("\n".join(map(one_line, lines)))
 
@@ -63,8 +63,11 @@ def task_lines(found: Json, now: float) -> Iterator[str]:
     width = max(map(len, ages))
     for when, event in zip(ages, found["Events"], strict=True):
         yield f"  {when:{width}}  {short_id(event['Task'])}  {event['Text']}"
-    if failed := [event["Task"] for event in found["Events"] if tells_of_failure(event)]:
-        yield from ("", last_lines_hint(found["ID"] if found["ID"] in failed else failed[-1]))
+    if failed_task_ids := [event["Task"] for event in found["Events"] if tells_of_failure(event)]:
+        yield from (
+            "",
+            last_lines_hint(found["ID"] if found["ID"] in failed_task_ids else failed_task_ids[-1]),
+        )
 
 
 def told(found: Json, now: float = 0) -> Iterator[str]:
@@ -82,9 +85,8 @@ def told(found: Json, now: float = 0) -> Iterator[str]:
         yield from ("", f"Its output: swarmd service logs {name}")
         crashes = [failure for failure in found["Failures"] if failure.get("Task")]
         if crashes:
-            yield last_lines_hint(
-                max(crashes, key=lambda failure: parse_time(failure["Time"]))["Task"]
-            )
+            last_crash = max(crashes, key=lambda failure: parse_time(failure["Time"]))
+            yield last_lines_hint(last_crash["Task"])
     elif running < wanted and not waiting and not found["Update"]:
         yield from ("", f"The state of the other tasks: swarmd service ps {name}")
     if found.get("Warnings"):
@@ -95,10 +97,10 @@ def told(found: Json, now: float = 0) -> Iterator[str]:
         yield from ("", "Its routes:", *(f"  {line}" for line in found["RouteProblems"]))
 
 
-def _describe_failures(found: Json, now: float) -> Iterator[str]:
-    earlier = "replaced versions" if found.get("Completed") is None else "earlier runs"
+def _describe_failures(explanation: Json, now: float) -> Iterator[str]:
+    earlier = "replaced versions" if explanation.get("Completed") is None else "earlier runs"
     for is_replaced, failures in groupby(
-        found["Failures"], lambda failure: failure.get("IsReplaced")
+        explanation["Failures"], lambda failure: failure.get("IsReplaced")
     ):
         yield from ("", f"Failures of {earlier}:" if is_replaced else "Recent failures:")
         for failure in failures:
@@ -108,28 +110,28 @@ def _describe_failures(found: Json, now: float) -> Iterator[str]:
             yield f"  {times}{where}{when}: {failure['Text']}"
 
 
-def _describe_obstacles(found: Json) -> Iterator[str]:
-    refusals = [refusal for node in found["Nodes"] for refusal in node["Refusals"]]
+def _describe_obstacles(explanation: Json) -> Iterator[str]:
+    refusals = [refusal for node in explanation["Nodes"] for refusal in node["Refusals"]]
     if refusals and all(refusal.get("Gaps") for refusal in refusals):
         yield from ("", "Why each node cannot run a task:")
-        yield from (f"  {line}".rstrip() for line in _gap_table(found["Nodes"]))
-    elif found["Nodes"]:
+        yield from (f"  {line}".rstrip() for line in _gap_table(explanation["Nodes"]))
+    elif explanation["Nodes"]:
         yield from ("", "Why each node cannot run a task:")
-        for reasons, nodes in _group_by_reasons(found["Nodes"]):
+        for reasons, nodes in _group_by_reasons(explanation["Nodes"]):
             more = f" and {len(nodes) - _MAX_NAMES} more" if len(nodes) > _MAX_NAMES else ""
             yield f"  {', '.join(nodes[:_MAX_NAMES])}{more}"
             yield from (
                 f"    {reason}"
                 for reason in reasons or ("no obstacle: the task is about to be assigned",)
             )
-    if found.get("Changes"):
+    if explanation.get("Changes"):
         yield from ("", "Any one of these changes would place a task, cheapest first:")
-        yield from (f"  {change}" for change in found["Changes"])
-    if found["Remedy"]:
+        yield from (f"  {change}" for change in explanation["Changes"])
+    if explanation["Remedy"]:
         yield ""
-        if " --label-" in found["Remedy"]:
+        if " --label-" in explanation["Remedy"]:
             yield "If the constraint is right, and a node's labels are wrong:"
-        yield f"Try: {found['Remedy']}"
+        yield f"Try: {explanation['Remedy']}"
 
 
 def _gap_table(nodes: list[Json]) -> Iterator[str]:
@@ -147,6 +149,7 @@ def _gap_table(nodes: list[Json]) -> Iterator[str]:
     for node, gaps in zip(nodes, gaps_per_node, strict=True):
         cells = tuple(gaps.get(column, "ok") for column in columns)
         groups.setdefault(cells, []).append(node["Hostname"])
+    # Each column is a pair of a filter's name and what it needs, which gives two rows of headings.
     rows = list(zip(("", "a task needs"), *columns, strict=True))
     for cells, names in list(groups.items())[:_MAX_ROWS]:
         more = (
@@ -160,45 +163,45 @@ def _gap_table(nodes: list[Json]) -> Iterator[str]:
         yield "To see the other nodes, use --json."
 
 
-def _describe_counts(found: Json) -> Iterator[str]:
-    name = found["Service"]
-    running = found["Running"]
-    waiting = found["Waiting"]
+def _describe_counts(explanation: Json) -> Iterator[str]:
+    name = explanation["Service"]
+    running = explanation["Running"]
+    waiting = explanation["Waiting"]
     rest = f"; {waiting} {'waits' if waiting == 1 else 'wait'} for a node" if waiting else ""
-    if (completed := found.get("Completed")) is None:
-        yield f"{name}: {running} of {found['Wanted']} tasks run{rest}."
-    elif found.get("IsOneShot"):
+    if (completed := explanation.get("Completed")) is None:
+        yield f"{name}: {running} of {explanation['Wanted']} tasks run{rest}."
+    elif explanation.get("IsOneShot"):
         yield f"{name}: tasks of this one-shot service: {completed} completed, {running} running{rest}."
-        if not found["Wanted"]:
+        if not explanation["Wanted"]:
             yield f"To run it again: swarmd service update --force {name}"
     else:
         yield f"{name}: tasks of this job: {completed} completed, {running} running{rest}."
-        if due := found.get("NextRun"):
-            condition = ", if this run has ended" if found["IsNextRunBlocked"] else ""
+        if due := explanation.get("NextRun"):
+            condition = ", if this run has ended" if explanation["IsNextRunBlocked"] else ""
             yield f"The next run starts at {due}{condition}."
-        if not found["Wanted"]:
+        if not explanation["Wanted"]:
             yield f"To run it now: swarmd service run {name}"
 
 
-def _summarize(found: Json) -> Iterator[str]:
-    yield from _describe_counts(found)
-    if auto := found.get("Autoscaling"):
-        why = f" because {auto['Why']}" if auto["Why"] else ""
-        yield f"Autoscaled to {auto['Replicas']}{why}."
-        yield f"Limits: {auto['Min']} to {auto['Max']}. Declared replicas: {auto['Declared']}."
-        if auto["Problem"]:
-            yield f"It is not scaled down while a metric is missing: {auto['Problem']}."
-        if auto.get("Bound"):
-            yield f"It needs more replicas, but {auto['Bound']}."
-    if found.get("Quota"):
-        yield f"Quota: {found['Quota']}."
-    if found["Update"]:
-        yield f"Its update has stopped: {found['Update']}."
-    if found.get("Canary"):
-        yield f"Its canary: {found['Canary'].removeprefix('canary ')}."
-    if cause := found.get("RollbackCause"):
+def _summarize(explanation: Json) -> Iterator[str]:
+    yield from _describe_counts(explanation)
+    if autoscaling := explanation.get("Autoscaling"):
+        why = f" because {autoscaling['Why']}" if autoscaling["Why"] else ""
+        yield f"Autoscaled to {autoscaling['Replicas']}{why}."
+        yield f"Limits: {autoscaling['Min']} to {autoscaling['Max']}. Declared replicas: {autoscaling['Declared']}."
+        if autoscaling["Problem"]:
+            yield f"It is not scaled down while a metric is missing: {autoscaling['Problem']}."
+        if autoscaling.get("Bound"):
+            yield f"It needs more replicas, but {autoscaling['Bound']}."
+    if explanation.get("Quota"):
+        yield f"Quota: {explanation['Quota']}."
+    if explanation["Update"]:
+        yield f"Its update has stopped: {explanation['Update']}."
+    if explanation.get("Canary"):
+        yield f"Its canary: {explanation['Canary'].removeprefix('canary ')}."
+    if cause := explanation.get("RollbackCause"):
         yield f"Its last update was rolled back, because {cause}."
-    elif found.get("IsRolledBack"):
+    elif explanation.get("IsRolledBack"):
         yield "Its last update was rolled back."
 
 

@@ -52,8 +52,8 @@ def on(session: Session, args: list[str]) -> None:
     except (SwarmError, OSError) as error:
         try:
             _undo()
-        except (SwarmError, OSError) as second:
-            raise SeveralError([error, second]) from error
+        except (SwarmError, OSError) as undo_error:
+            raise SeveralError([error, undo_error]) from error
         raise
     click.echo(
         f"swarmd answers on {DOCKER}: the docker command sees the swarm. `swarmd front off` undoes it."
@@ -153,7 +153,7 @@ def _check_access(client: Client, user: str) -> None:
 
 
 def way_in(path: str, group: str, user: str) -> str:
-    """A message on how `user` can get access to the socket at `path`, which `group` owns."""
+    """Return advice on how `user` can get access to the socket at `path`, which `group` owns."""
     refused = f"{user} may not use {path}, and neither may the docker command of {user}: "
     if group == "root":
         return f"{refused}only root has access. Use `sudo swarmd context` and `sudo docker`"
@@ -236,12 +236,14 @@ def _undo() -> None:
     _raise_if_failed(restarted)
 
 
-def _print_holders(what: str) -> None:
+def _print_holders(consequence: str) -> None:
     """Name the containers that mount Docker's socket.  They keep the old file when the link changes."""
     with contextlib.suppress(SwarmError, OSError):  # without an engine, no container runs
-        found = holders(Client(f"unix://{DOCKER}", _TIMEOUT_S).list("/containers/json"))
-        if found:
-            click.echo(f"These containers have it mounted, and {what}: {', '.join(found)}")
+        container_names = holders(Client(f"unix://{DOCKER}", _TIMEOUT_S).list("/containers/json"))
+        if container_names:
+            click.echo(
+                f"These containers have it mounted, and {consequence}: {', '.join(container_names)}"
+            )
 
 
 def _systemctl(*argv: str) -> None:
@@ -252,9 +254,9 @@ def _run_checked(*argv: str) -> None:
     _raise_if_failed(_run(*argv))
 
 
-def _raise_if_failed(done: "subprocess.CompletedProcess[str]") -> None:
-    if done.returncode:
-        raise UnavailableError(f"{' '.join(done.args)}: {done.stderr.strip() or 'it failed'}")
+def _raise_if_failed(process: "subprocess.CompletedProcess[str]") -> None:
+    if process.returncode:
+        raise UnavailableError(f"{' '.join(process.args)}: {process.stderr.strip() or 'it failed'}")
 
 
 def _run(*argv: str) -> "subprocess.CompletedProcess[str]":

@@ -34,7 +34,9 @@ _HEADER = "# Written by `swarmd front on`; `swarmd front off` removes it.\n"
 def script(run: str) -> str:
     """Return the shell script that points Docker's socket in `run` at swarmd or at the engine.
 
-    swarmd's unit calls it with `serves` and `ends`, the engine's with `begins` and `began`.
+    swarmd's unit calls it with `serves` once swarmd has started, and with `ends` while it is down.
+    The engine's unit calls it with `begins` before the engine starts, and with `began` after it has
+    started or stopped.
     """
     return f"""{_HEADER}set -e
 docker={run}/docker.sock engine={run}/{_ENGINE_LINK} ours={run}/{_SWARMD_LINK} serves={run}/{_SERVES}

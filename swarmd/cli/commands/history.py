@@ -71,12 +71,12 @@ def history(session: Session, args: list[str], /, **flags: Any) -> None:
     query |= {key: parse.moment(key, flags[key]) for key in ("since", "until", "at")}
     query = {key: value for key, value in query.items() if value}
     if flags["at"]:
-        found = session.client.get("/swarmd/history/state", query)
-        text = state_text(found)
+        answer = session.client.get("/swarmd/history/state", query)
+        text = state_text(answer)
     else:
-        found = _fetch_events(session.client, query, _parse_tail(flags["tail"]))
-        text = events_text(found)
-    click.echo(json.dumps(found, indent=4, ensure_ascii=False) if flags["json"] else text)
+        answer = _fetch_events(session.client, query, _parse_tail(flags["tail"]))
+        text = events_text(answer)
+    click.echo(json.dumps(answer, indent=4, ensure_ascii=False) if flags["json"] else text)
 
 
 def _parse_tail(text: str) -> float:
@@ -94,7 +94,7 @@ def _fetch_events(client: Client, query: Mapping[str, str], count: float) -> Jso
         limit = str(int(min(_PAGE_SIZE, count - len(events))))
         before = {"before": str(events[0]["Number"])} if events else {}
         page = client.get("/swarmd/history", {**query, **before, "limit": limit})
-        events[:0] = page["Events"]
+        events = [*page["Events"], *events]
         if not page["HasMore"] or len(events) >= count:
             return {**page, "Events": events}
 

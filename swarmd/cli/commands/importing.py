@@ -54,7 +54,9 @@ def import_(  # noqa: PLR0913 - one for each flag
 
     The file ends with a report on each field.  Nothing is deployed.
     """
-    if swarm == bool(args) or (not swarm and (engine or stack)):
+    has_one_source = swarm != bool(args)
+    has_swarm_flags = engine or stack
+    if not has_one_source or (has_swarm_flags and not swarm):
         raise InvalidArgumentError(
             "name either Kubernetes or Marathon files, or --swarm; --engine and --stack need --swarm"
         )
@@ -94,7 +96,7 @@ def import_(  # noqa: PLR0913 - one for each flag
 def _list_files(name: str) -> list[str]:
     if not Path(name).is_dir():
         return [name]
-    return sorted(str(f) for f in Path(name).iterdir() if f.suffix.lower() in _SUFFIXES)
+    return sorted(str(file) for file in Path(name).iterdir() if file.suffix.lower() in _SUFFIXES)
 
 
 def _list_skipped_folders(names: list[str]) -> list[Path]:
@@ -102,9 +104,11 @@ def _list_skipped_folders(names: list[str]) -> list[Path]:
 
     kubectl skips them too.
     """
-    given = {Path(name) for name in names if Path(name).is_dir()}
-    files = (file for folder in given for file in folder.glob("[!.]*/*"))
-    return sorted({file.parent for file in files if file.suffix.lower() in _SUFFIXES} - given)
+    given_folders = {Path(name) for name in names if Path(name).is_dir()}
+    files = (file for folder in given_folders for file in folder.glob("[!.]*/*"))
+    return sorted(
+        {file.parent for file in files if file.suffix.lower() in _SUFFIXES} - given_folders
+    )
 
 
 def _default_engine(own_host: str) -> str:

@@ -145,9 +145,9 @@ def ls(
 ) -> None:
     """List networks."""
     del args
-    found = session.client.list("/networks", filters(parsed_filters(filter_)))
-    found.sort(key=lambda network: natural_key(network["Name"]))
-    rows = [_row(network, is_truncating=not shape["no_trunc"]) for network in found]
+    networks = session.client.list("/networks", filters(parsed_filters(filter_)))
+    networks.sort(key=lambda network: natural_key(network["Name"]))
+    rows = [_row(network, is_truncating=not shape["no_trunc"]) for network in networks]
     text = listed(
         rows, _HEADINGS, format_=format_, default=_COLUMNS, is_quiet=shape["quiet"], raw=_RAW
     )
@@ -192,7 +192,7 @@ def rm(session: Session, args: list[str], *, force: bool) -> None:
     """Remove one or more networks."""
     client = session.client
 
-    def is_wanted(reference: str) -> bool:
+    def should_remove(reference: str) -> bool:
         try:
             network = client.get(path("networks", reference))
         except ApiError as error:
@@ -200,7 +200,7 @@ def rm(session: Session, args: list[str], *, force: bool) -> None:
         return not network.get("Ingress") or _is_confirmed(_INGRESS_WARNING)
 
     remove_each(
-        filter(is_wanted, args), lambda reference: client.delete(path("networks", reference))
+        filter(should_remove, args), lambda reference: client.delete(path("networks", reference))
     )
 
 

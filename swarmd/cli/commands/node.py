@@ -91,7 +91,7 @@ def ls(
 def _with_versions(session: Session, rows: Sequence[Row]) -> list[Row]:
     """Add the version columns.  They are empty for a node that has not described itself yet."""
     try:
-        known = session.client.get("/swarmd/versions")["Nodes"]
+        versions_by_node = session.client.get("/swarmd/versions")["Nodes"]
     except ApiError as error:
         if not error.is_not_found:
             raise
@@ -99,14 +99,14 @@ def _with_versions(session: Session, rows: Sequence[Row]) -> list[Row]:
             "this daemon does not list versions: run the command on a manager with swarmd 0.3.0 "
             "or newer"
         ) from error
-    found = ((row, known.get(row["ID"], {})) for row in rows)
+    rows_with_versions = ((row, versions_by_node.get(row["ID"], {})) for row in rows)
     return [
         {
             **row,
             "SwarmdVersion": versions.get("Version", ""),
             "FeatureLevel": str(versions.get("FeatureLevel", "")),
         }
-        for row, versions in found
+        for row, versions in rows_with_versions
     ]
 
 
@@ -131,16 +131,16 @@ def node_row(node: Json, info: Json) -> Row:
 
 def _is_standby(node: Json, info: Json) -> bool:
     """Whether the node is set to become a manager when one is lost."""
-    swarm = (info.get("Cluster") or {}).get("Spec", {}).get("Labels") or {}
-    is_named = (node.get("Spec", {}).get("Labels") or {}).get(STANDBY) == "yes"
-    return is_named and wanted_managers(swarm) > 0
+    swarm_labels = (info.get("Cluster") or {}).get("Spec", {}).get("Labels") or {}
+    has_standby_label = (node.get("Spec", {}).get("Labels") or {}).get(STANDBY) == "yes"
+    return has_standby_label and wanted_managers(swarm_labels) > 0
 
 
-def _tls_status(own: Json | None, info: Json) -> str:
-    wanted = (info.get("Cluster") or {}).get("TLSInfo")
-    if not own or not wanted:
+def _tls_status(node_tls: Json | None, info: Json) -> str:
+    swarm_tls = (info.get("Cluster") or {}).get("TLSInfo")
+    if not node_tls or not swarm_tls:
         return "Unknown"
-    return "Ready" if own == wanted else "Needs Rotation"
+    return "Ready" if node_tls == swarm_tls else "Needs Rotation"
 
 
 @command("ps", "[NODE...]", count=(0, None))
@@ -155,9 +155,9 @@ def ps(session: Session, args: list[str], *, filter_: Sequence[str], **shape: bo
     problems: list[SwarmError] = []
     for reference in args or ["self"]:
         try:
-            wanted = parsed_filters(filter_)
-            wanted.setdefault("node", []).append(_resolve_node(session, reference)["ID"])
-            tasks += session.client.list("/tasks", filters(wanted))
+            task_filters = parsed_filters(filter_)
+            task_filters.setdefault("node", []).append(_resolve_node(session, reference)["ID"])
+            tasks += session.client.list("/tasks", filters(task_filters))
         except SwarmError as error:
             problems.append(error)
     if tasks or not problems:
@@ -215,8 +215,11 @@ def update(
                 raise InvalidArgumentError(f"key {key} doesn't exist in node's labels")
             del labels[key]
         spec = {**node["Spec"], "Labels": labels}
-        spec |= {"Role": role} if role is not None else {}
-        return spec | ({"Availability": availability} if availability is not None else {})
+        if role is not None:
+            spec["Role"] = role
+        if availability is not None:
+            spec["Availability"] = availability
+        return spec
 
     # A change that takes something away must not guess which of two nodes with the same name is
     # meant.
@@ -274,12 +277,12 @@ def readmit(session: Session, args: list[str]) -> None:
 def rm(session: Session, args: list[str], *, force: bool) -> None:
     """Remove one or more nodes from the swarm."""
     query = {"force": "1"} if force else None
-    earlier = _fetch_losses(session)
+    earlier_losses = _fetch_losses(session)
     try:
         remove_each(args, lambda reference: session.client.delete(path("nodes", reference), query))
     finally:
         for key, text in _fetch_losses(session).items():
-            if key not in earlier:
+            if key not in earlier_losses:
                 click.echo(one_line(f"WARNING: {text}"), err=True)
 
 
@@ -314,24 +317,29 @@ def vacate(session: Session, args: list[str], *, engine: bool) -> None:
             systemd.tell(f"EXTEND_TIMEOUT_USEC={_VACATE_CALL_TIMEOUT_S * 1_000_000}")
         return dict(json.loads(session.client.call("POST", "/swarmd/node/vacate", query).read()))
 
-    found = call()
-    if reason := found.get("Skipped"):
+    answer = call()
+    if reason := answer.get("Skipped"):
         click.echo(f"No task was stopped: {reason}.")
         return
-    asked = found["Stopped"] + found["Stopping"]
-    left = found["Stopping"]
-    if found.get("IsPending"):
-        click.echo(f"Waiting for {left} of {asked} tasks, at most for their grace periods.")
-    while found.get("IsPending"):
-        found = call()
-        left = left if found.get("Skipped") else found["Stopping"]
-        asked = max(asked, found["Stopped"] + left)
-    rest = f", and {left} still stopping" if left else ""
-    click.echo(f"Tasks of this node: {asked - left} stopped{rest}.")
+    total_count = answer["Stopped"] + answer["Stopping"]
+    stopping_count = answer["Stopping"]
+    if answer.get("IsPending"):
+        click.echo(
+            f"Waiting for {stopping_count} of {total_count} tasks, at most for their grace periods."
+        )
+    while answer.get("IsPending"):
+        answer = call()
+        if not answer.get("Skipped"):
+            stopping_count = answer["Stopping"]
+        total_count = max(total_count, answer["Stopped"] + stopping_count)
+    rest = f", and {stopping_count} still stopping" if stopping_count else ""
+    click.echo(f"Tasks of this node: {total_count - stopping_count} stopped{rest}.")
     click.echo("It takes tasks again when its engine has restarted, or after a minute.")
 
 
-def _change_role(session: Session, references: Sequence[str], role: str, done: str) -> None:
+def _change_role(
+    session: Session, references: Sequence[str], role: str, success_format: str
+) -> None:
     is_promotion = role == "manager"
     for reference in references:
         node = fetch_node(session.client, reference, prefers_living=is_promotion)
@@ -341,10 +349,10 @@ def _change_role(session: Session, references: Sequence[str], role: str, done: s
         update_node(
             session.client,
             reference,
-            lambda found: {**found["Spec"], "Role": role},
+            lambda current_node: {**current_node["Spec"], "Role": role},
             prefers_living=is_promotion,
         )
-        click.echo(done.format(reference))
+        click.echo(success_format.format(reference))
 
 
 def _resolve_node(session: Session, reference: str) -> Json:

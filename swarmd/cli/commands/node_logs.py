@@ -40,21 +40,21 @@ def logs(session: Session, args: list[str], *, follow: bool, since: str, tail: s
         raise InvalidArgumentError(f"invalid --tail {tail}: use a whole number, or all")
     client = session.client
     node = args[0] if args else SELF
-    count = tail.lstrip("0")
+    count = tail.lstrip("0")  # empty for `--tail 0`
     query = {"since": parse.moment("since", since)} if since else {}
     # With `--tail 0`, one entry is still fetched, to learn where following starts.
-    found = fetch(client, node, query if tail == "all" else {**query, "tail": count or "1"})
-    if note := found.get("Note"):
+    page = fetch(client, node, query if tail == "all" else {**query, "tail": count or "1"})
+    if note := page.get("Note"):
         click.echo(note, err=True)
-    entries = found["Entries"]
+    entries = page["Entries"]
     _print(lines(entries if count else ()))
     if follow:
         _follow(client, node, query, entries[-1]["Number"] if entries else 0)
 
 
-def _follow(client: Client, node: str, query: Mapping[str, str], last: int) -> None:
+def _follow(client: Client, node: str, query: Mapping[str, str], last_number: int) -> None:
     def fetch_next() -> Json:
-        return fetch(client, node, {"after": str(last)} if last else query)
+        return fetch(client, node, {"after": str(last_number)} if last_number else query)
 
     for page in poll(
         fetch_next,
@@ -63,8 +63,8 @@ def _follow(client: Client, node: str, query: Mapping[str, str], last: int) -> N
         on_outage=lambda error: click.echo(one_line(f"Waiting for the node. {error}"), err=True),
     ):
         entries = page["Entries"]
-        _print(lines(entries, last))
-        last = entries[-1]["Number"] if entries else last
+        _print(lines(entries, last_number))
+        last_number = entries[-1]["Number"] if entries else last_number
 
 
 def _print(text: Iterable[str]) -> None:
@@ -84,8 +84,8 @@ def fetch(client: Client, node: str, query: Mapping[str, str]) -> Json:
                 "this daemon is too old to show logs: upgrade it, or run `journalctl -u swarmd` on "
                 "the node"
             ) from error
-        if node == SELF and is_away(client, error) and (found := _read_from_files(query)):
-            return found
+        if node == SELF and is_away(client, error) and (page := _read_from_files(query)):
+            return page
         raise
 
 

@@ -106,7 +106,7 @@ def _set_mute(session: Session, names: list[str], duration: int) -> str:
 @switch("--json", text="Print as JSON")
 def ls(session: Session, _args: list[str], *, json: bool) -> None:
     """List the receivers, without their addresses."""
-    found = session.client.list(_RECEIVERS)
+    receivers = session.client.list(_RECEIVERS)
     rows = [
         (
             receiver["Name"],
@@ -114,10 +114,10 @@ def ls(session: Session, _args: list[str], *, json: bool) -> None:
             _describe_subscription(receiver),
             _describe_state(receiver),
         )
-        for receiver in found
+        for receiver in receivers
     ]
     heading = ("NAME", "SERVICE", "GETS", "STATE")
-    click.echo(json_text(found, indent=4) if json else table([heading, *rows]).rstrip("\n"))
+    click.echo(json_text(receivers, indent=4) if json else table([heading, *rows]).rstrip("\n"))
 
 
 def _describe_subscription(receiver: Json) -> str:

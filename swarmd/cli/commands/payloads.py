@@ -138,11 +138,11 @@ def post(  # noqa: PLR0913 - a released signature
 def _replace_data(client: Client, kind: str, reference: str, data: bytes) -> None:
     """Replace only the data of a secret or config (`kind`), and print the reference."""
     name = name_of(client, kind, reference)  # The id may be that of an earlier revision.
-    found = client.get(path(f"{kind}s", name))
-    spec = {**found["Spec"], "Data": _encode(data)}
+    payload = client.get(path(f"{kind}s", name))
+    spec = {**payload["Spec"], "Data": _encode(data)}
     _check_template(kind, spec, data)
-    version = str(found["Version"]["Index"])
-    client.post(path(f"{kind}s", found["ID"], "update"), spec, {"version": version})
+    version = str(payload["Version"]["Index"])
+    client.post(path(f"{kind}s", payload["ID"], "update"), spec, {"version": version})
     click.echo(reference)
 
 
@@ -163,22 +163,22 @@ def _print_list(
     client: Client, kind: str, filter_: Sequence[str], columns: str, *, format_: str, is_quiet: bool
 ) -> None:
     """Print the objects of a kind, sorted by name.  `columns` is the default table."""
-    found = client.list(f"/{kind}s", filters(parsed_filters(filter_)))
-    found.sort(key=lambda item: natural_key(item["Spec"]["Name"]))
+    payloads = client.list(f"/{kind}s", filters(parsed_filters(filter_)))
+    payloads.sort(key=lambda item: natural_key(item["Spec"]["Name"]))
     now = utc_now()
-    rows = [_row(kind, item, now) for item in found]
+    rows = [_row(kind, item, now) for item in payloads]
     text = listed(rows, _HEADINGS, format_=format_, default=columns, is_quiet=is_quiet)
     click.echo(text, nl=False)
 
 
-def _row(kind: str, found: Json, now: float) -> Row:
-    spec = found["Spec"]
+def _row(kind: str, payload: Json, now: float) -> Row:
+    spec = payload["Spec"]
     return {
-        "ID": found["ID"],
+        "ID": payload["ID"],
         "Name": spec["Name"],
         **({"Driver": driver_name(spec)} if kind == "secret" else {}),
-        "CreatedAt": age(found["CreatedAt"], now),
-        "UpdatedAt": age(found["UpdatedAt"], now),
+        "CreatedAt": age(payload["CreatedAt"], now),
+        "UpdatedAt": age(payload["UpdatedAt"], now),
         "Labels": LabelsCell(spec.get("Labels") or {}),
     }
 
@@ -189,7 +189,7 @@ def driver_name(spec: Json) -> str:
 
 
 def pretty_view(found: Json) -> Json:
-    """The fields that the `--pretty` templates of secrets and configs share."""
+    """Return the fields that the `--pretty` templates of secrets and configs share."""
     return {
         "ID": found["ID"],
         "Name": found["Spec"]["Name"],

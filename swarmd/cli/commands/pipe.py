@@ -50,17 +50,18 @@ def pipe(session: Session, args: list[str], *, has_input: bool) -> None:
 
 def _run(engine: str, container: str, argv: list[str], *, has_input: bool) -> None:
     client = Client(f"unix://{engine}")
-    parent = os.getppid()
+    parent_pid = os.getppid()
     body = {"Cmd": argv, "AttachStdin": has_input, "AttachStdout": True, "AttachStderr": True}
     created = client.call("POST", path("containers", container, "exec"), body=body)
     exec_id = json.loads(created.read())["Id"]
     input_sent = threading.Event()
-    target = path("exec", exec_id, "json")
+    state_path = path("exec", exec_id, "json")
     # No outage is tolerated, because an engine that restarts forgets the command.
-    states = poll(lambda: client.get(target), interval_s=_POLL_INTERVAL_S, max_outage_s=0)
+    states = poll(lambda: client.get(state_path), interval_s=_POLL_INTERVAL_S, max_outage_s=0)
 
     def wait_for_pid() -> int:
-        return int(next(state for state in states if state["Pid"] or not state["Running"])["Pid"])
+        first_state = next(state for state in states if state["Pid"] or not state["Running"])
+        return int(first_state["Pid"])
 
     guard = ExecGuard(container, wait_for_pid)
     with socket.socket(socket.AF_UNIX) as connection:
@@ -70,18 +71,22 @@ def _run(engine: str, container: str, argv: list[str], *, has_input: bool) -> No
             threading.Thread(target=_feed, args=(connection, input_sent), daemon=True).start()
         pid = wait_for_pid()
         guard.watch(pid)
-        dump_bytes, error_tail = _copy(connection, pid, parent, is_dump=not has_input)
+        dump_bytes, error_tail = _copy(connection, pid, parent_pid, is_dump=not has_input)
     state = next(state for state in states if not state["Running"])
     if state["ExitCode"] != 0:
-        words = one_line(" ".join(error_tail.decode(errors="replace").split()))
-        raise ProgramError(f"{argv[0]} exited with {state['ExitCode']}{words and ': '}{words}")
-    if not (input_sent.is_set() if has_input else dump_bytes):
-        what = "did not read the dump" if has_input else "printed nothing"
-        raise ProgramError(f"{argv[0]} {what}")
+        error_text = one_line(" ".join(error_tail.decode(errors="replace").split()))
+        detail = f": {error_text}" if error_text else ""
+        raise ProgramError(f"{argv[0]} exited with {state['ExitCode']}{detail}")
+    if has_input and not input_sent.is_set():
+        raise ProgramError(f"{argv[0]} did not read the dump")
+    if not has_input and not dump_bytes:
+        raise ProgramError(f"{argv[0]} printed nothing")
     guard.release()
 
 
-def _copy(connection: socket.socket, pid: int, parent: int, *, is_dump: bool) -> tuple[int, bytes]:
+def _copy(
+    connection: socket.socket, pid: int, parent_pid: int, *, is_dump: bool
+) -> tuple[int, bytes]:
     """Read the command's output to its end.  Returns the size of a dump, and the last errors.
 
     The engine drops unread output two seconds after a command has ended.  Once it has ended, the
@@ -94,7 +99,8 @@ def _copy(connection: socket.socket, pid: int, parent: int, *, is_dump: bool) ->
     output = sys.stdout.fileno()
     is_open = True
     os.set_blocking(output, not is_dump)
-    stalled_polls = silent_polls = 0
+    stalled_polls = 0
+    silent_polls = 0
     while is_open or unwritten:
         has_room = not unwritten or (
             len(unwritten) < _MAX_BUFFERED_BYTES and not Path(f"/proc/{pid}").exists()
@@ -106,12 +112,13 @@ def _copy(connection: socket.socket, pid: int, parent: int, *, is_dump: bool) ->
         stalled_polls = stalled_polls + 1 if unwritten and not writable else 0
         silent_polls = silent_polls + 1 if is_dump and not (readable or unwritten) else 0
         _check_progress(
-            parent,
+            parent_pid,
             stall_s=stalled_polls * _POLL_INTERVAL_S,
             silence_s=silent_polls * _POLL_INTERVAL_S,
         )
         if writable:
-            del unwritten[: os.write(output, unwritten)]
+            written_bytes = os.write(output, unwritten)
+            del unwritten[:written_bytes]
         if readable:
             data = _receive(connection, is_dump=is_dump)
             is_open = bool(data)
@@ -124,9 +131,9 @@ def _copy(connection: socket.socket, pid: int, parent: int, *, is_dump: bool) ->
     return dump_bytes, error_tail
 
 
-def _check_progress(parent: int, *, stall_s: float, silence_s: float) -> None:
+def _check_progress(parent_pid: int, *, stall_s: float, silence_s: float) -> None:
     """Raises ProgramError if the reader has gone or hangs, or if the command hangs."""
-    if os.getppid() != parent:
+    if os.getppid() != parent_pid:
         raise ProgramError("the program that started this one has ended")
     if stall_s > _MAX_STALL_S:
         raise ProgramError("restic stopped reading the dump: check the storage, and room in /tmp")

@@ -168,13 +168,13 @@ def _deploy(
     is_detached = flags["detach"] and not flags["wait"]
     print_addresses_once = functools.cache(lambda: _print_addresses(client, project.name))
     moves = PoolMoves(client, plan.data.swarm.services, {} if is_detached else plan.specs.services)
-    deadline = functools.cache(lambda: Deadline(timeout / 1e9 or math.inf))
+    get_deadline = functools.cache(lambda: Deadline(timeout / 1e9 or math.inf))
     wait_for_project = functools.partial(
         wait_for, client, timeout=timeout, is_brief=not printer.is_verbose, warnings=WarningLog()
     )
 
-    def wait(sent: Deployment, copies: PendingCopies) -> None:
-        deadline()  # The first call starts the timeout.
+    def wait(deployment: Deployment, copies: PendingCopies) -> None:
+        get_deadline()  # The first call starts the timeout.
         if is_for_run:
             copies.leave_to_leader()
 
@@ -183,14 +183,14 @@ def _deploy(
             print_addresses_once()
 
         wait_for_project(
-            sent,
+            deployment,
             is_quiet=False,
             is_start_enough=is_detached,
             on_started=None if is_for_run or is_detached else on_started,
         )
 
     terms += ttl.terms
-    sent = plan.apply(
+    deployment = plan.apply(
         terms,
         printer.messages,
         is_build_quiet=flags["quiet_build"],
@@ -199,14 +199,14 @@ def _deploy(
         is_rehearsed=True,
     )
     ttl.finish()
-    if moves.wait(printer.messages, deadline()):
-        restarted = replace(sent, revision=None)
-        wait_for_project(restarted, is_quiet=True)
+    if moves.wait(printer.messages, get_deadline()):
+        restarted_deployment = replace(deployment, revision=None)
+        wait_for_project(restarted_deployment, is_quiet=True)
         click.echo("The data is in the pool, and the services run again.")
-    if sent.revision:  # The plan has already warned about the images that it could inspect.
-        _warn_of_unnamed_volumes(client, plan.specs, sent.unknown_images, printer)
+    if deployment.revision:  # The plan has already warned about the images that it could inspect.
+        _warn_of_unnamed_volumes(client, plan.specs, deployment.unknown_images, printer)
     if not is_for_run:
-        if hint := retry(lambda: describe_missing_backups(client, sent.stack)):
+        if hint := retry(lambda: describe_missing_backups(client, deployment.stack)):
             printer.messages.progress(hint)
         print_addresses_once()
     return 0
@@ -236,7 +236,8 @@ def _show_plan(
         warnings += plan.list_warnings()
         if flags["dry_run"] or flags["replace"]:  # Otherwise `_ask_about_conflicts` asks the user.
             conflict = plan.take_over.describe_conflict() if plan.take_over else ""
-            warnings[:0] = filter(None, (conflict, one_line(describe_undone_edits(plan))))
+            undone_edits = one_line(describe_undone_edits(plan))
+            warnings[:0] = filter(None, (conflict, undone_edits))  # These are printed first.
         if flags["dry_run"]:
             outcome = plan.preview(warnings.append).outcome()
         else:
@@ -326,9 +327,9 @@ def _warn_of_unnamed_volumes(
 
 
 def _print_addresses(client: Client, stack: str) -> None:
-    found = retry(lambda: list(addresses(client, stack)))
-    width = max((len(name) for name, _ in found), default=0)
-    for name, address in found:
+    service_addresses = retry(lambda: list(addresses(client, stack)))
+    width = max((len(name) for name, _ in service_addresses), default=0)
+    for name, address in service_addresses:
         click.echo(one_line(f"{name:<{width}}  {address}"))
 
 
@@ -336,7 +337,7 @@ def _show_preview(plan: ProjectPlan, outcome: Json, *, changes_ttl: bool = False
     from swarmd.cli.plan.run import CHANGES, show  # noqa: PLC0415 - slow to import
 
     has_other_changes = changes_ttl or plan.tasks.starts_services
-    if has_other_changes and not any(found["Action"] for found in outcome["Differences"]):
+    if has_other_changes and not any(difference["Action"] for difference in outcome["Differences"]):
         click.echo("Nothing else would change.")
         return CHANGES
     return show(outcome, is_json=False)
@@ -416,17 +417,19 @@ def down(session: Session, _args: list[str], /, **flags: Any) -> None:
         _hand_back(client, project.name, external_objects(loaded), is_accepted=flags["yes"])
         stop_following(client, project.name)
         return
-    are_its_files = bool(flags["file"]) or not flags["project_name"]  # as in Compose
-    explicit = list_explicit_names(loaded, project.name) if loaded and are_its_files else None
+    files_belong_to_project = bool(flags["file"]) or not flags["project_name"]  # as in Compose
+    explicit_names = (
+        list_explicit_names(loaded, project.name) if loaded and files_belong_to_project else None
+    )
     printer = ProjectPrinter(
-        FileNames(project.name, explicit=explicit), is_verbose=flags["verbose"]
+        FileNames(project.name, explicit=explicit_names), is_verbose=flags["verbose"]
     )
     messages = PRINTED._replace(progress=printer.messages.progress)
     scope = find_scope(
         client,
         project,
         loaded,
-        are_its_files=are_its_files,
+        are_its_files=files_belong_to_project,
         removes_orphans=flags["remove_orphans"],
     )
     for warning in scope.describe_staying():
@@ -434,9 +437,9 @@ def down(session: Session, _args: list[str], /, **flags: Any) -> None:
     if flags["volumes"]:
         _remove_with_volumes(session, scope, messages, is_accepted=flags["yes"])
         return
-    stale = describe_stale_folders(client, project.name, loaded, scope.staying)
+    stale_folder_notes = describe_stale_folders(client, project.name, loaded, scope.staying)
     _remove_services(session, scope, messages)
-    for line in stale:
+    for line in stale_folder_notes:
         click.echo(line)
 
 
@@ -448,9 +451,13 @@ def _remove_services(
 
     if scope.is_untouched:
         return
-    kept = scope.list_kept_objects(session.client) | {("secret", name) for name in kept_secrets}
+    kept_objects = scope.list_kept_objects(session.client) | {
+        ("secret", name) for name in kept_secrets
+    }
     stop_following(session.client, scope.stack)
-    remove_stacks(session, [scope.stack], detach=False, purge=False, kept=kept, messages=messages)
+    remove_stacks(
+        session, [scope.stack], detach=False, purge=False, kept=kept_objects, messages=messages
+    )
 
 
 def _remove_with_volumes(
@@ -460,41 +467,52 @@ def _remove_with_volumes(
     stack = scope.stack
     loaded = scope.loaded
     swarm = look_at(client, stack)
-    listed = swarm.volumes()
-    named, spared = scope.split_volumes(swarm)
+    volume_listing = swarm.volumes()
+    named_volumes, spared_volumes = scope.split_volumes(swarm)
     handover = fetch_project(client, stack).handover
     is_returned = bool(handover and handover.is_returned)
     if is_returned:
         click.echo("Docker Compose has the project's data, so only old copies are deleted.")
-        named = [volume for volume in named if volume["State"] == "old copy"]
-    volumes = list(skip_foreign_volumes(stack, named, PRINTED))
+        named_volumes = [volume for volume in named_volumes if volume["State"] == "old copy"]
+    volumes = list(skip_foreign_volumes(stack, named_volumes, PRINTED))
     check_may_remove(client, stack, swarm, volumes)
     doubt = scope.find_doubt(volumes)
     if doubt and not is_accepted and (doubt.is_likely or can_ask()):
         confirm(doubt.text, "delete that data all the same", "--yes")
-    generated = scope.select_secrets(list_generated(client, stack, external_objects(loaded)))
-    _remove_services(session, scope, messages, generated)
-    for volume in spared:
+    generated_secrets = scope.select_secrets(
+        list_generated(client, stack, external_objects(loaded))
+    )
+    _remove_services(session, scope, messages, generated_secrets)
+    for volume in spared_volumes:
         PRINTED.progress(scope.describe_spared(volume))
-    kept, problems = remove_volumes(client, stack, volumes, messages)
-    for node in listed["Missing"]:
-        kept.add(node["NodeID"])
+    nodes_keeping_volumes, problems = remove_volumes(client, stack, volumes, messages)
+    for node in volume_listing["Missing"]:
+        nodes_keeping_volumes.add(node["NodeID"])
         name = node["Hostname"] or node["NodeID"]
         problems.append(
             f"the volumes on {name} stay, because {node['Error']}: run this again later"
         )
     declared = loaded.model["services"] if loaded else ()
-    names = [name_in(stack, name) for name in declared]
-    forget_homes(client, swarm, names, volumes, kept, scope.list_kept_homes(spared))
+    service_names = [name_in(stack, name) for name in declared]
+    forget_homes(
+        client,
+        swarm,
+        service_names,
+        volumes,
+        nodes_keeping_volumes,
+        scope.list_kept_homes(spared_volumes),
+    )
     # If `down` has only the project's name, a spared volume does not keep the app's record: a
     # former version may have left it.
-    has_remains = bool(kept or scope.staying or (spared and scope.are_its_files))
+    has_remains = bool(
+        nodes_keeping_volumes or scope.staying or (spared_volumes and scope.are_its_files)
+    )
     if not has_remains:
         remove_app_record(client, stack, PRINTED)
-    if generated:
+    if generated_secrets:
         has_data = may_leave_data(stack, swarm, loaded if scope.are_its_files else None, volumes)
         remove_generated(
-            client, generated, PRINTED, has_data=has_data or is_returned or has_remains
+            client, generated_secrets, PRINTED, has_data=has_data or is_returned or has_remains
         )
     if problems:
         raise SeveralError(problems)

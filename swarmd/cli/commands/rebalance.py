@@ -21,13 +21,13 @@ def rebalance(session: Session, args: list[str], *, dry_run: bool, json: bool) -
     """
     client = session.client
     query = {"services": ",".join(args)}
-    found = client.get(_PATH, query) if dry_run else client.post(_PATH, query=query)
-    assert isinstance(found, dict)
+    answer = client.get(_PATH, query) if dry_run else client.post(_PATH, query=query)
+    assert isinstance(answer, dict)
     if json:
-        click.echo(json_text(found, indent=4))
+        click.echo(json_text(answer, indent=4))
         return
-    lines = [*told(found["Services"])] if found["Services"] else ["There is nothing to move."]
-    lines += [f"{name} is skipped: {why}" for name, why in sorted(found["Skipped"].items())]
-    if found["Services"] and not dry_run:
+    lines = [*told(answer["Services"])] if answer["Services"] else ["There is nothing to move."]
+    lines += [f"{name} is skipped: {why}" for name, why in sorted(answer["Skipped"].items())]
+    if answer["Services"] and not dry_run:
         lines.append("The moves have started. To follow them: swarmd service ps SERVICE")
     click.echo("\n".join(map(one_line, lines)))

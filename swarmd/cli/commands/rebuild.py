@@ -52,7 +52,8 @@ from swarmd.wire.packed import pack, unpack
 from swarmd.wire.times import rfc3339
 
 _POLL_INTERVAL_S = 0.5
-#: A swarm that stopped saving its state this long before another is no longer offered as a choice.
+#: Twins are swarms that save their state to the same location.  A twin that stopped saving this
+#: long before the chosen state is no longer offered as a choice.
 _TWIN_SILENCE = 7 * 24 * HOUR
 
 
@@ -78,12 +79,14 @@ def saved_state(location: str, secret_file: str, at: str) -> bytes:
             f"{str(error).rstrip('.')}. Write the bucket's present {' and '.join(LASTING_KEYS)} into "
             f"{secret_file}, and keep its password"
         ) from error
-    listed = list(backups_among(snapshots, ""))
-    backups = msgspec.to_builtins([shown_backup("", backup) for backup in listed])
-    found = chosen_backup(backups, at, f"the swarm at {location}")
-    data = asyncio.run(restic.read(repository, found["ID"]))
-    if not (at and found["ID"].startswith(at)):
-        _check_twins(data, listed[: backups.index(found) + 1], location)
+    states = list(backups_among(snapshots, ""))
+    backups = msgspec.to_builtins([shown_backup("", backup) for backup in states])
+    chosen = chosen_backup(backups, at, f"the swarm at {location}")
+    data = asyncio.run(restic.read(repository, chosen["ID"]))
+    if not (at and chosen["ID"].startswith(at)):
+        # `at` does not name this state by its id, so the user may have meant another swarm's.
+        states_until_chosen = states[: backups.index(chosen) + 1]
+        _check_twins(data, states_until_chosen, location)
     return _set_backup_location(data, location)
 
 
@@ -131,9 +134,11 @@ def _format_time(at: Timestamp) -> str:
 
 
 def find_volume_time(location: str, secret_file: str, at: str) -> str:
-    """Return the `--at` for the volumes that go with the state `at`.  Their backups have other ids.
+    """Return the `--at` that selects the volume backups which belong to the swarm's state `at`.
 
-    A swarm's last state goes with its last backups, and an earlier one with those up to its time.
+    If `at` is the id of a state, it cannot select them, because they have ids of their own.  A
+    swarm's last state belongs with the last volume backups, so the result is "".  An earlier state
+    belongs with the backups up to its time, so the result is that time.
     """
     if not is_backup_id(at):
         return at
@@ -161,15 +166,19 @@ def describe_unsaved(data: bytes, location: str, secret_file: str) -> list[str]:
 
     For single missing files it only prints a warning, since a backup of the volume may have them.
     """
-    used = [need for need in list_needs(restore(unpack(data, State).slices)) if need.services]
-    if not used:
+    needs = [need for need in list_needs(restore(unpack(data, State).slices)) if need.services]
+    if not needs:
         return []
     repository = _find_repository(LOCATION.parse("--from", location), secret_file)
-    saved = index_artifacts(asyncio.run(Restic().snapshots(repository, skips_unreadable=True)))
-    for need in used:
-        if need.artifact in saved and (count := count_omitted(saved[need.artifact])):
+    saved_artifacts = index_artifacts(
+        asyncio.run(Restic().snapshots(repository, skips_unreadable=True))
+    )
+    for need in needs:
+        if need.artifact in saved_artifacts and (
+            omitted_count := count_omitted(saved_artifacts[need.artifact])
+        ):
             click.echo(
-                f"WARNING: the application had changed {count} of {need.artifact.title} before "
+                f"WARNING: the application had changed {omitted_count} of {need.artifact.title} before "
                 "they were saved: unless the volume has a backup of its own, run `swarmd up` to "
                 "send the project's copies",
                 err=True,
@@ -177,8 +186,8 @@ def describe_unsaved(data: bytes, location: str, secret_file: str) -> list[str]:
     return [
         f"the backups lack {need.artifact.title} of {', '.join(need.services)}: unless a former "
         "node returns with that, deploy it again from its sources"
-        for need in used
-        if need.artifact not in saved
+        for need in needs
+        if need.artifact not in saved_artifacts
     ]
 
 
@@ -236,13 +245,13 @@ def bring_back_volumes(client: Client, nodes: int, at: str) -> None:
     show_join_command(client, client.get("/info")["Swarm"]["NodeID"], ("worker",))
     (line,) = format_step(advise_restoring_lost("go on later, if you stop here", at))
     click.echo(f"{line}\n")
-    shown = ""
-    for waiting in poll(lambda: _describe_wait(client, nodes), interval_s=_POLL_INTERVAL_S):
-        if not waiting:
+    shown_text = ""
+    for wait_text in poll(lambda: _describe_wait(client, nodes), interval_s=_POLL_INTERVAL_S):
+        if not wait_text:
             break
-        if waiting != shown:
-            click.echo(waiting)
-            shown = waiting
+        if wait_text != shown_text:
+            click.echo(wait_text)
+            shown_text = wait_text
     restore_lost(client, at, dry_run=False, detach=False)
 
 

@@ -75,18 +75,20 @@ def _has_majority(client: Client, info: Json) -> bool:
 
 def plan(info: Json) -> str:
     """Describe what the recovery will do; `info` is the `Swarm` part of `/info`."""
-    others = {
-        node: at for node, at in _get_manager_addresses(info).items() if node != info["NodeID"]
+    other_managers = {
+        node: manager_address
+        for node, manager_address in _get_manager_addresses(info).items()
+        if node != info["NodeID"]
     }
     lines = [
         f"The swarm continues with this node ({info['NodeAddr']}) as its only manager.",
         "Services, networks, secrets, configs and nodes stay as this node knows them.",
         "Containers keep running. Tasks of lost hosts are started elsewhere.",
     ]
-    if others:
+    if other_managers:
         lines += [
             "These nodes will no longer be managers:",
-            *(f"  {address}  (node {node})" for node, address in others.items()),
+            *(f"  {address}  (node {node})" for node, address in other_managers.items()),
             "If they come back, they rejoin as workers; changes that only they know are lost.",
         ]
     return "\n".join(lines)

@@ -19,9 +19,9 @@ _LOGS_HEADER = ("TIME", "NODE", "STATUS", "TASK", "ENDED BY", "REQUEST")
 @switch("--json", text="Print as JSON")
 def ls(session: Session, _args: list[str], /, **flags: bool) -> None:
     """List the routes, and what is wrong with them."""
-    found = session.client.get("/swarmd/routes")
+    answer = session.client.get("/swarmd/routes")
     if flags["json"]:
-        click.echo(json.dumps(found, indent=4))
+        click.echo(json.dumps(answer, indent=4))
         return
     rows = [
         (
@@ -36,15 +36,15 @@ def ls(session: Session, _args: list[str], /, **flags: bool) -> None:
             str(route["Errors"]),
             ",".join(route.get("Guards", ["unknown"])) or "none",
         )
-        for route in found["Routes"]
+        for route in answer["Routes"]
     ]
     click.echo(table([_HEADER, *rows]).rstrip("\n"))
-    if floating := found.get("Floating"):
+    if floating := answer.get("Floating"):
         holders = " and ".join(floating["Holders"]) or "no node that answers"
         candidates = ", ".join(floating["Candidates"]) or "none"
         text = f"{floating['Address']} is held by {holders} (candidates: {candidates})"
         click.echo(f"\nFloating address {one_line(text)}")
-    if lines := list(problems(found)):
+    if lines := list(problems(answer)):
         click.echo("\n".join(["", *map(one_line, lines)]))
 
 
@@ -61,9 +61,11 @@ def logs(session: Session, args: list[str], /, *, tail: int, **flags: bool) -> N
     A sample of the requests over a rate limit is listed too.
     """
     # People paste a URL, or a route with its path and port.
-    host = re.split("[/:]", re.sub("^https?://", "", args[0].lower()))[0].rstrip(".") or args[0]
+    without_scheme = re.sub("^https?://", "", args[0].lower())
+    bare_host, *_ = re.split("[/:]", without_scheme)
+    host = bare_host.rstrip(".") or args[0]
     try:
-        found = session.client.get("/swarmd/routes/logs", {"host": host, "tail": str(tail)})
+        answer = session.client.get("/swarmd/routes/logs", {"host": host, "tail": str(tail)})
     except SwarmError as error:
         if error.code is not ErrorCode.UNKNOWN_CALL:
             raise
@@ -71,16 +73,16 @@ def logs(session: Session, args: list[str], /, *, tail: int, **flags: bool) -> N
             "`swarmd route logs` needs swarmd 0.4: upgrade the nodes"
         ) from error
     if flags["json"]:
-        click.echo(json.dumps(found, indent=4))
+        click.echo(json.dumps(answer, indent=4))
         return
-    if rows := [_format_failure(request, host) for request in found["Requests"]]:
+    if rows := [_format_failure(request, host) for request in answer["Requests"]]:
         click.echo(table([_LOGS_HEADER, *rows]).rstrip("\n"))
-    elif not found["Problems"]:
+    elif not answer["Problems"]:
         click.echo(
             f"No request to {host} has failed lately. Those that are still open are not listed yet.",
             err=True,
         )
-    for problem in found["Problems"]:
+    for problem in answer["Problems"]:
         click.echo(f"WARNING: {one_line(problem)}", err=True)
 
 

@@ -79,12 +79,12 @@ def rm(session: Session, args: list[str], *, force: bool) -> None:
     remove_each(args, lambda reference: session.client.delete(path("secrets", reference), query))
 
 
-def _pretty(found: Json) -> str:
+def _pretty(secret: Json) -> str:
     from swarmd.cli.format.template import parse  # noqa: PLC0415 - keep `ls` lean
 
     view = {
-        **payloads.pretty_view(found),
-        "Driver": payloads.driver_name(found["Spec"]),
+        **payloads.pretty_view(secret),
+        "Driver": payloads.driver_name(secret["Spec"]),
     }
     return parse(_PRETTY).render(view)
 

@@ -48,13 +48,13 @@ def status(
         nodes = client.list("/nodes")
         click.echo(_format_counts(nodes, client.list("/services", {"status": "true"})))
         _print_problems(problems, is_whole=everything)
-        if full := _list_full_nodes(problems):
+        if full_node_ids := _list_full_nodes(problems):
             volumes = client.get("/swarmd/volumes", {"sizes": "1"})["Volumes"]
             names = {node["ID"]: node.get("Description", {}).get("Hostname", "") for node in nodes}
-            for node_id in sorted(full):
-                own = [volume for volume in volumes if volume["NodeID"] == node_id]
+            for node_id in sorted(full_node_ids):
+                node_volumes = [volume for volume in volumes if volume["NodeID"] == node_id]
                 reference = choose_reference(node_id, names)
-                for line in _describe_old_copies(own, reference, is_whole=everything):
+                for line in _describe_old_copies(node_volumes, reference, is_whole=everything):
                     click.echo(line)
         if hint := _describe_unsaved(_fetch_unsaved(client), ""):
             click.echo(f"\n{hint}")
@@ -112,8 +112,8 @@ def _describe_old_copies(volumes: Sequence[Json], node: str, *, is_whole: bool) 
 
 def describe_missing_backups(client: Client, stack: str = "") -> str:
     """Describe the data without a backup, in one stack or all, or return "" if there is none."""
-    listed = _fetch_unsaved(client)
-    lines = (_describe_unsaved(listed, stack), *_describe_earlier_backups(listed, stack))
+    operations = _fetch_unsaved(client)
+    lines = (_describe_unsaved(operations, stack), *_describe_earlier_backups(operations, stack))
     return "\n".join(filter(None, lines))
 
 
@@ -121,10 +121,10 @@ def _fetch_unsaved(client: Client) -> Json:
     return client.find(OPERATIONS, {"unsaved": "1"}) or {}
 
 
-def _describe_earlier_backups(listed: Json, stack: str) -> list[str]:
-    """Name the backups from before their slots' volumes were made, as after `down --volumes`."""
+def _describe_earlier_backups(operations: Json, stack: str) -> list[str]:
+    """Name the backups that are older than their slots' volumes, as after `down --volumes`."""
     lines = []
-    for backup in listed.get("EarlierBackups", ()):
+    for backup in operations.get("EarlierBackups", ()):
         if stack in ("", backup["Stack"]) and (advice := decode_advice(backup)):
             when = age(backup["Time"], utc_now()).lower()
             cause = f"The last backup of {backup['Slot']} was made {when}, {advice.cause}"
@@ -132,8 +132,8 @@ def _describe_earlier_backups(listed: Json, stack: str) -> list[str]:
     return lines[:_MAX_UNSAVED]
 
 
-def _describe_unsaved(listed: Json, stack: str) -> str:
-    unsaved = [entry for entry in listed.get("Unsaved", ()) if stack in ("", entry["Stack"])]
+def _describe_unsaved(operations: Json, stack: str) -> str:
+    unsaved = [entry for entry in operations.get("Unsaved", ()) if stack in ("", entry["Stack"])]
     names = [name for entry in unsaved for name in entry.get("Writers") or [entry["Service"]]]
     if not names:
         return ""
@@ -144,7 +144,7 @@ def _describe_unsaved(listed: Json, stack: str) -> str:
     )
     if subjects := {entry["Stack"] or entry["Service"] for entry in protectable}:
         name = subjects.pop() if len(subjects) == 1 else "NAME"
-        location = "" if listed["HasRepository"] else " --backup-to LOCATION"
+        location = "" if operations["HasRepository"] else " --backup-to LOCATION"
         advice = f"To protect it: swarmd protect {name}{location}"
     return one_line(f"The data of {', '.join(names[:_MAX_UNSAVED])}{more} has no backup. {advice}")
 

@@ -51,8 +51,10 @@ def stored(client: Client, body: Json) -> str:
 @rights.changed_rights_flags
 def update(session: Session, args: list[str], /, **flags: Any) -> None:
     """Change a token's rights, which ends its open connections."""
-    found = next((token for token in session.client.list(TOKENS) if token["Name"] == args[0]), None)
-    body = rights.changed_rights(flags, required("token", args[0], found))
+    existing_token = next(
+        (token for token in session.client.list(TOKENS) if token["Name"] == args[0]), None
+    )
+    body = rights.changed_rights(flags, required("token", args[0], existing_token))
     if not body:
         raise InvalidArgumentError("name a change, such as --role or --grant-add")
     session.client.post(path("swarmd", "tokens", args[0], "update"), body)

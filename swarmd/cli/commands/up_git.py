@@ -41,27 +41,27 @@ def git_flags(up: Callable[..., int]) -> Callable[..., int]:
 
     @functools.wraps(up)
     def dispatch(session: Session, names: list[str], /, **flags: Any) -> int:
-        given = {*given_names(click.get_current_context()), *session.project_flags}
-        if flags["git"] is None and not given & _FOLLOW_FLAGS:
+        given_flags = {*given_names(click.get_current_context()), *session.project_flags}
+        if flags["git"] is None and not given_flags & _FOLLOW_FLAGS:
             return up(session, names, **flags)
         from swarmd.cli.commands.stack import from_git  # noqa: PLC0415 - slow to import
 
         if flags["git"] is not None and flags["follow_branch"] is not None:
-            _refuse(given - _FOLLOW_FLAGS - _PROJECT_FLAGS - _COMMAND_FLAGS, "with --follow-branch")
+            allowed_flags = _FOLLOW_FLAGS | _PROJECT_FLAGS | _COMMAND_FLAGS
+            _refuse(given_flags - allowed_flags, "with --follow-branch")
             if names:
                 raise InvalidArgumentError("a whole project follows a branch: name no services")
             from_git.follow_branch(session, flags)
             return 0
-        if given & _FOLLOW_FLAGS:
+        if given_flags & _FOLLOW_FLAGS:
             raise InvalidArgumentError("to follow a branch, give both --git and --follow-branch")
-        _refuse(given & {"build", "take_over"}, "with --git")
+        _refuse(given_flags & {"build", "take_over"}, "with --git")
         session.keep_swarm()
         with tempfile.TemporaryDirectory(
             prefix="swarmd-up-", dir=choose_large_temp_dir()
         ) as folder:
-            return up(
-                session, names, **flags | from_git.fetch_commit(Path(folder, "repository"), flags)
-            )
+            commit_flags = from_git.fetch_commit(Path(folder, "repository"), flags)
+            return up(session, names, **(flags | commit_flags))
 
     for option in reversed(_OPTIONS):
         option(dispatch)

@@ -30,7 +30,7 @@ def create(session: Session, args: list[str], /, **flags: Any) -> None:
         query = {"no-password": "1"}
     else:
         body["PasswordHash"] = _read_password_hash(from_stdin=flags["password_stdin"])
-    _check_understood(session.client, body)
+    _check_leader_knows_limits(session.client, body)
     session.client.post(f"{_USERS}/create", body, query)
     click.echo(args[0])
 
@@ -41,23 +41,23 @@ def create(session: Session, args: list[str], /, **flags: Any) -> None:
 @_from_stdin
 def update(session: Session, args: list[str], /, **flags: Any) -> None:
     """Change a user's rights or password, which ends the user's sessions."""
-    present: Json = {"Name": args[0]}
+    current_rights: Json = {"Name": args[0]}
     if any(flags[f"{kind}_{verb}"] for kind in ("stack", "grant") for verb in ("add", "rm")):
-        found = next(
+        existing_user = next(
             (user for user in session.client.list(_USERS) if user["Name"] == args[0]), None
         )
-        present = required("user", args[0], found)
-    body = rights.changed_rights(flags, present)
+        current_rights = required("user", args[0], existing_user)
+    body = rights.changed_rights(flags, current_rights)
     if flags["password"] or flags["password_stdin"]:
         body["PasswordHash"] = _read_password_hash(from_stdin=flags["password_stdin"])
     if not body:
         raise InvalidArgumentError("name a change: --role, --password or --password-stdin")
-    _check_understood(session.client, body)
+    _check_leader_knows_limits(session.client, body)
     session.client.post(path("swarmd", "users", args[0], "update"), body)
     click.echo(args[0])
 
 
-def _check_understood(client: Client, body: Json) -> None:
+def _check_leader_knows_limits(client: Client, body: Json) -> None:
     """Fail on an older leader, which would ignore the stacks and give the user all of them."""
     if body.get("Stacks") or body.get("Grants"):
         client.get("/swarmd/caller")

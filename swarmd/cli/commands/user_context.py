@@ -59,13 +59,17 @@ def context(session: Session, args: list[str], *, address: str, ttl: int) -> Non
 
 
 def _choose_address(client: Client, labels: dict[str, str], given: str) -> str:
-    listened, port = value(labels, API_LISTEN)
+    listen_ip, port = value(labels, API_LISTEN)
     given = given.removeprefix("tcp://").removeprefix("https://").rstrip("/")
     if given.count(":") == 1 or "]:" in given:
         return given
     names = [name for name in value(labels, API_NAMES) or () if "*" not in name]
-    bound = "" if listened in ("0.0.0.0", "::") else listened  # noqa: S104 - nothing is bound
-    host = given.strip("[]") or next(iter(names), bound) or client.get("/info")["Swarm"]["NodeAddr"]
+    specific_ip = "" if listen_ip in ("0.0.0.0", "::") else listen_ip  # noqa: S104 - nothing is bound
+    host = (
+        given.strip("[]")
+        or next(iter(names), specific_ip)
+        or client.get("/info")["Swarm"]["NodeAddr"]
+    )
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 

@@ -35,9 +35,11 @@ def whatif(session: Session, args: list[str], /, **flags: Any) -> None:
     The forecast uses the leader's real scheduler.  It assumes that tasks start and keep running.
     """
     del args
-    asked = {key: ",".join(flags[key]) for key in ("down", "drain", "add", "scale") if flags[key]}
+    change_query = {
+        key: ",".join(flags[key]) for key in ("down", "drain", "add", "scale") if flags[key]
+    }
     stacks = _parse_stacks(flags["stack"])
-    if not (asked or stacks or flags["any_down"]):
+    if not (change_query or stacks or flags["any_down"]):
         raise InvalidArgumentError(
             "name a change: --down NODE, --any-down, --drain NODE, --add NODE, --scale SERVICE=N "
             "or --stack STACK=FILE"
@@ -49,38 +51,42 @@ def whatif(session: Session, args: list[str], /, **flags: Any) -> None:
         # Without a daemon no registry can be asked, so unchanged images keep their digests.
         with contextlib.redirect_stdout(io.StringIO()):
             deploy_files(client, stack, files, "changed" if flags["backup"] else "always")
-    found = _fetch_failures(client, asked) if flags["any_down"] else client.whatif(asked)
-    if "add" in asked and "IsExact" not in found:
+    forecast = (
+        _fetch_failures(client, change_query) if flags["any_down"] else client.whatif(change_query)
+    )
+    if "add" in change_query and "IsExact" not in forecast:
         raise InvalidArgumentError("the leader's swarmd is too old for --add: upgrade it")
     if flags["json"]:
-        click.echo(json.dumps(found, indent=4, ensure_ascii=False))
+        click.echo(json.dumps(forecast, indent=4, ensure_ascii=False))
         return
-    if asked or stacks:
-        click.echo("\n".join(map(one_line, (*told(found["Services"]), *_describe_totals(found)))))
-        for warning in found.get("Warnings", ()):
+    if change_query or stacks:
+        click.echo(
+            "\n".join(map(one_line, (*told(forecast["Services"]), *_describe_totals(forecast))))
+        )
+        for warning in forecast.get("Warnings", ()):
             click.echo(one_line(f"Warning: {warning}"))
     if flags["any_down"]:
-        heading = "\nIf a host failed after that:\n" if asked or stacks else ""
-        click.echo(heading + format_failures(found["Hosts"]), nl=False)
+        heading = "\nIf a host failed after that:\n" if change_query or stacks else ""
+        click.echo(heading + format_failures(forecast["Hosts"]), nl=False)
 
 
-def _fetch_failures(client: PlannedClient, asked: Mapping[str, str]) -> Json:
+def _fetch_failures(client: PlannedClient, change_query: Mapping[str, str]) -> Json:
     """Fetch the forecast with all pages of its `Hosts`."""
-    query = {**asked, "any-down": "1"}
-    found = client.whatif(query)
-    if "Hosts" not in found:
+    query = {**change_query, "any-down": "1"}
+    forecast = client.whatif(query)
+    if "Hosts" not in forecast:
         raise InvalidArgumentError(
             "the leader's swarmd is too old for --any-down: upgrade it, or ask for each host with "
             "--down NODE"
         )
-    while after := found.pop("Next"):
+    while after := forecast.pop("Next"):
         page = client.whatif(query | {"after": after})
         if "Hosts" not in page:
             raise InvalidArgumentError(
                 "an older manager has become the leader: upgrade all managers"
             )
-        found |= {"Hosts": found["Hosts"] + page["Hosts"], "Next": page["Next"]}
-    return found
+        forecast |= {"Hosts": forecast["Hosts"] + page["Hosts"], "Next": page["Next"]}
+    return forecast
 
 
 def _make_client(session: Session, flags: Mapping[str, Any]) -> PlannedClient:
@@ -104,15 +110,15 @@ def _parse_stacks(given: Sequence[str]) -> dict[str, list[str]]:
     return stacks
 
 
-def _describe_totals(found: Json) -> Iterator[str]:
-    if found["Services"] and "IsExact" in found:  # an older leader counts no moves
-        moves = sum(service["Moves"] for service in found["Services"])
-        waiting = sum(service["Waiting"] for service in found["Services"])
+def _describe_totals(forecast: Json) -> Iterator[str]:
+    if forecast["Services"] and "IsExact" in forecast:  # an older leader counts no moves
+        moves = sum(service["Moves"] for service in forecast["Services"])
+        waiting = sum(service["Waiting"] for service in forecast["Services"])
         yield from (
             "",
             f"Tasks that would move: {moves}. Tasks that would stay pending: {waiting}.",
         )
-        if not found["IsExact"]:
+        if not forecast["IsExact"]:
             yield "So many tasks are updated that some may run on other nodes than shown."
 
 
@@ -132,7 +138,8 @@ def told(moves: Sequence[Json]) -> Iterator[str]:
 
 
 def _describe_places(before: Json, after: Json) -> str:
-    names = listed = sorted({**before, **after})
+    names = sorted({**before, **after})
+    listed = names
     if len(names) > _MAX_NODES:
         listed = [name for name in names if before.get(name) != after.get(name)][:_MAX_NODES]
     more = [f"nodes not shown: {len(names) - len(listed)}"] if listed != names else []

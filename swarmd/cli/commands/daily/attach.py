@@ -32,7 +32,9 @@ class OneOff:
         self._flags = flags
         self._service = service
         self._name = name
-        self._was_started = self._has_ended = self._is_gone = False
+        self._was_started = False
+        self._has_ended = False
+        self._is_service_removed = False
         self._shown_error = ""
         self._should_remove: bool = flags["rm"]
 
@@ -55,7 +57,7 @@ class OneOff:
         finally:
             signal.signal(signal.SIGTERM, previous_handler)
             should_remove = not self._was_started or (self._has_ended and self._should_remove)
-            if should_remove and not self._is_gone:
+            if should_remove and not self._is_service_removed:
                 self._remove()
 
     def _remove(self) -> None:
@@ -70,26 +72,31 @@ class OneOff:
             self._start()
             click.echo(self._name)
             return 0
-        base = path("swarmd", "tasks", task["ID"])
+        task_path = path("swarmd", "tasks", task["ID"])
         has_tty = self._flags["tty"]
         has_input = self._flags["interactive"]
         query = {"stream": "1", "stdout": "1", "stderr": "1", "stdin": str(int(has_input))}
         with contextlib.ExitStack() as stack:
-            duplex, output = stack.enter_context(self._client.upgrade(f"{base}/attach", query))
+            duplex, output = stack.enter_context(self._client.upgrade(f"{task_path}/attach", query))
             self._start()
             if has_tty:
-                lent = terminal.lend_terminal(self._client, f"{base}/resize", has_input=has_input)
-                stack.enter_context(lent)
+                terminal_context = terminal.lend_terminal(
+                    self._client, f"{task_path}/resize", has_input=has_input
+                )
+                stack.enter_context(terminal_context)
             terminal.relay(duplex, output, has_tty=has_tty, has_input=has_input)
         deadline = Deadline(_MAX_EXIT_DELAY_S)
-        code = int(self._wait(has_ended)["Status"]["ContainerStatus"]["ExitCode"])
+        ended_task = self._wait(has_ended)
+        exit_code = int(ended_task["Status"]["ContainerStatus"]["ExitCode"])
         if deadline.has_passed:
+            # The command ran on long after its output had ended, so the connection was cut.  The
+            # service is kept, because only its log has the rest of the output.
             self._should_remove = False
             raise UnavailableError(
-                f"the command has exited with {code}, but its output broke off before: "
+                f"the command has exited with {exit_code}, but its output broke off before: "
                 f"see `swarmd service logs {self._name}`"
             )
-        return code
+        return exit_code
 
     def _send_order(self, verb: str) -> None:
         self._client.post(path("swarmd", "services", self._service["ID"], verb))
@@ -107,7 +114,7 @@ class OneOff:
         deadline = Deadline(_PLACEMENT_TIMEOUT_S)
         for tasks in poll(self._list_tasks):
             for task in tasks:
-                self._check(task)
+                self._check_task(task)
                 if is_reached(task) or self._has_ended:
                     return task
             if deadline.has_passed and not any(task.get("NodeID") for task in tasks):
@@ -122,14 +129,15 @@ class OneOff:
 
     def _list_tasks(self) -> list[Json]:
         if self._client.find(path("services", self._service["ID"])) is None:
-            self._is_gone = self._has_ended = True
+            self._is_service_removed = True
+            self._has_ended = True
             result = "its result is unknown" if self._was_started else "it has not run"
             raise PreconditionError(
                 f"the command was removed, and {result}: see `swarmd history {self._name}`"
             )
         return self._target.list_tasks([self._service])
 
-    def _check(self, task: Json) -> None:
+    def _check_task(self, task: Json) -> None:
         state = task["Status"]["State"]
         error = task["Status"].get("Err", "")
         self._has_ended = has_ended(task)

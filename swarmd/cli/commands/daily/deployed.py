@@ -38,12 +38,12 @@ def derive_from_deployed(
     container = spec["TaskTemplate"]["ContainerSpec"]
     container["Image"] = fetch_running_image(target.client, spec["Name"])
     if flags["publish"] or flags["volume"]:
-        added = _convert_flags(target, args[0], flags)
-        mounts = added["TaskTemplate"]["ContainerSpec"].get("Mounts", ())
+        spec_from_flags = _convert_flags(target, args[0], flags)
+        mounts = spec_from_flags["TaskTemplate"]["ContainerSpec"].get("Mounts", ())
         by_target = {mount["Target"]: mount for mount in (*container.get("Mounts", ()), *mounts)}
         container["Mounts"] = list(by_target.values())
         if flags["publish"]:
-            spec["EndpointSpec"] = added["EndpointSpec"]
+            spec["EndpointSpec"] = spec_from_flags["EndpointSpec"]
     container.setdefault("Labels", {})
     return derive_spec(spec, name, args, flags)
 

@@ -53,7 +53,9 @@ def exec_(session: Session, args: list[str], /, **flags: Any) -> Any:
         ctx = click.get_current_context()  # docker has settings of its own, such as detachKeys
         return docker_cli.exec_.invoke(docker_cli.exec_.make_context("exec", ctx.meta[TYPED], ctx))
     if task is None and not docker_cli.wants_terminal(args):
-        flags |= {name: bool(flags[name]) for name in ("interactive", "tty")}
+        # For a container Docker's defaults apply: without the flags, no input and no terminal.
+        flags["interactive"] = bool(flags["interactive"])
+        flags["tty"] = bool(flags["tty"])
     body = _build_body(args[1:], flags)
     if task:
         args[0] = fetch_container_name(session, task)
@@ -87,22 +89,22 @@ def _build_body(argv: list[str], flags: Mapping[str, Any]) -> Json:
 def _execute(client: Client, container: str, body: Json) -> int:
     created = client.post(path("containers", container, "exec"), body)
     assert isinstance(created, dict)
-    base = path("exec", created["Id"])
+    exec_path = path("exec", created["Id"])
     has_tty = body["Tty"]
     has_input = body["AttachStdin"]
     if not body["AttachStdout"]:
-        client.post(f"{base}/start", {"Detach": True, "Tty": has_tty})
+        client.post(f"{exec_path}/start", {"Detach": True, "Tty": has_tty})
         return 0
     start = {"Tty": has_tty, "ConsoleSize": body["ConsoleSize"]}
     with contextlib.ExitStack() as stack:
-        duplex, output = stack.enter_context(client.upgrade(f"{base}/start", body=start))
+        duplex, output = stack.enter_context(client.upgrade(f"{exec_path}/start", body=start))
         if has_tty:
             stack.enter_context(
-                terminal.lend_terminal(client, f"{base}/resize", has_input=has_input)
+                terminal.lend_terminal(client, f"{exec_path}/resize", has_input=has_input)
             )
         terminal.relay(duplex, output, has_tty=has_tty, has_input=has_input)
     for state in poll(
-        lambda: client.get(f"{base}/json"),
+        lambda: client.get(f"{exec_path}/json"),
         interval_s=_POLL_INTERVAL_S,
         timeout_s=_EXIT_TIMEOUT_S,
         advice="The command may have run: check its result before you repeat it",

@@ -26,24 +26,29 @@ def forward(session: Session, args: list[str], *, index: int) -> None:
     The ports need not be published.  With 0 as LOCAL, a free port is chosen.
     """
     name = args[0]
-    pairs = list(map(_parse_ports, args[1:]))
+    port_pairs = list(map(_parse_ports, args[1:]))
     target = Target(session)
     with contextlib.ExitStack() as stack:
-        ports = {stack.enter_context(_listen(local, remote)): remote for local, remote in pairs}
-        for listener, port in ports.items():
+        remote_ports = {
+            stack.enter_context(_listen(local, remote)): remote for local, remote in port_pairs
+        }
+        for listener, port in remote_ports.items():
             _check(target, name, index, port)
             click.echo(f"Forwarding {_LOOPBACK}:{listener.getsockname()[1]} to {name}:{port}")
         while True:
-            for listener in select.select(list(ports), (), ())[0]:
-                arguments = (listener.accept()[0], target, name, index, ports[listener])
+            ready_listeners, _, _ = select.select(list(remote_ports), (), ())
+            for listener in ready_listeners:
+                connection, _ = listener.accept()
+                arguments = (connection, target, name, index, remote_ports[listener])
                 threading.Thread(target=_serve, args=arguments, daemon=True).start()
 
 
 def _parse_ports(text: str) -> tuple[int, int]:
-    found = re.fullmatch("(?:([0-9]{1,5}):)?([1-9][0-9]{0,4})", text)
-    if not found or max(map(int, found.groups("0"))) > _MAX_PORT:
+    match = re.fullmatch("(?:([0-9]{1,5}):)?([1-9][0-9]{0,4})", text)
+    if not match or max(map(int, match.groups("0"))) > _MAX_PORT:
         raise InvalidArgumentError(f"invalid TCP port {text}: write 5432, or 15432:5432")
-    return int(found[1] or found[2]), int(found[2])
+    local_port, remote_port = match.groups()
+    return int(local_port or remote_port), int(remote_port)
 
 
 def _listen(local: int, remote: int) -> socket.socket:

@@ -56,10 +56,10 @@ def logs(session: Session, names: list[str], /, **flags: Any) -> None:
     query |= {name: parse.moment(name, flags[name]) for name in ("since", "until") if flags[name]}
     if flags["index"]:
         query["task"] = f"{services[0]['Spec']['Name']}.{flags['index']}"
+    elif len(names) == 1:
+        query["service"] = services[0]["ID"]
     else:
-        query |= (
-            {"service": services[0]["ID"]} if len(names) == 1 else {"stack": target.project.name}
-        )
+        query["stack"] = target.project.name
     printer = _Printer(target, services, flags)
     for stream, line in frames(target.client.call("GET", "/swarmd/logs", query).chunks()):
         if stream == _SYSTEM_ERROR:
@@ -77,37 +77,38 @@ class _Printer:
         self._client = target.client
         self._flags = flags
         self._nodes = Names(target.client)
-        self._names = {service["ID"]: target.shorten(service) for service in services}
-        self._width = max(map(len, self._names.values())) + len("-1 ")
+        self._service_names = {service["ID"]: target.shorten(service) for service in services}
+        self._width = max(map(len, self._service_names.values())) + len("-1 ")
         self._is_terminal = sys.stdout.isatty()
         self._tasks = {task["ID"]: task for task in target.list_tasks(services)}
-        current = [service["Spec"]["TaskTemplate"]["ContainerSpec"] for service in services]
-        self._outdated = {
+        current_specs = [service["Spec"]["TaskTemplate"]["ContainerSpec"] for service in services]
+        self._outdated_task_ids = {
             task["ID"]
             for task in self._tasks.values()
-            if has_ended(task) and task["Spec"]["ContainerSpec"] not in current
+            if has_ended(task) and task["Spec"]["ContainerSpec"] not in current_specs
         }
         self._prefixes: dict[str, bytes] = {}
         #: The task whose last line is incomplete, because the engine splits long lines.
-        self._unfinished = ""
+        self._unfinished_task_id = ""
 
     def write(self, line: bytes) -> None:
-        *stamp, encoded, text = line.split(b" ", 2 if self._flags["timestamps"] else 1)
-        details = parsed_details(encoded.decode())
-        name = self._names.get(details[SERVICE_ID_LABEL])
+        """Print a line of the form `[TIMESTAMP ]DETAILS TEXT`, with its task's prefix."""
+        *stamp, encoded_details, text = line.split(b" ", 2 if self._flags["timestamps"] else 1)
+        details = parsed_details(encoded_details.decode())
+        name = self._service_names.get(details[SERVICE_ID_LABEL])
         task_id = details[TASK_ID_LABEL]
-        if name is None or task_id in self._outdated:
+        if name is None or task_id in self._outdated_task_ids:
             return
         if task_id not in self._prefixes:
             self._prefixes[task_id] = self._build_prefix(name, task_id).encode()
         data = as_text(text) if self._is_terminal else text
-        if self._unfinished != task_id:
+        if self._unfinished_task_id != task_id:
             data = (
-                (b"\n" if self._unfinished else b"")
+                (b"\n" if self._unfinished_task_id else b"")
                 + self._prefixes[task_id]
                 + b" ".join((*stamp, data))
             )
-        self._unfinished = "" if text.endswith(b"\n") else task_id
+        self._unfinished_task_id = "" if text.endswith(b"\n") else task_id
         sys.stdout.buffer.write(data)
         sys.stdout.flush()
 

@@ -39,8 +39,8 @@ def derive_spec(
             f"use `swarmd exec --index 1 {args[0]} COMMAND`"
         )
     has_ports = flags["service_ports"] or flags["publish"]
-    kept = (*_KEPT_LABELS, settings.PUBLISH_ON) if has_ports else _KEPT_LABELS
-    labels = {key: value for key, value in spec["Labels"].items() if key in kept}
+    kept_keys = (*_KEPT_LABELS, settings.PUBLISH_ON) if has_ports else _KEPT_LABELS
+    labels = {key: value for key, value in spec["Labels"].items() if key in kept_keys}
     template = copy.deepcopy(spec["TaskTemplate"]) | {"RestartPolicy": {"Condition": "none"}}
     if not flags["use_aliases"]:
         for network in template.get("Networks", ()):
@@ -74,10 +74,14 @@ def _apply_flags(container: Json, argv: Sequence[str], flags: Mapping[str, Any])
         container["Labels"].pop(label, None)
     container["Labels"] |= parse.key_values(flags["label"])
     container |= {"TTY": flags["tty"], "OpenStdin": flags["interactive"]}
-    container |= {
-        key: flags[flag] for key, flag in (("User", "user"), ("Dir", "workdir")) if flags[flag]
-    }
+    if flags["user"]:
+        container["User"] = flags["user"]
+    if flags["workdir"]:
+        container["Dir"] = flags["workdir"]
     added = capabilities(flags["cap_add"])
     dropped = capabilities(flags["cap_drop"])
-    for key, more, fewer in (("CapabilityAdd", added, dropped), ("CapabilityDrop", dropped, added)):
-        container[key] = sorted({*capabilities(container.get(key, ()))} - {*fewer} | {*more})
+    # A flag overrides the opposite setting of the service.
+    still_added = set(capabilities(container.get("CapabilityAdd", ()))).difference(dropped)
+    container["CapabilityAdd"] = sorted(still_added.union(added))
+    still_dropped = set(capabilities(container.get("CapabilityDrop", ()))).difference(added)
+    container["CapabilityDrop"] = sorted(still_dropped.union(dropped))

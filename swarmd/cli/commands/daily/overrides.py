@@ -21,8 +21,12 @@ def add_overrides(
             f"services:\n  {json.dumps(service)}:\n    ports: !override {json.dumps(ports)}"
         )
     if mounts := [_resolve_mount(project, mount) for mount in flags["volume"]]:
-        names = (mount.partition(":")[0] for mount in mounts if ":" in mount and mount[0].isalnum())
-        volumes = {name: {"external": True} for name in names if name not in declared_volumes}
+        volume_names = (
+            mount.partition(":")[0] for mount in mounts if ":" in mount and mount[0].isalnum()
+        )
+        volumes = {
+            name: {"external": True} for name in volume_names if name not in declared_volumes
+        }
         file = {"services": {service: {"volumes": mounts}}, "volumes": volumes}
         texts["--volume"] = json.dumps(file, ensure_ascii=False).replace("$", "$$")
     return replace(project, texts={**project.texts, **texts})
@@ -43,7 +47,8 @@ def _resolve_mount(project: Project, mount: str) -> str:
     source, _, rest = mount.partition(":")
     if not is_local_mount(project, mount):
         return mount
-    if "ro" not in rest.partition(":")[2].split(","):
+    _target, _, options = rest.partition(":")
+    if "ro" not in options.split(","):
         raise InvalidArgumentError(
             f"--volume {mount}: the command runs on a node, so what it writes would not reach "
             f"{source}. Add :ro to send the files there, and get results through standard output"

@@ -58,8 +58,10 @@ def ps(session: Session, names: list[str], /, **flags: Any) -> None:
             origin = service["Spec"]["Labels"].get(ONE_OFF_OF_LABEL)
             if origin and (origin in names or not names):
                 services.append(service)
-    found = _build_rows(target, services, is_whole=flags["no_trunc"] or flags["quiet"])
-    shown = [(row, task) for row, task in found if row["State"] in states]
+    rows_with_tasks = _build_rows(
+        target, services, is_untruncated=flags["no_trunc"] or flags["quiet"]
+    )
+    shown = [(row, task) for row, task in rows_with_tasks if row["State"] in states]
     rows = [row for row, _ in shown]
     rows.sort(key=lambda row: tables.natural_key(row["Name"]))
     if flags["quiet"] or flags["services"]:
@@ -74,27 +76,29 @@ def ps(session: Session, names: list[str], /, **flags: Any) -> None:
 
 
 def _build_rows(
-    target: Target, services: Sequence[Json], *, is_whole: bool
+    target: Target, services: Sequence[Json], *, is_untruncated: bool
 ) -> Iterator[tuple[Json, Json]]:
     """Yield each row with its task."""
     by_id = {service["ID"]: service for service in services}
     names = Names(target.client)
-    slots: dict[tuple[str, object], list[Json]] = {}
+    tasks_by_slot: dict[tuple[str, object], list[Json]] = {}
     all_tasks = target.list_tasks(services)
     for task in sorted(all_tasks, key=lambda task: tables.parse_time(task["CreatedAt"])):
         slot = task.get("Slot") or task.get("NodeID")
-        slots.setdefault((task["ServiceID"], slot), []).append(task)
-    for (service_id, slot), tasks in slots.items():
+        tasks_by_slot.setdefault((task["ServiceID"], slot), []).append(task)
+    for (service_id, slot), tasks in tasks_by_slot.items():
         service = by_id[service_id]
-        serving = [task for task in tasks[:-1] if task["DesiredState"] == "running"]
-        for task in (*filter(is_running, serving), tasks[-1]):
+        *earlier_tasks, newest_task = tasks
+        # An earlier task may still serve, as it does during a start-first update.
+        serving = [task for task in earlier_tasks if task["DesiredState"] == "running"]
+        for task in (*filter(is_running, serving), newest_task):
             container = task["Spec"]["ContainerSpec"]
             container_id = get_container_id(task)
-            state, status = _describe_state(task, tasks[:-1])
+            state, status = _describe_state(task, earlier_tasks)
             row = {
-                "ID": container_id if is_whole else tables.short_id(container_id),
+                "ID": container_id if is_untruncated else tables.short_id(container_id),
                 "Name": f"{service['Spec']['Name']}.{slot}",
-                "Image": container["Image"] if is_whole else _name_image(service, task),
+                "Image": container["Image"] if is_untruncated else _name_image(service, task),
                 "Command": " ".join([*container.get("Command", ()), *container.get("Args", ())]),
                 "Project": target.project.name,
                 "Service": service["Spec"]["Labels"].get(ONE_OFF_OF_LABEL)

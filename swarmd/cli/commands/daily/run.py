@@ -131,13 +131,17 @@ def _resolve_flags(flags: Mapping[str, Any]) -> dict[str, Any]:
 def _start_stopped(target: Target, names: Sequence[str]) -> None:
     """Start those of the named services that are stopped or have exited, with their deployed specs."""
     stack = target.project.name
-    found = ClientFacts(target.client, None).list_verdicts(stack)
-    verdicts = {verdict["Name"]: verdict for verdict in found}
-    own = {name: verdicts[key] for name in names if (key := name_in(stack, name)) in verdicts}
-    for verdict in own.values():
+    stack_verdicts = ClientFacts(target.client, None).list_verdicts(stack)
+    verdicts = {verdict["Name"]: verdict for verdict in stack_verdicts}
+    verdicts_by_short_name = {
+        name: verdicts[key] for name in names if (key := name_in(stack, name)) in verdicts
+    }
+    for verdict in verdicts_by_short_name.values():
         if verdict.get("IsStopped"):
             target.client.post(path("swarmd", "services", verdict["ID"], "start"))
-    if exited := [name for name, verdict in own.items() if verdict.get("StoppedSlots")]:
+    if exited := [
+        name for name, verdict in verdicts_by_short_name.items() if verdict.get("StoppedSlots")
+    ]:
         request = Request(names=exited, with_dependencies=False, profiles=target.profiles)
         plan = plan_project(target.client, target.project, request, SILENT.warn)
         start_servers(target.client, plan.tasks)
@@ -151,14 +155,18 @@ def _deploy_dependencies(
     Deployed ones are not updated, because this machine's files may differ from the running
     project's.
     """
-    needed = sorted(chosen(loaded, [service], with_dependencies=True) - {service})
-    if (deployed := list(filter(target.find, needed))) and not flags["dry_run"]:
+    dependencies = sorted(chosen(loaded, [service], with_dependencies=True) - {service})
+    deployed = list(filter(target.find, dependencies))
+    if deployed and not flags["dry_run"]:
         _start_stopped(target, deployed)
-    if names := [name for name in needed if name not in deployed]:
-        passed = [name for name in ("build", "dry_run", "remove_orphans") if flags[name]]
-        args = [f"--pull={flags['pull']}", *(f"--{name.replace('_', '-')}" for name in passed)]
+    if missing := [name for name in dependencies if name not in deployed]:
+        forwarded_flags = [name for name in ("build", "dry_run", "remove_orphans") if flags[name]]
+        args = [
+            f"--pull={flags['pull']}",
+            *(f"--{name.replace('_', '-')}" for name in forwarded_flags),
+        ]
         root = click.get_current_context().find_root()
-        with up.make_context("up", ["--detach", "--no-deps", *args, "--", *names], root) as ctx:
+        with up.make_context("up", ["--detach", "--no-deps", *args, "--", *missing], root) as ctx:
             ctx.params["is_for_run"] = True
             up.invoke(ctx)
         del target.services  # Drop the cached list, so that a second plan finds them deployed.
@@ -167,17 +175,23 @@ def _deploy_dependencies(
 def _check_data(
     target: Target, spec: Spec, args: Sequence[str], flags: Mapping[str, Any], *, is_new: bool
 ) -> None:
-    """Refuse a second server on a single replica's data, and warn if the image would differ."""
+    """Refuse a second server on a single replica's data, and warn if the image would differ.
+
+    `is_new` says that the image is built or looked up anew for this run.
+    """
     name = args[0]
     container = spec["TaskTemplate"]["ContainerSpec"]
     mounts = (mount for mount in container.get("Mounts", ()) if not mount.get("ReadOnly"))
-    data = ", ".join(mount["Source"] for mount in mounts if "Source" in mount)
-    if not (data and SHARED_HOME in spec["Labels"] and (service := target.find(name))):
+    writable_sources = ", ".join(mount["Source"] for mount in mounts if "Source" in mount)
+    if not writable_sources or SHARED_HOME not in spec["Labels"]:
+        return
+    service = target.find(name)
+    if not service:
         return
     is_server = not args[1:] and flags["entrypoint"] is None
     if is_server and sum(map(is_running, target.list_tasks([service]))) == 1:
         raise PreconditionError(
-            f"{name} is running, and a second server on {data} could damage that data"
+            f"{name} is running, and a second server on {writable_sources} could damage that data"
         ).with_steps(
             NextStep("name a command"),
             NextStep(
@@ -188,7 +202,7 @@ def _check_data(
         )
     if is_new or spec["Labels"][IMAGE_LABEL] != service["Spec"]["Labels"].get(IMAGE_LABEL):
         warn(
-            f"{name} may be deployed with another image. If this command migrates {data}, "
+            f"{name} may be deployed with another image. If this command migrates {writable_sources}, "
             f"run `swarmd up {name}` next: a start or restart would keep the former image."
         )
 

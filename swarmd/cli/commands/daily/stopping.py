@@ -61,9 +61,10 @@ def stop(session: Session, names: list[str], /, **flags: Any) -> None:
     services = _select_in_order(target, target.load(names), names)
     _check_stop(target, services, flags)
     for service in reversed(services):
-        if _send(target, service, "stop", flags):
+        if _send_order(target, service, "stop", flags):
             _wait_until_stopped(target, service)
-        if all(map(service["Spec"]["Labels"].get, (BACKUP, BACKUP_COMMAND))):
+        labels = service["Spec"]["Labels"]
+        if labels.get(BACKUP) and labels.get(BACKUP_COMMAND):
             warn(
                 f"{target.shorten(service)} gets no backups until it starts: a dump needs its task"
             )
@@ -77,8 +78,10 @@ def stop(session: Session, names: list[str], /, **flags: Any) -> None:
 def start(session: Session, names: list[str], /, **flags: Any) -> None:
     """Start the stopped and exited tasks of services, and of those that they depend on."""
     target = Target(session)
-    if (loaded := target.load(names)) and (own := loaded.model["services"].keys() & names):
-        needed = chosen(loaded, sorted(own), with_dependencies=True)
+    if (loaded := target.load(names)) and (
+        declared_names := loaded.model["services"].keys() & names
+    ):
+        needed = chosen(loaded, sorted(declared_names), with_dependencies=True)
         names = [*names, *filter(target.find, sorted(needed))]
     services = _select_in_order(target, loaded, names, must_exist=True)
     if not flags["renew_anon_volumes"]:
@@ -86,9 +89,11 @@ def start(session: Session, names: list[str], /, **flags: Any) -> None:
         _check_anonymous(
             target, services, [volume for volume in volumes if volume["State"] == "idle"]
         )
-    sent = [service for service in services if _send(target, service, "start", flags)]
-    _warn_of_mounted_files(target, loaded, sent)
-    _wait_until_started(target, sent, flags["wait_timeout"])
+    starting_services = [
+        service for service in services if _send_order(target, service, "start", flags)
+    ]
+    _warn_of_mounted_files(target, loaded, starting_services)
+    _wait_until_started(target, starting_services, flags["wait_timeout"])
 
 
 @command("restart", "[SERVICE...]", count=(0, None))
@@ -102,23 +107,25 @@ def restart(session: Session, names: list[str], /, **flags: Any) -> None:
     """
     target = Target(session)
     if (loaded := target.load(names)) and not flags["no_deps"]:
-        names = [*names, *filter(target.find, _find_followers(loaded, names))]
+        names = [*names, *filter(target.find, _add_restart_dependents(loaded, names))]
     services = _select_in_order(target, loaded, names, must_exist=True)
     _check_stop(target, services, flags)
-    sent = [service for service in services if _send(target, service, "restart", flags)]
-    _warn_of_mounted_files(target, loaded, sent)
-    _wait_until_started(target, sent, flags["wait_timeout"])
+    starting_services = [
+        service for service in services if _send_order(target, service, "restart", flags)
+    ]
+    _warn_of_mounted_files(target, loaded, starting_services)
+    _wait_until_started(target, starting_services, flags["wait_timeout"])
 
 
 def _warn_of_mounted_files(
     target: Target, loaded: compose.Loaded | None, services: Sequence[Json]
 ) -> None:
     """Warn that edits of mounted files need `up`, though under Compose a restart applies them."""
-    written = loaded.model["services"] if loaded else {}
+    declared_services = loaded.model["services"] if loaded else {}
     if names := [
         name
         for name in map(target.shorten, services)
-        if name in written and _has_project_files(written[name])
+        if name in declared_services and _has_project_files(declared_services[name])
     ]:
         warn(f"Edits of mounted files arrive only with `swarmd up {' '.join(names)}`.")
 
@@ -128,16 +135,16 @@ def _has_project_files(service: model.Service) -> bool:
     return has_binds or bool(service.get("configs") or service.get("secrets"))
 
 
-def _find_followers(loaded: compose.Loaded, names: Collection[str]) -> list[str]:
+def _add_restart_dependents(loaded: compose.Loaded, names: Collection[str]) -> list[str]:
     """Return these services, and those that depend on them with `restart: true`."""
-    found = list(names)
+    restarted = list(names)
     for name in in_start_order(loaded.model["services"]):
-        needs: Any = loaded.model["services"][name].get("depends_on")
-        if isinstance(needs, dict) and any(
-            (needs.get(other) or {}).get("restart") for other in found
+        dependencies: Any = loaded.model["services"][name].get("depends_on")
+        if isinstance(dependencies, dict) and any(
+            (dependencies.get(other) or {}).get("restart") for other in restarted
         ):
-            found.append(name)
-    return found
+            restarted.append(name)
+    return restarted
 
 
 def _select_in_order(
@@ -208,7 +215,7 @@ def _check_volumes(target: Target, services: Sequence[Json]) -> None:
             )
 
 
-def _send(target: Target, service: Json, verb: str, flags: Mapping[str, Any]) -> bool:
+def _send_order(target: Target, service: Json, verb: str, flags: Mapping[str, Any]) -> bool:
     """Send the order to the leader and return True, or in a dry run only print it and return False."""
     if flags["dry_run"]:
         warn(f"Would {verb} {target.shorten(service)}")
@@ -227,14 +234,14 @@ def _send(target: Target, service: Json, verb: str, flags: Mapping[str, Any]) ->
 def _wait_until_stopped(target: Target, service: Json) -> None:
     name = target.shorten(service)
     advice = f"The stop of {name} goes on, and other services may still run: run this again"
-    for tasks, down in poll(
+    for tasks, down_node_ids in poll(
         lambda: (target.list_tasks([service]), list_down_nodes(target.client)),
         interval_s=_POLL_INTERVAL_S,
         timeout_s=2 * _get_grace_s(service) + _STOP_MARGIN_S,
         advice=advice,
     ):
         remaining = [task for task in tasks if not has_ended(task)]
-        if all(task.get("NodeID") in down for task in remaining):
+        if all(task.get("NodeID") in down_node_ids for task in remaining):
             if remaining:
                 warn(f"{name} may still run on a node that is down, and stops when that returns")
             warn(f"{name}  stopped")
@@ -243,9 +250,12 @@ def _wait_until_stopped(target: Target, service: Json) -> None:
 
 
 def _wait_until_started(target: Target, services: Sequence[Json], timeout_s: int) -> None:
-    """Print each change of the leader's verdict.  Raises PreconditionError if that is a failure."""
+    """Print each change of the services' verdicts: the leader's reports of how their start goes.
+
+    Raises PreconditionError if a service fails to start.
+    """
     waiting = {service["ID"]: target.shorten(service) for service in services}
-    shown = set()
+    shown_lines = set()
     warnings = WarningLog()
     board = Board(is_quiet=True)
     deadline = Deadline(timeout_s or math.inf)
@@ -275,8 +285,8 @@ def _wait_until_started(target: Target, services: Sequence[Json], timeout_s: int
             if has_failed and not _wait_for_replicas(target.client, service_id, deadline):
                 advice = f"see `swarmd service explain {verdict['Name']}`"
                 raise PreconditionError(one_line(f"{name} failed: {verdict['Cause']}; {advice}"))
-            if (line := one_line(f"{name}  {verdict['Text']}")) not in shown:
-                shown.add(line)
+            if (line := one_line(f"{name}  {verdict['Text']}")) not in shown_lines:
+                shown_lines.add(line)
                 warn(line)
             if verdict["State"] in ("done", "waiting", "failed") or verdict.get("HasStarted"):
                 del waiting[service_id]
@@ -288,16 +298,16 @@ def _wait_for_replicas(client: Client, service_id: str, deadline: Deadline) -> b
     The leader's verdict stays "failed" after such an update, even if the restart succeeds.
     """
     query = {"status": "true", **filters({"id": [service_id]})}
-    for found in poll(
+    for services in poll(
         lambda: client.list("/services", query),
         interval_s=_POLL_INTERVAL_S,
         timeout_s=_STOP_MARGIN_S,
     ):
-        if deadline.has_passed or not found:
+        if deadline.has_passed or not services:
             break
-        if found[0].get("UpdateStatus", {}).get("State", "completed") == "completed":
+        if services[0].get("UpdateStatus", {}).get("State", "completed") == "completed":
             break
-        counts = found[0]["ServiceStatus"]
+        counts = services[0]["ServiceStatus"]
         if counts["RunningTasks"] >= counts["DesiredTasks"]:
             return True
     return False

@@ -47,19 +47,24 @@ class Target:
 
     def __init__(self, session: Session, *, needs_files: bool = False) -> None:
         flags = session.project_flags
-        asked = Asked.from_flags(flags)
-        self.project = find(asked, os.environ, warn, needs_files=needs_files)
+        project_request = Asked.from_flags(flags)
+        self.project = find(project_request, os.environ, warn, needs_files=needs_files)
         session.follow_pin(self.project.pin)
         self.client = session.client
         self.profiles: Sequence[str] = flags.get("profile", ())
         # If only a name was given, the files in this directory may belong to another project.
-        self._has_files = bool(self.project.texts and (asked.files or not asked.name))
+        self._has_files = bool(
+            self.project.texts and (project_request.files or not project_request.name)
+        )
 
     @cached_property
     def services(self) -> dict[str, Json]:
         """The project's deployed services by full name, including the one-off ones."""
-        own = filters({"label": [f"{NAMESPACE_LABEL}={self.project.name}"]})
-        return {service["Spec"]["Name"]: service for service in self.client.list("/services", own)}
+        project_filter = filters({"label": [f"{NAMESPACE_LABEL}={self.project.name}"]})
+        return {
+            service["Spec"]["Name"]: service
+            for service in self.client.list("/services", project_filter)
+        }
 
     def load(self, names: Sequence[str] = ()) -> compose.Loaded | None:
         """Load the project's files, or return None if they are not on this machine."""
@@ -97,15 +102,21 @@ class Target:
             for _, service in sorted(self.services.items())
             if ONE_OFF_OF_LABEL not in service["Spec"]["Labels"]
         ]
-        for name in (name for name in names if not self.find(name)):
+        for name in names:
+            if self.find(name):
+                continue
             loaded = self.load()
-            known = {*loaded.model["services"], *loaded.left_out} if loaded else set()
-            if name not in known:
-                others = ", ".join(sorted({*known, *map(self.shorten, regular)})) or "none"
-                raise InvalidArgumentError(
-                    f"no such service: {name}. The project {self.project.name} has {others}"
+            declared_names = {*loaded.model["services"], *loaded.left_out} if loaded else set()
+            if name not in declared_names:
+                all_names = (
+                    ", ".join(sorted({*declared_names, *map(self.shorten, regular)})) or "none"
                 )
-        return list(filter(None, map(self.find, dict.fromkeys(names)))) if names else regular
+                raise InvalidArgumentError(
+                    f"no such service: {name}. The project {self.project.name} has {all_names}"
+                )
+        if not names:
+            return regular
+        return [service for name in dict.fromkeys(names) if (service := self.find(name))]
 
     def list_tasks(self, services: Sequence[Json]) -> list[Json]:
         """Return the tasks of these services, including the ended ones."""
@@ -118,9 +129,10 @@ class Target:
             filter(is_running, self.list_tasks(self.select([name]))),
             key=lambda task: (task.get("Slot", 0), task["NodeID"]),
         )
-        wanted = (task for task in tasks if task["DesiredState"] in ("running", "complete"))
-        for position, task in enumerate(wanted, 1):
-            if index in (0, task.get("Slot") or position):
+        current_tasks = (task for task in tasks if task["DesiredState"] in ("running", "complete"))
+        for position, task in enumerate(current_tasks, 1):
+            replica_number = task.get("Slot") or position  # a global service has no slots
+            if index in (0, replica_number):
                 return task
         which = f" container #{index}" if index else ""
         raise PreconditionError(f'service "{name}" is not running{which}: see `swarmd ps --all`')
@@ -154,9 +166,9 @@ def find_task(
     has stopped, is still found by its name.
     """
     if session.project_flags:
-        named = Target(session)
-        replica = None if named.find(name) else named.find_replica(name)
-        return named.find_running_task(*(replica or (name, index)))
+        named_target = Target(session)
+        replica = None if named_target.find(name) else named_target.find_replica(name)
+        return named_target.find_running_task(*(replica or (name, index)))
     if (target := _find_deployed_target(session, name)) is None:
         return None
     is_service = bool(target.find(name)) or name in _list_declared(target)
@@ -236,7 +248,11 @@ def _find_container(session: Session, name: str) -> Json | None:
 
 
 def fetch_container_name(session: Session, task: Json) -> str:
-    """Return the name of a task's container.  A node could claim another's id, but not its name."""
+    """Return the name of a task's container.
+
+    The name is safer than the container's id.  The id is reported by the task's node, which could
+    report that of another node's container.
+    """
     name = session.client.get(path("services", task["ServiceID"]))["Spec"]["Name"]
     return f"{name}.{task.get('Slot') or task['NodeID']}.{task['ID']}"
 
@@ -244,8 +260,8 @@ def fetch_container_name(session: Session, task: Json) -> str:
 def qualify_slot(session: Session, slot: str) -> str:
     """Return the full name for the project's `db` or `db.1`, and any other name unchanged.
 
-    Raises InvalidArgumentError if that is also the full name of a service: advice that was printed
-    for that one must not reach the project's data.
+    Raises InvalidArgumentError if the short name is also the full name of another service.
+    Otherwise a command that we advised for the other service would act on the project's data.
     """
     name = slot.partition(".")[0]
     target = _find_deployed_target(session, name)

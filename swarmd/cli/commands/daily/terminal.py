@@ -17,8 +17,10 @@ _STDOUT = 1
 
 def choose_tty(*, is_asked: bool | None, is_refused: bool, has_input: bool) -> bool:
     """Whether to allocate a terminal.  The default is yes if both input and output are terminals."""
-    if is_refused or is_asked is None:
-        return not is_refused and os.isatty(0) and os.isatty(1)
+    if is_refused:
+        return False
+    if is_asked is None:
+        return os.isatty(0) and os.isatty(1)
     if is_asked and has_input and not os.isatty(0):
         raise InvalidArgumentError("the input device is not a TTY: leave out -t")
     return is_asked

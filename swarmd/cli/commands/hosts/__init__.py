@@ -4,14 +4,14 @@ All hosts are checked before any is changed, and a command can be run again afte
 `facts` surveys the hosts, `joining` and `turns` decide from the answers alone, and `add` and
 `rolling` act through `remote`.
 
-facts     describes a host and a package
+facts     surveys a host, and reads a package's version and architecture
 checkout  finds the packages that `make package` built, for commands without `--package`
-installed repacks the Debian package that this command was installed from, for the same use
+installed repacks the Debian package that this command came from, for commands without `--package`
 source    bundles this command's code, from which a host builds the package if none fits
 joining   decides which hosts can join, by which address, and which become managers
 _first_address  chooses the address of a host that forms a swarm alone
 _links          a host's network interfaces, and whether one certainly leads to other hosts
-turns     decides the order of hosts, and whether the swarm can spare one
+turns     decides the order of hosts, and whether the swarm can spare a host
 remote    runs scripts on a host as root, and waits
 add       `node add`
 finishing the last steps of `node add`, which a take-over shares

@@ -34,8 +34,12 @@ def choose_first_address(host: Facts, offered: Sequence[str]) -> str:
 
     Raises PreconditionError if the host is in several networks, so that the user must choose.
     """
-    own = {str(address.ip): address for address in map(ip_interface, host.addresses)}
-    usable = [own[ip] for ip in offered if ip in own and not may_be_local(host, own[ip])]
+    addresses_by_ip = {str(address.ip): address for address in map(ip_interface, host.addresses)}
+    usable = [
+        addresses_by_ip[ip]
+        for ip in offered
+        if ip in addresses_by_ip and not may_be_local(host, addresses_by_ip[ip])
+    ]
     if not usable:
         return offered[0]
     best = usable[0]
@@ -60,10 +64,12 @@ def _is_alternative(host: Facts, address: _Address, best: _Address) -> bool:
 def _describe_choice(host: Facts, address: _Address) -> str:
     network = host.find_network(address)
     others = (other for other in map(ip_interface, host.addresses) if other != address)
-    if any(other.ip in network for other in others):  # the answer could choose that one instead
+    # If the host has another address in that network, `--subnet` could select the other address.
+    if any(other.ip in network for other in others):
         network = address.network
     choice = f"--subnet {network} for {address.ip} on {host.name_interface(address)}"
-    # Other hosts have no address in a subnet of one, and need not be in a hoster's public range.
+    # Later hosts may have no address in this subnet: a /32 has room for no other host, and their
+    # public addresses may come from another range of the hosting provider.
     if network.num_addresses == 1 or address.ip.is_global:
         return f"{choice} (leave the flag out when you add later hosts)"
     return choice

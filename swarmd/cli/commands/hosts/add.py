@@ -69,19 +69,23 @@ def add(session: Session, args: list[str], /, **flags: Any) -> int:
         return take_over(session, names, flags)
     manager = _find_current_manager(session, flags.get("new_swarm"))
     hosts, packages = _check_hosts(names, manager, flags)
-    members = _list_member_ids(manager, hosts)
-    new = [host for host in hosts if host.node_id not in members]
-    first = next((host for host in hosts if host.members), hosts[0])
-    swarm = manager or Client(remote.url(first.name))
-    nodes = swarm.list("/nodes") if members else []
+    member_ids = _list_member_ids(manager, hosts)
+    new_hosts = [host for host in hosts if host.node_id not in member_ids]
+    founder = next((host for host in hosts if host.members), hosts[0])
+    swarm = manager or Client(remote.url(founder.name))
+    nodes = swarm.list("/nodes") if member_ids else []
     is_witness = flags.get("witness", False)
     if is_witness:
-        _announce_witnesses(nodes, hosts, len(new), flags["managers"])
-    addresses = _choose_addresses(hosts, new, nodes, flags["subnet"])
+        _announce_witnesses(nodes, hosts, len(new_hosts), flags["managers"])
+    addresses = _choose_addresses(hosts, new_hosts, nodes, flags["subnet"])
     manager_host = resolve_host(swarm.host)
     for host in hosts:
-        goal = "forms a new swarm" if host == first and not members else f"joins {manager_host}"
-        step = f"{goal}, at {addresses[host.name]}" if host in new else "is in the swarm already"
+        goal = (
+            "forms a new swarm" if host == founder and not member_ids else f"joins {manager_host}"
+        )
+        step = (
+            f"{goal}, at {addresses[host.name]}" if host in new_hosts else "is in the swarm already"
+        )
         remote.say(f"{host.name}: {step}")
         if warning := joining.describe_old_engine(host):
             remote.say(warning)
@@ -91,30 +95,32 @@ def add(session: Session, args: list[str], /, **flags: Any) -> int:
         click.echo(remote.UNCHANGED)
         return 0
     for host in hosts:
-        _prepare(host, package_for(host, packages[host.name]) if host in new else None)
-    for host in new:
-        joined = None if host == first and not members else swarm
-        _form_or_join(host.name, addresses[host.name], joined, is_witness=is_witness)
-    ids = {Client(remote.url(name)).get("/info")["Swarm"]["NodeID"]: name for name in names}
-    remembered.keep("logins", remembered.read("logins") | ids)
-    _settle(swarm, ids, flags["managers"], is_witness=is_witness)
+        _prepare(host, package_for(host, packages[host.name]) if host in new_hosts else None)
+    for host in new_hosts:
+        swarm_to_join = None if host == founder and not member_ids else swarm
+        _form_or_join(host.name, addresses[host.name], swarm_to_join, is_witness=is_witness)
+    names_by_node_id = {
+        Client(remote.url(name)).get("/info")["Swarm"]["NodeID"]: name for name in names
+    }
+    remembered.keep("logins", remembered.read("logins") | names_by_node_id)
+    _settle(swarm, names_by_node_id, flags["managers"], is_witness=is_witness)
     if manager is None or _has_lost_first_host(swarm):
         _remember(swarm, flags.get("new_swarm") or session.swarm or named_swarms.DEFAULT)
-    return finishing.examine(swarm, ids, finishing.SETTLING_S if new else 0)
+    return finishing.examine(swarm, names_by_node_id, finishing.SETTLING_S if new_hosts else 0)
 
 
 def _announce_witnesses(
-    nodes: Sequence[Json], hosts: Sequence[Facts], new: int, wanted: int | None
+    nodes: Sequence[Json], hosts: Sequence[Facts], new_host_count: int, wanted_managers: int | None
 ) -> None:
     """Say which other nodes are promoted.  Raises PreconditionError."""
-    named = [host.node_id for host in hosts]
-    if all(node["ID"] in named for node in nodes):
+    witness_ids = [host.node_id for host in hosts]
+    if all(node["ID"] in witness_ids for node in nodes):
         raise PreconditionError(
             "a witness needs a swarm: add its other hosts first, without --witness"
         )
-    promoted = joining.promoted_with_witnesses(nodes, named, new, wanted)
+    promoted = joining.promoted_with_witnesses(nodes, witness_ids, new_host_count, wanted_managers)
     for node in nodes:
-        if node["ID"] in promoted and node["ID"] not in named:
+        if node["ID"] in promoted and node["ID"] not in witness_ids:
             remote.say(f"{_get_hostname(node)}: becomes a manager too")
     remote.say("A witness holds all the swarm's secrets, as every manager does.")
 
@@ -153,9 +159,9 @@ def _check_hosts(
     """
     hosts, problems = remote.survey_all(names)
     hosts_to_install = [host for host in hosts if flags["package"] or host.lacks_swarmd]
-    found = remote.packages(flags["package"], hosts_to_install)
-    packages = {host.name: found if host in hosts_to_install else [] for host in hosts}
-    members = _list_member_ids(manager, hosts)
+    available_packages = remote.packages(flags["package"], hosts_to_install)
+    packages = {host.name: available_packages if host in hosts_to_install else [] for host in hosts}
+    member_ids = _list_member_ids(manager, hosts)
     names_by_boot = dict[str, str]()
     for host in hosts:
         if (other := names_by_boot.setdefault(host.boot, host.name)) != host.name:
@@ -164,7 +170,7 @@ def _check_hosts(
         problems.append(
             joining.refusal(
                 host,
-                members,
+                member_ids,
                 packages[host.name],
                 installs_engine=flags["install_engine"],
                 how_to_get=remote.explain_missing_package(host),
@@ -184,22 +190,27 @@ def _manager_addresses(nodes: Sequence[Json]) -> list[str]:
 
 def _choose_addresses(
     hosts: Sequence[Facts],
-    new: Sequence[Facts],
+    new_hosts: Sequence[Facts],
     nodes: Sequence[Json],
     subnet: IPv4Network | IPv6Network | None,
 ) -> dict[str, str]:
     manager_ips = [address.rpartition(":")[0].strip("[]") for address in _manager_addresses(nodes)]
     located = [replace(host, ssh_address=ssh.find_address(remote.url(host.name))) for host in hosts]
     ranked = joining.candidates(located, manager_ips, subnet)
-    offered = {host.name: ranked[host.name] for host in new}
+    offered = {host.name: ranked[host.name] for host in new_hosts}
     first = hosts[0]
     if len(hosts) == 1 and not nodes and subnet is None and offered[first.name]:
         return {first.name: choose_first_address(first, offered[first.name])}
     reached = {}
     for host in hosts:
-        targets = [address for name, own in offered.items() if name != host.name for address in own]
+        targets = [
+            address
+            for name, candidates in offered.items()
+            if name != host.name
+            for address in candidates
+        ]
         reached[host.name] = remote.reached(
-            host.name, targets + (manager_ips if host in new else [])
+            host.name, targets + (manager_ips if host in new_hosts else [])
         )
     return joining.addresses(offered, reached, manager_ips, has_one_node=len(nodes) == 1)
 
@@ -213,8 +224,8 @@ def _prepare(host: Facts, package: Package | None) -> None:
         remote.install(host.name, package)
     remote.start(host.name)
     client = Client(remote.url(host.name))
-    silent = f"swarmd does not answer on {host.name}: see `journalctl -u swarmd` there"
-    remote.wait(lambda: "" if client.get("/info") else silent, _TIMEOUT_S)
+    no_answer_text = f"swarmd does not answer on {host.name}: see `journalctl -u swarmd` there"
+    remote.wait(lambda: "" if client.get("/info") else no_answer_text, _TIMEOUT_S)
 
 
 def _form_or_join(
@@ -245,11 +256,15 @@ def _form_or_join(
 
 
 def _settle(
-    swarm: Client, ids: Mapping[str, str], wanted: int | None, *, is_witness: bool = False
+    swarm: Client,
+    names_by_node_id: Mapping[str, str],
+    wanted_managers: int | None,
+    *,
+    is_witness: bool = False,
 ) -> None:
     """Wait for the nodes, and promote some, one at a time."""
     manager_host = resolve_host(swarm.host)
-    names = dict(ids)
+    names = dict(names_by_node_id)
 
     def trouble() -> str:
         ready_ids = {node["ID"] for node in swarm.list("/nodes") if turns.is_well(node)}
@@ -261,22 +276,24 @@ def _settle(
     remote.wait(trouble, _TIMEOUT_S)
     nodes = swarm.list("/nodes")
     if is_witness:
-        promoted = joining.promoted_with_witnesses(nodes, list(ids), 0, wanted)
+        promoted = joining.promoted_with_witnesses(
+            nodes, list(names_by_node_id), 0, wanted_managers
+        )
         names = {
             node["ID"]: _get_hostname(node) for node in nodes if node["ID"] in promoted
         } | names
-        for node_id in ids:
+        for node_id in names_by_node_id:
             update_node(swarm, node_id, _label_as_witness)
     else:
-        promoted = joining.promoted(nodes, list(ids), wanted)
+        promoted = joining.promoted(nodes, list(names_by_node_id), wanted_managers)
     for node_id in promoted:
         update_node(swarm, node_id, lambda node: node["Spec"] | {"Role": "manager"})
         remote.wait(trouble, _TIMEOUT_S)
         remote.say(f"{names[node_id]}: is a manager")
     nodes = swarm.list("/nodes")
-    managers = sum(node["Spec"]["Role"] == "manager" for node in nodes)
-    remote.say(f"Nodes: {len(nodes)}. Managers among them: {managers}.")
-    if managers < (wanted or (3 if len(nodes) >= 3 else 1)):
+    manager_count = sum(node["Spec"]["Role"] == "manager" for node in nodes)
+    remote.say(f"Nodes: {len(nodes)}. Managers among them: {manager_count}.")
+    if manager_count < (wanted_managers or (3 if len(nodes) >= 3 else 1)):
         steps = (
             NextStep("for more managers, name more hosts"),
             advise_promoting("make a manager of a worker instead"),

@@ -14,23 +14,30 @@ from urllib.parse import unquote, urlsplit
 def folder() -> Path | None:
     """Return the checkout that pip or uv installed this command from, or None if there is none."""
     try:
-        recorded = metadata.distribution("swarmd").read_text("direct_url.json")
+        direct_url_json = metadata.distribution("swarmd").read_text("direct_url.json")
     except metadata.PackageNotFoundError:
         return None
-    url = urlsplit(json.loads(recorded or "{}").get("url", ""))
-    found = Path(unquote(url.path))
-    return found if url.scheme == "file" and (found / "tools/package").is_file() else None
+    url = urlsplit(json.loads(direct_url_json or "{}").get("url", ""))
+    source_folder = Path(unquote(url.path))
+    return (
+        source_folder
+        if url.scheme == "file" and (source_folder / "tools/package").is_file()
+        else None
+    )
 
 
 def packages() -> list[str]:
     """Return the files of the version that `make package` built last, one for each architecture."""
     checkout = folder()
-    found = checkout.glob("dist/swarmd_*_*.deb") if checkout else ()
-    own = [file for file in found if file.lstat().st_uid in (0, os.getuid()) and file.is_file()]
-    versions = [
-        file.name.split("_")[1] for file in sorted(own, key=lambda file: file.stat().st_mtime)
+    package_files = checkout.glob("dist/swarmd_*_*.deb") if checkout else ()
+    trusted_files = [
+        file for file in package_files if file.lstat().st_uid in (0, os.getuid()) and file.is_file()
     ]
-    return sorted(str(file) for file in own if file.name.split("_")[1] == versions[-1])
+    versions = [
+        file.name.split("_")[1]
+        for file in sorted(trusted_files, key=lambda file: file.stat().st_mtime)
+    ]
+    return sorted(str(file) for file in trusted_files if file.name.split("_")[1] == versions[-1])
 
 
 def remedy(architecture: str) -> str:

@@ -110,12 +110,14 @@ class Facts:
         interface = self.name_interface(address)
         routes = (route.partition("@") for route in self.routes)
         networks = (ip_network(prefix) for prefix, _, name in routes if name == interface)
-        around = (
+        containing_networks = (
             network
             for network in networks
             if address.ip in network and network.prefixlen >= _SHORTEST_PREFIX
         )
-        return max(around, key=lambda network: network.prefixlen, default=address.network)
+        return max(
+            containing_networks, key=lambda network: network.prefixlen, default=address.network
+        )
 
     @property
     def can_run_package(self) -> bool:
@@ -181,11 +183,13 @@ def head_of(data: bytes) -> bytes:
     """Return the part of a .deb before its data, or nothing if the file is no complete .deb."""
     # The offset of each member's header, and then the end.  Bytes 48 to 58 of a header hold the
     # member's size, and members are padded to an even length.
-    ends = [len(_AR_MAGIC)]
-    while len(ends) < 4 and (size := data[ends[-1] + 48 : ends[-1] + 58].strip()).isdigit():
-        ends.append(ends[-1] + _AR_HEADER_BYTES + int(size) + int(size) % 2)
-    is_whole = data.startswith(_AR_MAGIC) and len(ends) == 4 and ends[3] <= len(data)
-    return data[: ends[2] + _AR_HEADER_BYTES] if is_whole else b""
+    offsets = [len(_AR_MAGIC)]
+    while (
+        len(offsets) < 4 and (size := data[offsets[-1] + 48 : offsets[-1] + 58].strip()).isdigit()
+    ):
+        offsets.append(offsets[-1] + _AR_HEADER_BYTES + int(size) + int(size) % 2)
+    is_complete = data.startswith(_AR_MAGIC) and len(offsets) == 4 and offsets[3] <= len(data)
+    return data[: offsets[2] + _AR_HEADER_BYTES] if is_complete else b""
 
 
 def package_of(file: str, data: bytes, control: str) -> Package:

@@ -74,9 +74,9 @@ def _query(action: str, *more: str) -> str:
 
 
 def _run(*argv: str) -> str:
-    done = subprocess.run(argv, capture_output=True, encoding="utf-8", check=False)
-    if done.returncode:
+    process = subprocess.run(argv, capture_output=True, encoding="utf-8", check=False)
+    if process.returncode:
         raise ProgramError(
-            f"cannot pack this machine's swarmd ({done.stderr.strip()}): give --package"
+            f"cannot pack this machine's swarmd ({process.stderr.strip()}): give --package"
         )
-    return done.stdout
+    return process.stdout

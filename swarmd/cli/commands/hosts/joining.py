@@ -176,38 +176,44 @@ def candidates(
     The address by which ssh reaches the host comes last.  It serves hosts in different private
     networks.
     """
-    found = {}
+    candidates_by_host = {}
     is_public_swarm = bool(known) and all(ip_address(address).is_global for address in known)
     for host in hosts:
-        others = [
+        peer_ips = [
             ip_interface(interface).ip
             for peer in hosts
             if peer != host
             for interface in peer.addresses
         ]
-        own = [
+        own_addresses = [
             interface
             for interface in map(ip_interface, host.addresses)
-            if interface.ip not in others
+            if interface.ip not in peer_ips
         ]
-        own.sort(
+        own_addresses.sort(
             key=lambda interface: (
                 not any(ip_address(address) in host.find_network(interface) for address in known),
                 interface.version,
                 not (interface.ip.is_global if is_public_swarm else interface.ip.is_private),
-                -sum(address in host.find_network(interface) for address in others),
+                -sum(address in host.find_network(interface) for address in peer_ips),
                 may_be_local(host, interface),
                 not is_wired(host.links, host.name_interface(interface)),
             )
         )
-        taken = {*map(str, others), *known, *(str(interface.ip) for interface in own)}
-        taken |= {peer.ssh_address for peer in hosts if peer != host}
-        if host.ssh_address and host.ssh_address not in taken:
-            own.append(ip_interface(host.ssh_address))
-        found[host.name] = [
-            str(interface.ip) for interface in own if subnet is None or interface.ip in subnet
+        taken_ips = {
+            *map(str, peer_ips),
+            *known,
+            *(str(interface.ip) for interface in own_addresses),
+        }
+        taken_ips |= {peer.ssh_address for peer in hosts if peer != host}
+        if host.ssh_address and host.ssh_address not in taken_ips:
+            own_addresses.append(ip_interface(host.ssh_address))
+        candidates_by_host[host.name] = [
+            str(interface.ip)
+            for interface in own_addresses
+            if subnet is None or interface.ip in subnet
         ]
-    return found
+    return candidates_by_host
 
 
 def addresses(
@@ -221,23 +227,31 @@ def addresses(
     chosen = {}
     problems = []
     remedy = "open 2377/tcp, 7946/udp and 4789/udp between the hosts"
-    for name, own in offered.items():
-        others = [other for other in reached if other != name]
-        good = [address for address in own if all(address in reached[other] for other in others)]
-        if missed := sorted(set(known) - set(reached[name])):
+    for name, offered_addresses in offered.items():
+        peers = [peer for peer in reached if peer != name]
+        reached_by_all = [
+            address
+            for address in offered_addresses
+            if all(address in reached[peer] for peer in peers)
+        ]
+        if unreached_managers := sorted(set(known) - set(reached[name])):
             cause = (
-                f"{name} does not reach the manager at {missed[0]}: {remedy}. If that address is "
+                f"{name} does not reach the manager at {unreached_managers[0]}: {remedy}. If that address is "
                 "in another private network, first connect the two networks"
             )
             problems.append(f"{Advice(cause, (_READDRESS,) if has_one_node else ())}.")
-        elif not own:
+        elif not offered_addresses:
             problems.append(f"{name} has no address to join by: check `ip addr` and --subnet.")
-        elif not good:
-            other = next(other for other in others if own[0] not in reached[other])
-            tried = [address for address in own if address not in reached[other]]
-            problems.append(f"{other} does not reach {name} at {' or '.join(tried)}: {remedy}.")
+        elif not reached_by_all:
+            peer = next(peer for peer in peers if offered_addresses[0] not in reached[peer])
+            unreached_addresses = [
+                address for address in offered_addresses if address not in reached[peer]
+            ]
+            problems.append(
+                f"{peer} does not reach {name} at {' or '.join(unreached_addresses)}: {remedy}."
+            )
         else:
-            chosen[name] = good[0]
+            chosen[name] = reached_by_all[0]
     if problems:
         raise PreconditionError("\n".join([*problems, "Nothing was changed."]))
     return chosen
@@ -251,8 +265,8 @@ def promoted(nodes: Sequence[Json], named: Sequence[str], wanted: int | None) ->
     """
     managers = {node["ID"] for node in nodes if node["Spec"]["Role"] == "manager"}
     workers = [name for name in named if name not in managers]
-    missing = max(0, (wanted or 3) - len(managers))
-    return workers[:missing] if len(workers) >= missing else []
+    missing_count = max(0, (wanted or 3) - len(managers))
+    return workers[:missing_count] if len(workers) >= missing_count else []
 
 
 def promoted_with_witnesses(
@@ -270,21 +284,21 @@ def promoted_with_witnesses(
             drain = NextStep("drain it", ("swarmd", "node", "drain", name), then=(_REPEAT,))
             raise PreconditionError(f"{quote_word(name)} may have tasks or data").with_steps(drain)
     workers = [node for node in nodes if node["Spec"]["Role"] != "manager"]
-    own = [node["ID"] for node in workers if node["ID"] in named]
-    others = [
+    witness_ids = [node["ID"] for node in workers if node["ID"] in named]
+    other_worker_ids = [
         node["ID"]
         for node in workers
         if node["ID"] not in named and node["Status"]["State"] == "ready"
     ]
-    missing = (wanted or 3) - (len(nodes) - len(workers) + len(own) + new)
-    if missing <= 0:
-        return own
-    if len(others) > missing:
+    missing_count = (wanted or 3) - (len(nodes) - len(workers) + len(witness_ids) + new)
+    if missing_count <= 0:
+        return witness_ids
+    if len(other_worker_ids) > missing_count:
         cause = f"a witness is no use among fewer than {wanted or 3} managers"
-        promotion = advise_promoting(f"choose {missing} more")
+        promotion = advise_promoting(f"choose {missing_count} more")
         raise PreconditionError(cause).with_steps(chain_steps(promotion, _REPEAT))
-    if len(others) < missing:
+    if len(other_worker_ids) < missing_count:
         raise PreconditionError(
             "a witness needs a swarm of two other hosts that are up: add those first, without --witness"
         )
-    return [*others, *own]
+    return [*other_worker_ids, *witness_ids]

@@ -87,7 +87,7 @@ _SSH_FAILED = 255
 _POLL_INTERVAL_S = 0.5
 #: `ufw limit ssh` rejects the sixth connection in 30 seconds, and counts the rejected ones too.
 _LOGIN_INTERVAL_S = 10.0
-#: A wait prints nothing for this long at its start, and after each line.
+#: How long `wait` stays silent: at its start, and again after each line that it prints.
 _QUIET_S = 30.0
 
 
@@ -141,14 +141,14 @@ def survey_all(names: Sequence[str]) -> tuple[list[Facts], list[str]]:
 
     The hosts are surveyed one at a time, because ssh may prompt the user.
     """
-    found = []
+    hosts = []
     problems = []
     for name in names:
         try:
-            found.append(survey(name))
+            hosts.append(survey(name))
         except SwarmError as error:
             problems.append(str(error))
-    return found, problems
+    return hosts, problems
 
 
 def refuse(problems: Sequence[str]) -> None:
@@ -169,19 +169,19 @@ def packages(files: Sequence[str], hosts: Sequence[Facts]) -> list[Package]:
 
     Without `files`, each architecture that has no package gets this command's source.
     """
-    found = []
+    available_packages = []
     for reader in [host.name for host in hosts if host.architecture][:1]:
         for file, data in _read_package_files(files):
             control = run(reader, "dpkg-deb --field /dev/stdin || true", head_of(data))
-            found.append(package_of(file, data, control))
+            available_packages.append(package_of(file, data, control))
             say(f"Package: {file}")
     if not files and source.is_available():
-        missing = {host.architecture for host in hosts if host.can_build_package}
-        missing -= {package.architecture for package in found}
-        for architecture in sorted(missing):
-            found.append(source.make_package(architecture))
+        missing_architectures = {host.architecture for host in hosts if host.can_build_package}
+        missing_architectures -= {package.architecture for package in available_packages}
+        for architecture in sorted(missing_architectures):
+            available_packages.append(source.make_package(architecture))
             say(f"Package: this command's version, which each {architecture} host builds")
-    return found
+    return available_packages
 
 
 def explain_missing_package(host: Facts) -> str:
@@ -279,15 +279,15 @@ def wait(trouble: Callable[[], str], patience_s: float) -> None:
         except (SwarmError, TimeoutError) as error:  # a daemon or a host is starting
             return str(error)
 
-    quiet = Deadline(_QUIET_S)
-    shown = ""
+    quiet_period = Deadline(_QUIET_S)
+    shown_text = ""
     for text in poll(ask, interval_s=_POLL_INTERVAL_S, timeout_s=patience_s):
         if not text:
             return
-        if quiet.has_passed and text != shown:
+        if quiet_period.has_passed and text != shown_text:
             click.echo(one_line(f"Still waiting: {text}"), err=True)
-            quiet = Deadline(_QUIET_S)
-            shown = text
+            quiet_period = Deadline(_QUIET_S)
+            shown_text = text
     raise UnavailableError(f"after {patience_s:g} seconds, {text}")
 
 

@@ -58,7 +58,7 @@ def upgrade(session: Session, args: list[str], /, **flags: Any) -> None:
     fleet = _Fleet(session, args, flags)
     hosts = fleet.hosts()
     packages = remote.packages(flags["package"], [host for _, host in hosts])
-    due = []
+    pending_upgrades = []
     problems = []
     for node, host in hosts:
         if not host.architecture:
@@ -76,10 +76,10 @@ def upgrade(session: Session, args: list[str], /, **flags: Any) -> None:
                 f"{package.version}: give a newer one, or see 'Going back' in docs/reference/upgrading.md."
             )
         else:
-            due.append((node, host, package))
+            pending_upgrades.append((node, host, package))
             problems.append(fleet.quorum_trouble(node))
     remote.refuse(problems)
-    for node, host, package in due:
+    for node, host, package in pending_upgrades:
         if flags["dry_run"]:
             remote.say(f"{host.name}: would get swarmd {package.version}")
             continue
@@ -103,10 +103,12 @@ def reboot(session: Session, args: list[str], /, **flags: Any) -> None:
     fleet = _Fleet(session, args, flags)
     notes = remembered.read("reboots")
     hosts = fleet.hosts(begun=list(notes))
-    own_boot = _BOOT_ID_FILE.read_text(encoding="ascii").strip() if _BOOT_ID_FILE.exists() else None
+    own_boot_id = (
+        _BOOT_ID_FILE.read_text(encoding="ascii").strip() if _BOOT_ID_FILE.exists() else None
+    )
     problems = []
     for node, host in hosts:
-        if host.boot == own_boot:
+        if host.boot == own_boot_id:
             problems.append(f"{host.name} is this machine: run the command on another one.")
         if node["ID"] not in notes:
             problems.append(fleet.quorum_trouble(node))
@@ -122,8 +124,8 @@ def reboot(session: Session, args: list[str], /, **flags: Any) -> None:
             with _stopping_at(host):
                 _reboot(fleet, node, host, notes)
     if not flags["dry_run"]:
-        done = {node["ID"] for node, _ in hosts}
-        remembered.keep("reboots", {key: notes[key] for key in notes.keys() - done})
+        rebooted_ids = {node["ID"] for node, _ in hosts}
+        remembered.keep("reboots", {key: notes[key] for key in notes.keys() - rebooted_ids})
         remote.say("Tasks do not move back by themselves: `swarmd rebalance` spreads them.")
 
 
@@ -134,13 +136,14 @@ def _reboot(fleet: "_Fleet", node: Json, host: Facts, notes: Json) -> None:
         stranded = fleet.stranded(node)
         if stranded and not fleet.allows_outage:
             raise PreconditionError("\n".join(stranded.values()))
-        before = {"Availability": node["Spec"]["Availability"], "Stranded": list(stranded)}
-        remembered.keep("reboots", notes | {node["ID"]: before | {"Boot": host.boot}})
+        state_before = {"Availability": node["Spec"]["Availability"], "Stranded": list(stranded)}
+        remembered.keep("reboots", notes | {node["ID"]: state_before | {"Boot": host.boot}})
         notes.update(remembered.read("reboots"))
     note = notes[node["ID"]]
     if host.boot == note["Boot"]:
         if slots := fleet.list_left_data(node):
-            # Without a drain, the host stops its tasks in order, and these wait for it.
+            # Without a drain, the host's shutdown stops its tasks in order, and the slots wait for
+            # the host to return.
             names = ", ".join(slots)
             remote.say(f"{host.name}: is not drained, or {names} would start empty elsewhere")
         else:
@@ -150,8 +153,8 @@ def _reboot(fleet: "_Fleet", node: Json, host: Facts, notes: Json) -> None:
         remote.say(f"{host.name}: rebooting")
         with contextlib.suppress(UnavailableError):  # sshd may end before it has answered
             remote.run(host.name, "systemctl reboot")
-        not_rebooted = f"{host.name} has not rebooted: look at its console"
-        fleet.wait(lambda: not_rebooted if remote.survey(host.name).boot == host.boot else "")
+        not_rebooted_text = f"{host.name} has not rebooted: look at its console"
+        fleet.wait(lambda: not_rebooted_text if remote.survey(host.name).boot == host.boot else "")
         ssh.forwarded.cache_clear()  # The forwarded connection to this host has ended.
     fleet.wait_for_node(node, host)
     fleet.set_availability(node, note["Availability"])
@@ -186,27 +189,27 @@ class _Fleet:
     def hosts(self, begun: Sequence[str] = ()) -> list[tuple[Json, Facts]]:
         """Return the nodes in order, each with its host.  Raises SwarmError unless ssh reaches all."""
         # Only a node that answers can be upgraded or rebooted, so its name is enough.
-        given = (fetch_node(self._client, name, prefers_living=True) for name in self._names)
-        named = {node["ID"]: node for node in given}
+        given_nodes = (fetch_node(self._client, name, prefers_living=True) for name in self._names)
+        nodes_by_id = {node["ID"]: node for node in given_nodes}
         remote.refuse(
-            [turns.describe_left(node) for node in named.values() if turns.has_left(node)]
+            [turns.describe_left(node) for node in nodes_by_id.values() if turns.has_left(node)]
         )
-        nodes = turns.in_order(list(named.values()) or self._list_members(), begun)
-        known = remembered.read("logins")
-        logins = [known.get(node["ID"], turns.name_of(node)) for node in nodes]
+        nodes = turns.in_order(list(nodes_by_id.values()) or self._list_members(), begun)
+        remembered_logins = remembered.read("logins")
+        logins = [remembered_logins.get(node["ID"], turns.name_of(node)) for node in nodes]
         hosts, problems = remote.survey_all(logins)
         hint = "`swarmd node add USER@HOST` tells this machine how to log in to a node."
         remote.refuse([*problems, hint] if problems else [])
-        found = list(zip(nodes, hosts, strict=True))
+        nodes_with_hosts = list(zip(nodes, hosts, strict=True))
         remote.refuse(
             [
                 f"swarmd on {host.name} does not answer as node {turns.name_of(node)}: see "
                 f"`swarmd doctor` there. {hint}"
-                for node, host in found
+                for node, host in nodes_with_hosts
                 if host.node_id != node["ID"]
             ]
         )
-        return found
+        return nodes_with_hosts
 
     def _list_members(self) -> list[Json]:
         """Return the nodes that have not left the swarm, and print a line for each of the others."""
@@ -232,15 +235,21 @@ class _Fleet:
         forecast = self._client.get("/swarmd/whatif", {"drain": node["ID"]})
         operations = self._client.get(OPERATIONS)
         excused = set(self._flags["ignore"])
-        found = turns.stranded(node, forecast, operations["Homes"], self._refer_to(node))
-        if are_mirrors_moved and found:
-            owners = {slot.rpartition(".")[0] for slot in turns.find_mirrors(node, operations)}
+        problems_by_service = turns.stranded(
+            node, forecast, operations["Homes"], self._refer_to(node)
+        )
+        if are_mirrors_moved and problems_by_service:
+            mirrored_services = {
+                slot.rpartition(".")[0] for slot in turns.find_mirrors(node, operations)
+            }
             labels = {
                 service["Spec"]["Name"]: service["Spec"]["Labels"]
                 for service in self._client.list("/services")
             }
-            excused |= {name for name in labels if labels[name].get(SHARED_HOME, name) in owners}
-        return {name: text for name, text in found.items() if name not in excused}
+            excused |= {
+                name for name in labels if labels[name].get(SHARED_HOME, name) in mirrored_services
+            }
+        return {name: text for name, text in problems_by_service.items() if name not in excused}
 
     def list_left_data(self, node: Json) -> list[str]:
         """Return the slots that a drain of the node would start without their data."""
@@ -316,7 +325,7 @@ class _Fleet:
         """Drain the node, and wait until its tasks have left.  The leader honours `--min-running`."""
         name = self._refer_to(node)
         self.set_availability(node, "drain")
-        held = (
+        still_running_text = (
             f"tasks still run on {turns.name_of(node)}, and `--min-running` may hold them: see "
             f"`swarmd node ps {name}`. It stays drained"
         )
@@ -324,6 +333,6 @@ class _Fleet:
         def trouble() -> str:
             tasks = self._client.list("/tasks", filters({"node": [node["ID"]]}))
             running = (task for task in tasks if task["Status"]["State"] == "running")
-            return held if any(task.get("ServiceID") for task in running) else ""
+            return still_running_text if any(task.get("ServiceID") for task in running) else ""
 
         self.wait(trouble)

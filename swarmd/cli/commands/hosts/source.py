@@ -36,8 +36,10 @@ def select_requirements(lock: str, project: str) -> str:
     """Return the entries of a lock that installing `project` needs, by their `# via` comments."""
     entries = re.findall(r"(?m)^(([\w.-]+)==.*\n(?: +--hash.*\n)*)((?: +#.*\n)*)", lock)
     needed = {project}
-    while added := {name for _, name, via in entries if needed & set(via.split())} - needed:
-        needed |= added
+    while (
+        new_dependencies := {name for _, name, via in entries if needed & set(via.split())} - needed
+    ):
+        needed |= new_dependencies
     return "".join(text for text, name, _ in entries if name in needed)
 
 

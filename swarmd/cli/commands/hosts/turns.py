@@ -66,11 +66,12 @@ def quorum_trouble(node: Json, nodes: Sequence[Json], *, allows_outage: bool) ->
     """
     managers = [member for member in nodes if member["Spec"]["Role"] == "manager"]
     others = [member for member in managers if member["ID"] != node["ID"]]
+    # A worker can always be spared, and a manager if the healthy others are a majority.
     if len(others) == len(managers) or 2 * sum(map(is_well, others)) > len(managers):
         return ""
     trouble = f"without {name_of(node)} the managers have no quorum"
-    if ill := [name_of(member) for member in others if not is_well(member)]:
-        return f"{trouble}: first bring back {', '.join(ill)}"
+    if unhealthy_names := [name_of(member) for member in others if not is_well(member)]:
+        return f"{trouble}: first bring back {', '.join(unhealthy_names)}"
     if allows_outage:
         return ""
     return (
@@ -98,8 +99,8 @@ def service_trouble(services: Sequence[Json], excused: Collection[str]) -> str:
 
 def find_mirrors(node: Json, operations: Json) -> dict[str, Json]:
     """Return by slot the mirrors of the node's slots that have a node to copy to."""
-    own = (home for home in operations["Homes"] if home["NodeID"] == node["ID"])
-    slots = {home["Slot"] for home in own if home["IsWanted"]}
+    homes_on_node = (home for home in operations["Homes"] if home["NodeID"] == node["ID"])
+    slots = {home["Slot"] for home in homes_on_node if home["IsWanted"]}
     mirrors = (mirror for mirror in operations.get("Mirrors", ()) if mirror["Node"])
     return {mirror["Slot"]: mirror for mirror in mirrors if mirror["Slot"] in slots}
 
@@ -124,15 +125,15 @@ def stranded(
     `reference` names the node in a command.
     """
     name = name_of(node)
-    found = {}
+    problems_by_service = {}
     for service in forecast["Services"] or ():
         if service["Waiting"]:
-            found[service["Service"]] = (
+            problems_by_service[service["Service"]] = (
                 f"no other node can take the tasks of {service['Service']} from {name}: see "
                 f"`swarmd whatif --drain {reference or name}`, or {_ACCEPT}"
             )
     for slot in forecast.get("LeftData", ()):
-        found[slot.rpartition(".")[0]] = (
+        problems_by_service[slot.rpartition(".")[0]] = (
             f"{slot} has its data on {name}. It would stop, and may start empty elsewhere unless "
             f"that is back in time: {_ACCEPT}, or first run "
             f"`swarmd service update --sticky {slot.rpartition('.')[0]}`"
@@ -145,5 +146,5 @@ def stranded(
                 NextStep("move it first", ("swarmd", "volume", "move", slot)),
                 NextStep(f"or {_ACCEPT}"),
             )
-            found[slot.rpartition(".")[0]] = str(Advice(cause, steps))
-    return found
+            problems_by_service[slot.rpartition(".")[0]] = str(Advice(cause, steps))
+    return problems_by_service

@@ -83,7 +83,10 @@ def rollback(
 ) -> None:
     """Revert changes to a service's configuration."""
     service = session.client.get(path("services", args[0]))
-    spec = (_return_to_last_good if last_good else _roll_back)(session.client, service)
+    if last_good:
+        spec = _return_to_last_good(session.client, service)
+    else:
+        spec = _roll_back(session.client, service)
     click.echo(args[0])
     if not (detach or is_scheduled(spec)):
         wait_on_service(session.client, args[0], is_quiet=quiet, is_rollback=True, is_release=True)
@@ -128,7 +131,7 @@ def _warn_of_following(spec: Json, typed_image: str) -> None:
 
 
 def _roll_back(client: Client, service: Json) -> Json:
-    """Roll back, and return the restored spec."""
+    """Roll back to the previous spec, and return the restored spec."""
     query = {"registryAuthFrom": "spec", "rollback": "previous"}
     restored: Json = service.get("PreviousSpec") or {}
     image = restored.get("TaskTemplate", {}).get("ContainerSpec", {}).get("Image", "")
@@ -141,7 +144,7 @@ def _roll_back(client: Client, service: Json) -> Json:
 
 
 def _return_to_last_good(client: Client, service: Json) -> Json:
-    """Roll back, and return the restored spec."""
+    """Roll back to the last version that worked, and return the restored spec."""
     query = {"version": str(service["Version"]["Index"])}
     target = path("swarmd", "services", service["ID"], "rollback")
     show_warnings(client.post(target, query=query), "")
@@ -164,12 +167,12 @@ def _resolve_networks(client: Client, networks: Sequence[Json]) -> list[Json]:
 
 def _fetch_network_id(client: Client, name: str) -> str:
     try:
-        found = client.get(path("networks", name), {"scope": "swarm"})
+        network = client.get(path("networks", name), {"scope": "swarm"})
     except ApiError as error:
         if not error.is_not_found:
             raise
         raise _missing_network(client, name, error) from error
-    return str(found["Id"])
+    return str(network["Id"])
 
 
 def _missing_network(client: Client, name: str, error: ApiError) -> InvalidArgumentError:
@@ -192,13 +195,14 @@ def _resolve_files(
     credentials = flags.get("credential_spec") or {}
     if "Config" in credentials:
         configs.append({"ConfigName": credentials["Config"], "Runtime": {}})
-    found = {
+    references_by_flag = {
         secret_flag: _add_ids(client, flags[secret_flag], "secret"),
         config_flag: _add_ids(client, configs, "config"),
     }
     if "Config" in credentials:
-        credentials["Config"] = found[config_flag][-1]["ConfigID"]
-    return found
+        credentials_config = references_by_flag[config_flag][-1]  # It was appended above.
+        credentials["Config"] = credentials_config["ConfigID"]
+    return references_by_flag
 
 
 def _add_ids(client: Client, references: Sequence[Json], kind: str) -> list[Json]:

@@ -25,7 +25,7 @@ _UINT: Kind = ("uint", parse.unsigned)
 _INT: Kind = ("int", parse.integer)
 _FLOAT: Kind = ("float", parse.ratio)
 _DURATION: Kind = ("duration", parse.duration)
-_POSITIVE: Kind = ("duration", parse.positive_duration)
+_POSITIVE_DURATION: Kind = ("duration", parse.positive_duration)
 _CPUS: Kind = ("decimal", parse.nano_cpus)
 _BYTES: Kind = ("bytes", parse.memory)
 _SWAP: Kind = ("bytes", lambda text: -1 if text == "-1" else parse.memory(text))
@@ -38,7 +38,7 @@ _SECRET: Kind = ("secret", lambda text: mounts.file_reference(text, "secret"))
 _CONFIG: Kind = ("config", lambda text: mounts.file_reference(text, "config"))
 
 
-def _value_of(label: str) -> Kind:
+def _make_label_kind(label: str) -> Kind:
     def checked(text: str) -> str:
         PARSERS[label](text or OFF)
         return text or OFF
@@ -147,24 +147,24 @@ _COMMON_VALUES: tuple[tuple[str, Kind, str], ...] = (
     ("--endpoint-mode", _TEXT, "Endpoint mode (vip or dnsrr)"),
     ("--log-driver", _TEXT, "Logging driver for service"),
     ("--health-cmd", _TEXT, "Command to run to check health"),
-    ("--health-interval", _POSITIVE, "Time between running the check"),
-    ("--health-timeout", _POSITIVE, "Maximum time to allow one check to run"),
+    ("--health-interval", _POSITIVE_DURATION, "Time between running the check"),
+    ("--health-timeout", _POSITIVE_DURATION, "Maximum time to allow one check to run"),
     ("--health-retries", _INT, "Consecutive failures needed to report unhealthy"),
     (
         "--health-start-period",
-        _POSITIVE,
+        _POSITIVE_DURATION,
         "Time after the start during which failed checks do not count",
     ),
     (
         "--health-start-interval",
-        _POSITIVE,
+        _POSITIVE_DURATION,
         "Time between running the check during the start period",
     ),
     ("--stop-signal", _TEXT, "Signal to stop the container"),
     ("--isolation", _TEXT, "Service container isolation mode"),
     ("--oom-score-adj", _INT, "Tune host's OOM preferences (-1000 to 1000)"),
     *(
-        (setting.flag, _value_of(setting.label), setting.help)
+        (setting.flag, _make_label_kind(setting.label), setting.help)
         for setting in list_flag_settings("container")
     ),
 )
@@ -268,9 +268,9 @@ def _make_common_options() -> Iterable[click.Option]:
 
 def _make_pair_options() -> Iterable[click.Option]:
     for name, kind, text in _PAIRS:
-        removed = kind if name in _REMOVED_AS_ADDED else _LIST
+        removal_kind = kind if name in _REMOVED_AS_ADDED else _LIST
         yield _make_option(f"--{name}-add", kind, f"Add or update {text}", is_list=True)
-        yield _make_option(f"--{name}-rm", removed, f"Remove {text}", is_list=True)
+        yield _make_option(f"--{name}-rm", removal_kind, f"Remove {text}", is_list=True)
 
 
 def _make_switch(names: str, text: str) -> click.Option:

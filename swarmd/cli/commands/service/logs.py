@@ -99,40 +99,39 @@ def logs(session: Session, args: list[str], **flags: Any) -> None:
     if service := client.find(path("services", target)):
         kind = "service"
         template = service["Spec"]["TaskTemplate"]
-        slots = {service["ID"]: _highest_slot(service)}
+        highest_slots = {service["ID"]: _highest_slot(service)}
     elif task := client.find(path("tasks", target)):
         kind = "task"
         template = task["Spec"]
-        slots = {}
+        highest_slots = {}
     else:
         kind = "task"
         template = None
-        slots = {}
-    name, *places = target.split(".")
-    is_dotted = bool(name and places)
-    is_slot = (
-        template is None and is_dotted and not places[1:] and client.find(path("services", name))
-    )
+        highest_slots = {}
+    name, *suffixes = target.split(".")
+    is_dotted = bool(name and suffixes)
+    looks_like_slot = is_dotted and len(suffixes) == 1  # such as web.1
+    is_slot = template is None and looks_like_slot and client.find(path("services", name))
     is_unknown = template is None and not is_slot
     has_ended = not service and task and task["Status"]["State"] in _ENDED
-    count = _search(
-        client, {**query, "name": target}, slots, flags, is_past=is_unknown or has_ended
+    found_count = _search(
+        client, {**query, "name": target}, highest_slots, flags, is_past=is_unknown or has_ended
     )
-    if is_unknown and (count == 0 or (count is None and not is_dotted)):
+    if is_unknown and (found_count == 0 or (found_count is None and not is_dotted)):
         raise InvalidArgumentError(
-            f"no such task or service: {target}{_describe_no_match(flags, count)}"
+            f"no such task or service: {target}{_describe_no_match(flags, found_count)}"
         )
-    if count is not None:
+    if found_count is not None:
         return
     is_tty = template and (template.get("ContainerSpec") or {}).get("TTY")
     if template is None or flags["until"] or (is_tty and not flags["raw"]):
         body = client.call("GET", "/swarmd/logs", {**query, kind: target}).chunks()
-        _print(client, frames(body), slots, flags)
+        _print(client, frames(body), highest_slots, flags)
         return
     # Use Docker's own call, which managers of all versions answer.  It sends a terminal's log
     # without frames.
     body = client.call("GET", path(f"{kind}s", target, "logs"), query).chunks()
-    _print(client, ((1, data) for data in body) if is_tty else frames(body), slots, flags)
+    _print(client, ((1, data) for data in body) if is_tty else frames(body), highest_slots, flags)
 
 
 @command("logs", "STACK", count=(1, 1))
@@ -143,21 +142,23 @@ def stack_logs(session: Session, args: list[str], **flags: Any) -> None:
     stack = valid_name(args[0])
     query = _build_query(flags)
     services = client.list("/services", filters({"label": [f"{NAMESPACE_LABEL}={stack}"]}))
-    slots = {service["ID"]: _highest_slot(service) for service in services}
-    count = _search(client, {**query, "stack": stack}, slots, flags, is_past=not services)
-    if not (services or count):
+    highest_slots = {service["ID"]: _highest_slot(service) for service in services}
+    found_count = _search(
+        client, {**query, "stack": stack}, highest_slots, flags, is_past=not services
+    )
+    if not (services or found_count):
         raise PreconditionError(
-            f"nothing found in stack: {stack}{_describe_no_match(flags, count)}"
+            f"nothing found in stack: {stack}{_describe_no_match(flags, found_count)}"
         )
-    if count is None:
+    if found_count is None:
         body = client.call("GET", "/swarmd/logs", {**query, "stack": stack}).chunks()
-        _print(client, frames(body), slots, flags)
+        _print(client, frames(body), highest_slots, flags)
 
 
 def _search(
     client: Client,
     query: Mapping[str, str],
-    slots: Mapping[str, int],
+    highest_slots: Mapping[str, int],
     flags: Mapping[str, Any],
     *,
     is_past: object,
@@ -166,12 +167,12 @@ def _search(
 
     Return None if no search is needed, or the daemon does not offer one.
     """
-    is_wanted = is_past or flags["since"] or flags["until"]
+    needs_search = is_past or flags["since"] or flags["until"]
     # A search cannot follow, and kept lines have no details.
-    if not flags["grep"] and (flags["follow"] or flags["details"] or not is_wanted):
+    if not flags["grep"] and (flags["follow"] or flags["details"] or not needs_search):
         return None
-    more = {"grep": flags["grep"], "ignorecase": "1" if flags["ignore_case"] else ""}
-    query = {**query, **{key: value for key, value in more.items() if value}}
+    pattern_query = {"grep": flags["grep"], "ignorecase": "1" if flags["ignore_case"] else ""}
+    query = {**query, **{key: value for key, value in pattern_query.items() if value}}
     try:
         body = client.call("GET", "/swarmd/logs/search", query).chunks()
     except ApiError as error:
@@ -185,7 +186,7 @@ def _search(
                 "or pipe the logs into grep"
             ) from error
         return None
-    return _print(client, frames(body), slots, flags)
+    return _print(client, frames(body), highest_slots, flags)
 
 
 def _describe_no_match(flags: Mapping[str, Any], count: int | None) -> str:
@@ -220,12 +221,12 @@ def _highest_slot(service: Json) -> int:
 def _print(
     client: Client,
     lines: Iterable[tuple[int, bytes]],
-    slots: Mapping[str, int],
+    highest_slots: Mapping[str, int],
     flags: Mapping[str, Any],
 ) -> int:
     """Print (stream, line) pairs, and return their number.
 
-    `slots` has each service's highest slot, which is used to align the names.
+    `highest_slots` has each service's highest slot, which is used to align the names.
     """
     style = Style(
         has_timestamps=flags["timestamps"],
@@ -236,14 +237,15 @@ def _print(
     )
     names = Names(client, is_resolving=style.is_resolving)
     width = max(
-        (len(f"{names.service(service_id)}.{slot}") for service_id, slot in slots.items()),
+        (len(f"{names.service(service_id)}.{slot}") for service_id, slot in highest_slots.items()),
         default=0,
     )
     origins = _Origins(client, names, style, width)
     #: For each stream whose last line is incomplete, the origin of that line.
     unfinished: dict[int, bytes] = {}
     count = 0
-    is_terminal = (sys.stdout.isatty(), sys.stderr.isatty())
+    is_stdout_terminal = sys.stdout.isatty()
+    is_stderr_terminal = sys.stderr.isatty()
     for stream, line in lines:
         if stream in (_SYSTEM_ERROR, _WARNING):
             message = format_remark(line, names)
@@ -258,10 +260,14 @@ def _print(
         # The engine cuts a long line into pieces, and only the first gets the origin.
         head, text = shown(line, style, origins)
         unfinished_head = unfinished.pop(stream, b"")
-        data = (
-            text if head == unfinished_head else (b"\n" if unfinished_head else b"") + head + text
-        )
-        _write(stream, as_text(data) if is_terminal[stream == _STDERR] else data)
+        if head == unfinished_head:
+            data = text
+        elif unfinished_head:
+            data = b"\n" + head + text
+        else:
+            data = head + text
+        is_terminal = is_stderr_terminal if stream == _STDERR else is_stdout_terminal
+        _write(stream, as_text(data) if is_terminal else data)
         if not text.endswith(b"\n"):
             unfinished[stream] = head
     return count
@@ -278,9 +284,12 @@ def as_text(data: bytes) -> bytes:
     text = data.decode(errors="backslashreplace").replace("\r\n", "\n")
     line = text.removesuffix("\n")
     if not line.isprintable():
+        # The even parts are plain text, and the odd ones are the colour sequences between them.
         parts = _COLOUR.split(line)
         parts[::2] = map(in_lines, parts[::2])
-        text = "".join(parts) + ("\x1b[0m" if len(parts) > 1 else "") + text[len(line) :]
+        colour_reset = "\x1b[0m" if len(parts) > 1 else ""
+        line_end = text[len(line) :]
+        text = "".join(parts) + colour_reset + line_end
     return text.encode()
 
 
@@ -294,9 +303,12 @@ def frames(chunks: Iterator[bytes]) -> Iterator[tuple[int, bytes]]:
     buffer = b""
     for chunk in chunks:
         buffer += chunk
-        while len(buffer) >= 8 and len(buffer) >= 8 + (size := int.from_bytes(buffer[4:8], "big")):
-            yield buffer[0], buffer[8 : 8 + size]
-            buffer = buffer[8 + size :]
+        while len(buffer) >= 8:
+            frame_end = 8 + int.from_bytes(buffer[4:8], "big")
+            if len(buffer) < frame_end:
+                break
+            yield buffer[0], buffer[8:frame_end]
+            buffer = buffer[frame_end:]
     if buffer:
         raise WireError("the log stream ended within a frame")
 
@@ -310,25 +322,26 @@ class _Origins:
         self._style = style
         self._width = width
         #: The key includes the node, so that no node gets another's name by claiming its task.
-        self._known: dict[tuple[str, str], str] = {}
+        self._origins_by_task: dict[tuple[str, str], str] = {}
 
     def of(self, details: Mapping[str, str]) -> str:
         """Return an origin such as "web.1.abcdefghijkl@node1", padded so that replicas line up."""
         node_id = details[NODE_ID_LABEL]
         task_id = details[TASK_ID_LABEL]
         key = (node_id, task_id)
-        if key not in self._known:
+        if key not in self._origins_by_task:
             name = one_line(self._slot_name(details))
             padding = " " * (self._width - len(name))
             if self._style.has_task_ids:
                 name += "." + (short_id(task_id) if self._style.is_truncating else task_id)
-            self._known[key] = f"{name}@{one_line(self._names.node(node_id))}{padding}"
-        return self._known[key]
+            self._origins_by_task[key] = f"{name}@{one_line(self._names.node(node_id))}{padding}"
+        return self._origins_by_task[key]
 
     def _slot_name(self, details: Mapping[str, str]) -> str:
         service_id = details[SERVICE_ID_LABEL]
         if name := details.get(TASK_NAME_LABEL):
-            service, _, slot = name.rpartition(".")[0].rpartition(".")
+            service_and_slot, _, _task_id = name.rpartition(".")
+            service, _, slot = service_and_slot.rpartition(".")
             shown_as = service if self._style.is_resolving else service_id
             return f"{shown_as}.{slot if slot.isdecimal() else 0}"
         # A task may leave its slot's history while its last lines are on their way.
@@ -344,12 +357,15 @@ def shown(line: bytes, style: Style, origins: _Origins) -> tuple[bytes, bytes]:
     Raises:
         WireError: the daemon did not say where it comes from.
     """
-    parts = line.split(b" ", 2 if style.has_timestamps else 1)
-    if len(parts) != (3 if style.has_timestamps else 2):
+    # A line has the form `[TIMESTAMP ]DETAILS TEXT`.
+    part_count = 3 if style.has_timestamps else 2
+    parts = line.split(b" ", part_count - 1)
+    if len(parts) != part_count:
         raise WireError(f"invalid context in log message: {line.decode(errors='replace')}")
-    details = parsed_details(parts[-2].decode())
+    encoded_details, text = parts[-2:]
+    details = parsed_details(encoded_details.decode())
     if any(name not in details for name in _IDS):
-        raise WireError(f"missing ids in details: {parts[-2].decode(errors='replace')}")
+        raise WireError(f"missing ids in details: {encoded_details.decode(errors='replace')}")
     stamp = parts[0] + b" " if style.has_timestamps else b""
     extra = b""
     if style.has_details:
@@ -359,7 +375,7 @@ def shown(line: bytes, style: Style, origins: _Origins) -> tuple[bytes, bytes]:
             if key not in (*_IDS, TASK_NAME_LABEL)
         )
         extra = (",".join(others) + " ").encode()
-    return stamp + f"{origins.of(details)}    | ".encode() + extra, parts[-1]
+    return stamp + f"{origins.of(details)}    | ".encode() + extra, text
 
 
 def parsed_details(text: str) -> dict[str, str]:

@@ -164,7 +164,7 @@ def _continues(
     group: Sequence[tuple[int, int, str]], published: int, target: int, protocol: str
 ) -> bool:
     """Whether a port extends the range: it is the next one, with the same or the next target."""
-    first_target = group[0][1]
+    _, first_target, _ = group[0]
     last_published, last_target, last_protocol = group[-1]
     is_fan_in = target == last_target == first_target
     is_parallel = target == last_target + 1 and (len(group) == 1 or last_target != first_target)
@@ -194,14 +194,14 @@ def ps(session: Session, args: list[str], *, filter_: Sequence[str], **shape: bo
     from swarmd.cli.format.tables import utc_now  # noqa: PLC0415 - keep `ls` lean
     from swarmd.cli.format.tasks import Names, print_tasks  # noqa: PLC0415
 
-    found, missing = _find_services(session.client, args)
-    if not found:
-        raise SeveralError(missing)
-    wanted = parsed_filters(filter_)
-    wanted.setdefault("service", []).extend(service["ID"] for service in found)
-    wanted = {**wanted, **_resolve_self_filter(session.client, wanted)}
+    services, errors = _find_services(session.client, args)
+    if not services:
+        raise SeveralError(errors)
+    task_filters = parsed_filters(filter_)
+    task_filters.setdefault("service", []).extend(service["ID"] for service in services)
+    task_filters = {**task_filters, **_resolve_self_filter(session.client, task_filters)}
     print_tasks(
-        session.client.list("/tasks", filters(wanted)),
+        session.client.list("/tasks", filters(task_filters)),
         Names(session.client, is_resolving=not shape["no_resolve"]),
         utc_now(),
         format_=str(shape["format_"]),
@@ -209,27 +209,29 @@ def ps(session: Session, args: list[str], *, filter_: Sequence[str], **shape: bo
         is_truncating=not (shape["no_trunc"] or shape["quiet"]),
     )
     if not (shape["quiet"] or shape["format_"]):
-        for service in found:
+        for service in services:
             if (status := service.get("UpdateStatus") or {}).get("Awaits"):
                 click.echo(one_line(f"{service['Spec']['Name']}: {status['Message']}"), err=True)
-    if missing:
-        raise SeveralError(missing)
+    if errors:
+        raise SeveralError(errors)
 
 
-def _resolve_self_filter(client: Client, wanted: Mapping[str, list[str]]) -> dict[str, list[str]]:
+def _resolve_self_filter(
+    client: Client, task_filters: Mapping[str, list[str]]
+) -> dict[str, list[str]]:
     """Return the `node` filter with this node's id in place of "self", or nothing without "self"."""
-    if "self" not in wanted.get("node", []):
+    if "self" not in task_filters.get("node", []):
         return {}
-    own = client.get("/info")["Swarm"]["NodeID"]
-    return {"node": [own if name == "self" else name for name in wanted["node"]]}
+    own_id = client.get("/info")["Swarm"]["NodeID"]
+    return {"node": [own_id if name == "self" else name for name in task_filters["node"]]}
 
 
 def _find_services(client: Client, references: Sequence[str]) -> tuple[list[Json], list[str]]:
     """Return the services that match an id, a name or an id prefix, and an error for each miss."""
     by_id = client.list("/services", filters({"id": list(references)}))
     by_name = client.list("/services", filters({"name": list(references)}))
-    found: list[Json] = []
-    missing: list[str] = []
+    services: list[Json] = []
+    errors: list[str] = []
     for reference in references:
         exact = [service for service in by_id if service["ID"] == reference]
         exact += [service for service in by_name if service["Spec"]["Name"] == reference]
@@ -237,9 +239,9 @@ def _find_services(client: Client, references: Sequence[str]) -> tuple[list[Json
         if len(matches) > 1 and not exact:
             raise InvalidArgumentError(f"multiple services found with provided prefix: {reference}")
         if not matches:
-            missing.append(f"no such service: {reference}")
-        found += matches[:1]
-    return found, missing
+            errors.append(f"no such service: {reference}")
+        services += matches[:1]
+    return services, errors
 
 
 @command("inspect", "SERVICE [SERVICE...]", count=(1, None))
@@ -256,17 +258,17 @@ def inspect(session: Session, args: list[str], *, format_: str, pretty: bool) ->
     names = Names(client)
 
     def find(reference: str) -> Json:
-        found = client.find(path("services", reference), {"insertDefaults": "true"})
-        if found is None:
+        service = client.find(path("services", reference), {"insertDefaults": "true"})
+        if service is None:
             raise InvalidArgumentError(f"Error: no such service: {reference}")
-        return found
+        return service
 
     inspect_all(
         args,
         find,
         format_=format_,
         value_of=service_value,
-        pretty=(lambda found: pretty_service(found, names.network)) if pretty else None,
+        pretty=(lambda service: pretty_service(service, names.network)) if pretty else None,
     )
 
 
@@ -301,7 +303,8 @@ def scale(session: Session, args: list[str], *, detach: bool) -> None:
             problems.append(f"{reference}: {error}")
             continue
         click.echo(f"{reference} scaled to {replicas}")
-        if _update_note(retry(partial(session.client.get, path("services", reference)))):
+        scaled_service = retry(partial(session.client.get, path("services", reference)))
+        if _update_note(scaled_service):
             click.echo(f"its update stays paused: swarmd service explain {reference}", err=True)
         elif not (detach or is_scheduled(spec)):
             awaited.append(reference)

@@ -37,8 +37,9 @@ def run(session: Session, args: list[str], *, detach: bool, quiet: bool) -> None
     _start(client, service, args[1:])
     click.echo(reference)
     if not detach:
-        started = run_of(retry(lambda: client.get(path("services", reference))).get("JobStatus"))
-        wait_on_service(client, reference, is_quiet=quiet, run=started)
+        started_job = retry(lambda: client.get(path("services", reference)))
+        started_run = run_of(started_job.get("JobStatus"))
+        wait_on_service(client, reference, is_quiet=quiet, run=started_run)
 
 
 def _start(client: Client, service: Json, args: list[str]) -> None:

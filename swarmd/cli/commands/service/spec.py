@@ -72,10 +72,12 @@ def create_spec(image: str, args: Sequence[str], flags: Flags, env: Sequence[str
     if (update or rollback) and any(job in mode for job in JOB_MODES):
         raise InvalidArgumentError("update and rollback configuration is not supported for jobs")
     labels = key_values(flags["label"]) | setting_labels("service", flags)
-    ports, label = to_label(chain.from_iterable(flags["publish"]), labels.get(PUBLISH_ON, ""))
+    ports, publish_labels = to_label(
+        chain.from_iterable(flags["publish"]), labels.get(PUBLISH_ON, "")
+    )
     spec = {
         **given(Name=flags.get("name")),
-        "Labels": labels | label,
+        "Labels": labels | publish_labels,
         "TaskTemplate": _task_template(image, args, flags, env),
         "Mode": mode,
         **given(UpdateConfig=update, RollbackConfig=rollback),
@@ -127,8 +129,8 @@ def service_mode(flags: Flags) -> Json:
 
 def policy(flags: Flags, prefix: str) -> Json:
     """Return the UpdateConfig or RollbackConfig, which is empty if none of its flags is given."""
-    wanted = asked(flags, {key: prefix + flag for key, flag in UPDATE_FLAGS.items()})
-    return {**UPDATE_DEFAULTS, **wanted} if wanted else {}
+    given_fields = asked(flags, {key: prefix + flag for key, flag in UPDATE_FLAGS.items()})
+    return {**UPDATE_DEFAULTS, **given_fields} if given_fields else {}
 
 
 def asked(flags: Flags, members: Mapping[str, str]) -> Json:
@@ -141,23 +143,23 @@ def health(flags: Flags) -> Json:
 
     Raises InvalidArgumentError if --no-healthcheck is combined with another health flag.
     """
-    wanted = given(**asked(flags, HEALTH_FLAGS))
+    given_fields = given(**asked(flags, HEALTH_FLAGS))
     command = flags.get("health_cmd")
     if flags.get("no_healthcheck"):
-        if wanted or command:
+        if given_fields or command:
             raise InvalidArgumentError("--no-healthcheck conflicts with --health-* options")
         return {"Test": ["NONE"]}
-    return {**given(Test=["CMD-SHELL", command] if command else None), **wanted}
+    return {**given(Test=["CMD-SHELL", command] if command else None), **given_fields}
 
 
 def merged_env(assignments: Iterable[str]) -> list[str]:
     """Keep the last assignment of each name, in the order in which they were made."""
-    found: dict[str, str] = {}
+    assignments_by_name: dict[str, str] = {}
     for assignment in assignments:
         name = assignment.partition("=")[0]
-        found.pop(name, None)
-        found[name] = assignment
-    return list(found.values())
+        assignments_by_name.pop(name, None)
+        assignments_by_name[name] = assignment
+    return list(assignments_by_name.values())
 
 
 def _task_template(image: str, args: Sequence[str], flags: Flags, env: Sequence[str]) -> Json:
@@ -239,8 +241,10 @@ def with_option_labels(labels: dict[str, str], flags: Flags) -> dict[str, str]:
     """Return the container's labels with `--api`, `--ready` and `--live` applied."""
     labels = dict(labels)
     for setting in list_flag_settings("container"):
-        if (wanted := flags.get(setting.flag[2:].replace("-", "_"))) == OFF:
+        flag_name = setting.flag.removeprefix("--").replace("-", "_")
+        flag_value = flags.get(flag_name)
+        if flag_value == OFF:
             labels.pop(setting.label, None)
-        elif wanted:
-            labels[setting.label] = wanted
+        elif flag_value:
+            labels[setting.label] = flag_value
     return labels

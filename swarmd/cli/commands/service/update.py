@@ -28,7 +28,7 @@ from swarmd.model.settings import PUBLISH_ON
 from swarmd.model.storage.per_slot import expand_per_slot
 
 #: The fields of the container spec that a flag simply replaces, each with its flag.
-_PLAIN = {
+_REPLACED_FIELDS = {
     "Image": "image",
     "Args": "args",
     "Command": "entrypoint",
@@ -51,30 +51,29 @@ def updated_spec(spec: Json, flags: Flags) -> Json:
     Raises:
         InvalidArgumentError: flags contradict each other or the spec.
     """
-    new: Json = json.loads(json.dumps(spec))
-    template = new["TaskTemplate"]
+    new_spec: Json = json.loads(json.dumps(spec))
+    template = new_spec["TaskTemplate"]
     container = template.setdefault("ContainerSpec", {})
-    container |= asked(flags, _PLAIN)
-    new["Labels"] = _merge_labels(new.get("Labels"), flags, "label") | setting_labels(
+    container |= asked(flags, _REPLACED_FIELDS)
+    new_spec["Labels"] = _merge_labels(new_spec.get("Labels"), flags, "label") | setting_labels(
         "service", flags
     )
     container["Labels"] = with_option_labels(
         _merge_labels(container.get("Labels"), flags, "container_label"), flags
     )
-    for part, changes in (
-        (container, _CONTAINER_CHANGES),
-        (template, _TEMPLATE_CHANGES),
-        (new, _SPEC_CHANGES),
-    ):
-        for change in changes:
-            change(part, flags)
+    for change in _CONTAINER_CHANGES:
+        change(container, flags)
+    for change in _TEMPLATE_CHANGES:
+        change(template, flags)
+    for change in _SPEC_CHANGES:
+        change(new_spec, flags)
     if flags.get("force"):
         template["ForceUpdate"] = template.get("ForceUpdate", 0) + 1
-    return expand_per_slot(new)
+    return expand_per_slot(new_spec)
 
 
 def is_other_flag_given(names: Iterable[str]) -> bool:
-    """True if --rollback would be combined with a flag that it excludes."""
+    """Whether --rollback would be combined with a flag that it excludes."""
     return any(name not in ("rollback", "detach", "quiet", "dry_run", "json") for name in names)
 
 
@@ -109,31 +108,33 @@ def _update_lists(container: Json, flags: Flags) -> None:
 
 def _merge_env(current: Sequence[str] | None, flags: Flags) -> list[str]:
     removed = flags["env_rm"]
-    found = {text.partition("=")[0]: text for text in current or ()}
-    found = {name: text for name, text in found.items() if name not in removed}
-    return list((found | {text.partition("=")[0]: text for text in flags["env_add"]}).values())
+    assignments = {text.partition("=")[0]: text for text in current or ()}
+    assignments = {name: text for name, text in assignments.items() if name not in removed}
+    return list(
+        (assignments | {text.partition("=")[0]: text for text in flags["env_add"]}).values()
+    )
 
 
 def _merge_sorted(current: Sequence[str] | None, flags: Flags, name: str) -> list[str]:
-    wanted = dict.fromkeys([*(current or ()), *flags[f"{name}_add"]])
-    return sorted(item for item in wanted if item not in flags[f"{name}_rm"])
+    items = dict.fromkeys([*(current or ()), *flags[f"{name}_add"]])
+    return sorted(item for item in items if item not in flags[f"{name}_rm"])
 
 
 def _merge_by_key(
     current: Sequence[Json] | None, flags: Flags, name: str, key: Callable[[Json], str]
 ) -> dict[str, Json]:
-    found = {key(item): item for item in current or ()}
+    items_by_key = {key(item): item for item in current or ()}
     for removed in flags[f"{name}_rm"]:
-        found.pop(removed.partition("=")[0], None)
-    return found | {key(item): item for item in flags[f"{name}_add"]}
+        items_by_key.pop(removed.partition("=")[0], None)
+    return items_by_key | {key(item): item for item in flags[f"{name}_add"]}
 
 
 def _merge_mounts(current: Sequence[Json] | None, flags: Flags) -> list[Json]:
     added = {mount["Target"]: mount for mount in flags["mount_add"]}
     if len(added) < len(flags["mount_add"]):
         raise InvalidArgumentError("duplicate mount target")
-    found = {mount["Target"]: mount for mount in current or ()} | added
-    return [mount for target, mount in found.items() if target not in flags["mount_rm"]]
+    mounts_by_target = {mount["Target"]: mount for mount in current or ()} | added
+    return [mount for target, mount in mounts_by_target.items() if target not in flags["mount_rm"]]
 
 
 def _merge_hosts(current: Sequence[str] | None, flags: Flags) -> list[str]:
@@ -141,18 +142,18 @@ def _merge_hosts(current: Sequence[str] | None, flags: Flags) -> list[str]:
 
     An entry may hold several names for one address, and a removal may name the address too.
     """
-    found: list[str] = []
+    entries: list[str] = []
     for entry in current or ():
         address, *names = entry.split()
-        removed = [
+        removed_names = [
             host
-            for host, _, at in (text.partition(":") for text in flags["host_rm"])
-            if at in ("", address)
+            for host, _, removed_address in (text.partition(":") for text in flags["host_rm"])
+            if removed_address in ("", address)
         ]
-        kept = [name for name in names if name not in removed]
-        if kept:
-            found.append(" ".join([address, *kept]))
-    return list(dict.fromkeys([*found, *swarm_hosts(flags["host_add"])]))
+        kept_names = [name for name in names if name not in removed_names]
+        if kept_names:
+            entries.append(" ".join([address, *kept_names]))
+    return list(dict.fromkeys([*entries, *swarm_hosts(flags["host_add"])]))
 
 
 def _update_files(container: Json, flags: Flags) -> None:
@@ -179,16 +180,16 @@ def _update_dns(container: Json, flags: Flags) -> None:
 
 
 def _update_health(container: Json, flags: Flags) -> None:
-    wanted = asked(flags, HEALTH_FLAGS)
+    given_fields = asked(flags, HEALTH_FLAGS)
     command = flags.get("health_cmd")
     if flags.get("no_healthcheck"):
-        if wanted or command is not None:
+        if given_fields or command is not None:
             raise InvalidArgumentError("--no-healthcheck conflicts with --health-* options")
         container["Healthcheck"] = {"Test": ["NONE"]}
         return
-    if not wanted and command is None:
+    if not given_fields and command is None:
         return
-    check = {**(container.get("Healthcheck") or {}), **wanted}
+    check = {**(container.get("Healthcheck") or {}), **given_fields}
     if check.get("Test") == ["NONE"]:
         del check["Test"]
     if command is not None:
@@ -243,16 +244,16 @@ def _update_resources(template: Json, flags: Flags) -> None:
 
 def _merge_generic_resources(current: Sequence[Json] | None, flags: Flags) -> list[Json]:
     """Apply the flags, keeping one count per kind and the units that API clients reserved by name."""
-    found = {
+    resources = {
         _kind_and_unit(item): item for item in [*(current or ()), *flags["generic_resource_add"]]
     }
     for kind in flags["generic_resource_rm"]:
-        removed = [key for key in found if key[0] == kind]
+        removed = [key for key in resources if key[0] == kind]
         if not removed:
             raise InvalidArgumentError(f"could not find generic-resource `{kind}` to remove it")
         for key in removed:
-            del found[key]
-    return [found[key] for key in sorted(found)]
+            del resources[key]
+    return [resources[key] for key in sorted(resources)]
 
 
 def _kind_and_unit(item: Json) -> tuple[str, str]:
@@ -273,11 +274,11 @@ def _update_placement(template: Json, flags: Flags) -> None:
 
 
 def _update_restart(template: Json, flags: Flags) -> None:
-    wanted = asked(flags, RESTART_FLAGS)
-    if wanted:
+    given_fields = asked(flags, RESTART_FLAGS)
+    if given_fields:
         template["RestartPolicy"] = {
             **(template.get("RestartPolicy") or RESTART_DEFAULTS),
-            **wanted,
+            **given_fields,
         }
 
 
@@ -324,9 +325,9 @@ def _update_mode(spec: Json, flags: Flags) -> None:
 
 def _update_policies(spec: Json, flags: Flags) -> None:
     for member, prefix in (("UpdateConfig", "update_"), ("RollbackConfig", "rollback_")):
-        wanted = asked(flags, {key: prefix + flag for key, flag in UPDATE_FLAGS.items()})
-        if wanted:
-            spec[member] = {**(spec.get(member) or UPDATE_DEFAULTS), **wanted}
+        given_fields = asked(flags, {key: prefix + flag for key, flag in UPDATE_FLAGS.items()})
+        if given_fields:
+            spec[member] = {**(spec.get(member) or UPDATE_DEFAULTS), **given_fields}
 
 
 def _update_endpoint(spec: Json, flags: Flags) -> None:
@@ -335,10 +336,10 @@ def _update_endpoint(spec: Json, flags: Flags) -> None:
     if _is_changed(flags, "publish"):
         ports = _merge_ports(from_label(endpoint.get("Ports") or (), spec["Labels"]), flags)
         spec["Labels"].pop(PUBLISH_ON, None)
-        endpoint["Ports"], label = to_label(
+        endpoint["Ports"], publish_labels = to_label(
             ports, key_values(flags["label_add"]).get(PUBLISH_ON, "")
         )
-        spec["Labels"] |= label
+        spec["Labels"] |= publish_labels
     spec["EndpointSpec"] = endpoint
 
 
@@ -347,23 +348,27 @@ def _merge_ports(current: Sequence[Json], flags: Flags) -> list[Json]:
     removed = [
         port
         for ports in flags["publish_rm"]
-        for removed in ports
-        for port in _match_ports(removed, current)
+        for named_port in ports
+        for port in _match_ports(named_port, current)
     ]
-    known = set(map(_port_key, current))
+    current_keys = set(map(_port_key, current))
     added = [port for ports in flags["publish_add"] for port in ports]
     # Adding a port with an address replaces the same port on all addresses.
-    replaced = {_port_key({**port, HOST_IP: ""}) for port in added if HOST_IP in port}
-    kept = [port for port in current if _port_key(port) not in replaced and port not in removed]
-    new = [port for port in added if _port_key(port) not in known]
-    return sorted([*kept, *new], key=_port_key)
+    replaced_keys = {_port_key({**port, HOST_IP: ""}) for port in added if HOST_IP in port}
+    kept = [
+        port for port in current if _port_key(port) not in replaced_keys and port not in removed
+    ]
+    new_ports = [port for port in added if _port_key(port) not in current_keys]
+    return sorted([*kept, *new_ports], key=_port_key)
 
 
 def _match_ports(removed: Json, current: Sequence[Json]) -> list[Json]:
     """Return the ports that `removed` names exactly, or else all with its target, as Docker does."""
-    found = [port for port in current if _is_removed_by(removed, port)]
+    matching_ports = [port for port in current if _is_removed_by(removed, port)]
     number = removed.get("PublishedPort")
-    return [port for port in found if number and port.get("PublishedPort") == number] or found
+    return [
+        port for port in matching_ports if number and port.get("PublishedPort") == number
+    ] or matching_ports
 
 
 def list_port_warnings(spec: Json, flags: Flags) -> Iterator[str]:
@@ -373,16 +378,16 @@ def list_port_warnings(spec: Json, flags: Flags) -> Iterator[str]:
     ports = (spec.get("EndpointSpec") or {}).get("Ports") or ()
     current = from_label(ports, spec.get("Labels") or {})
     for removed in (port for ports in flags["publish_rm"] for port in ports):
-        found = _match_ports(removed, current)
+        matching_ports = _match_ports(removed, current)
         number = removed.get("PublishedPort")
         problem = f"--publish-rm {_format_port(removed)} matches no published port"
-        if not found:
+        if not matching_ports:
             choices = " or ".join(map(_format_port, current))
             yield f"{problem}, and removes nothing. " + (
                 f"Name one of the service's: {choices}" if choices else "The service has none"
             )
-        elif number and found[0].get("PublishedPort") != number:
-            others = " and ".join(map(_format_port, found))
+        elif number and matching_ports[0].get("PublishedPort") != number:
+            others = " and ".join(map(_format_port, matching_ports))
             yield f"{problem}, so it removes those with that target, as Docker does: {others}"
 
 
@@ -405,8 +410,8 @@ def _format_port(port: Json) -> str:
 
 def _is_removed_by(removed: Json, port: Json) -> bool:
     """Whether `port` has the target of `removed` and, if both have an address, the same one."""
-    is_other = HOST_IP in removed and removed[HOST_IP] != port.get(HOST_IP, removed[HOST_IP])
-    return _port_target(removed) == _port_target(port) and not is_other
+    has_other_address = HOST_IP in removed and HOST_IP in port and removed[HOST_IP] != port[HOST_IP]
+    return _port_target(removed) == _port_target(port) and not has_other_address
 
 
 def _port_target(port: Json) -> tuple[str, int, str]:

@@ -101,14 +101,14 @@ def deploy(ctx: click.Context, session: Session, args: list[str], /, **flags: An
         messages = record_warnings(PRINTED, warnings.append)
         specs, options = _prepare(client, stack, loaded, flags, messages)
         commit = Commit(host=client.host, stack=stack, terms=terms, files=files, warnings=warnings)
-        sent = deploy_stack(client, specs, options, commit, PRINTED)
-    elif others := sorted((flags.keys() & given_names(ctx)) - _WITH_A_PLAN):
-        flag = others[0].replace("_", "-")
+        deployment = deploy_stack(client, specs, options, commit, PRINTED)
+    elif conflicting_flags := sorted((flags.keys() & given_names(ctx)) - _WITH_A_PLAN):
+        flag = conflicting_flags[0].replace("_", "-")
         raise InvalidArgumentError(f"--{flag} conflicts with --plan: give it to `stack plan`")
     else:
-        sent = apply_plan(DeploymentClient(client.host, terms), stack, flags["plan"], PRINTED)
+        deployment = apply_plan(DeploymentClient(client.host, terms), stack, flags["plan"], PRINTED)
     if flags["detach"] is False:
-        wait_for(session.client, sent, is_quiet=flags["quiet"], timeout=timeout)
+        wait_for(session.client, deployment, is_quiet=flags["quiet"], timeout=timeout)
         if copies:  # A detached command leaves the copying of images to the leader.
             copies.wait(PRINTED)
 
@@ -126,19 +126,21 @@ def plan(session: Session, args: list[str], **flags: Any) -> int:
     from swarmd.cli.plan.run import record, show  # noqa: PLC0415 - deploying needs none of it
 
     stack = valid_name(args[0])
-    asked = {**flags, "detach": True}
+    detached_flags = {**flags, "detach": True}
     loaded, files = _load(session, flags)
     loaded = _build(session.client, stack, loaded, flags, Messages(PRINTED.warn, PRINTED.warn))
     client = record(
-        session, lambda dry: _send(dry.client, stack, loaded, asked), is_json=flags["json"]
+        session,
+        lambda dry_session: _send(dry_session.client, stack, loaded, detached_flags),
+        is_json=flags["json"],
     )
-    found = client.save(stack, files, PRINTED.warn)
-    status = show(found, is_json=flags["json"])
-    if found.get("ID") and not flags["id_file"]:
-        command_line = f"swarmd stack deploy --plan {found['ID']} {stack}"
+    saved_plan = client.save(stack, files, PRINTED.warn)
+    status = show(saved_plan, is_json=flags["json"])
+    if saved_plan.get("ID") and not flags["id_file"]:
+        command_line = f"swarmd stack deploy --plan {saved_plan['ID']} {stack}"
         click.echo(f"To apply this plan within an hour: {command_line}", err=flags["json"])
     if flags["id_file"]:
-        _write_id(flags["id_file"], found.get("ID") or "")
+        _write_id(flags["id_file"], saved_plan.get("ID") or "")
     return status
 
 

@@ -16,7 +16,8 @@ def load(
     given: Sequence[str], profiles: Sequence[str], *, interpolate: bool = True
 ) -> compose.Loaded:
     """Do what `load_with_files` does, but return only the loaded stack."""
-    return load_with_files(given, profiles, interpolate=interpolate)[0]
+    loaded, _files = load_with_files(given, profiles, interpolate=interpolate)
+    return loaded
 
 
 def folder_of(given: Sequence[str]) -> Path:

@@ -49,7 +49,7 @@ def follow(session: Session, args: list[str], *, suspend: bool, resume: bool, st
 
 
 def branch_path(stack: str) -> str:
-    """The API's path for a stack's branch."""
+    """Return the API's path for a stack's branch."""
     return path("swarmd", "stacks", stack, "branch")
 
 
@@ -80,16 +80,16 @@ def stop_following(client: Client, stack: str) -> None:
 def wait_for_commit(client: Client, stack: str, timeout: int = 0) -> None:
     """Return when the newest commit is deployed.  Raises PreconditionError otherwise."""
     advice = f"To see how far it is: swarmd stack follow {stack}"
-    shown = ""
+    shown_state = ""
     for branch in poll(
         lambda: client.get(branch_path(stack)),
         interval_s=0.5,
         timeout_s=timeout / SECOND or math.inf,
         advice=advice,
     ):
-        if (state := _describe_state(branch)) != shown:
+        if (state := _describe_state(branch)) != shown_state:
             click.echo(state)
-            shown = state
+            shown_state = state
         if problems := _list_problems(stack, branch):
             raise PreconditionError("\n".join(problems))
         if branch["State"] == CommitState.DEPLOYED:

@@ -30,19 +30,19 @@ _NOTICE = (
 def fetch_commit(folder: Path, flags: Mapping[str, Any]) -> dict[str, Any]:
     """Fetch the commit, and return the flags with which `up` deploys it."""
     url, _, ref = flags["git"].partition("#")
-    asked = Asked.from_flags(flags)
-    asked = replace(asked, name=name_project(url, asked.name))
-    variables = "\n".join(map(text, asked.env_files))
+    project_request = Asked.from_flags(flags)
+    project_request = replace(project_request, name=name_project(url, project_request.name))
+    variables = "\n".join(map(text, project_request.env_files))
     commit = describe_commit(git.fetch(url, ref or "HEAD", folder))
     click.echo(f"Fetched {commit} of {git.redact(url)}\n{_NOTICE.format(flag='--env-file')}")
     return {
-        "checkout": open_checkout(folder, asked, variables),
+        "checkout": open_checkout(folder, project_request, variables),
         "commit_source": BranchSpec(
             url=url,
             branch=ref,
-            files=tuple(asked.files),
-            directory=asked.directory,
-            env_secret=next(iter(asked.env_files), ""),
+            files=tuple(project_request.files),
+            directory=project_request.directory,
+            env_secret=next(iter(project_request.env_files), ""),
         ),
         "message": f"{commit}: {flags['message']}" if flags["message"] else commit,
     }
@@ -51,13 +51,13 @@ def fetch_commit(folder: Path, flags: Mapping[str, Any]) -> dict[str, Any]:
 def follow_branch(session: Session, flags: Mapping[str, Any]) -> None:
     """Have the swarm follow the branch, and wait for its first commit."""
     client = session.client
-    asked = Asked.from_flags(flags)
-    stack = name_project(flags["git"], asked.name)
+    project_request = Asked.from_flags(flags)
+    stack = name_project(flags["git"], project_request.name)
     spec = BranchSpec(
         url=flags["git"],
         branch=flags["follow_branch"],
-        files=tuple(asked.files),
-        directory=asked.directory,
+        files=tuple(project_request.files),
+        directory=project_request.directory,
         profiles=flags["profile"],
         remove_orphans=flags["remove_orphans"],
         git_secret=flags["git_secret"] or "",
@@ -66,7 +66,7 @@ def follow_branch(session: Session, flags: Mapping[str, Any]) -> None:
     )
     spec = msgspec.structs.replace(spec, interval=flags["follow_interval"] or spec.interval)
     deployed = fetch_project(client, stack)
-    # Changing this option does not count as replacing the source.
+    # Another --env-secret does not count as another source, so compare with the deployed value.
     env_secret = deployed.branch.env_secret if deployed.branch else ""
     if deployed.is_replaced_by(Source.BRANCH, msgspec.structs.replace(spec, env_secret=env_secret)):
         confirm_replacement(stack, deployed, is_given=flags["replace"])

@@ -63,7 +63,7 @@ def _print_warnings(revisions: Sequence[Json]) -> None:
 
 def _row(stack: str, revision: Json, now: float) -> list[str]:
     changed = sorted(revision["Changed"], key=lambda difference: difference["Kind"] != "service")
-    names = [FileNames(stack).name_object(found["Kind"], found["Name"]) for found in changed]
+    names = [FileNames(stack).name_object(change["Kind"], change["Name"]) for change in changed]
     images = [short_image(image) for image in revision.get("Images", ())]
     cells = (
         str(revision["Number"]),
@@ -106,13 +106,14 @@ def diff(session: Session, args: list[str], /, **flags: bool) -> None:
     TO is the newest revision by default, and FROM the one before it.  Revision 0 is an empty stack.
     """
     query = dict(zip(("from", "to"), args[1:], strict=False))
-    found = session.client.get(path("swarmd", "stacks", valid_name(args[0]), "diff"), query)
+    comparison = session.client.get(path("swarmd", "stacks", valid_name(args[0]), "diff"), query)
     if flags["json"]:
-        click.echo(json.dumps(found["Differences"], indent=4, ensure_ascii=False))
-    elif found["Differences"]:
-        print_lines(list(objects(found["Differences"]))[:-1])
+        click.echo(json.dumps(comparison["Differences"], indent=4, ensure_ascii=False))
+    elif comparison["Differences"]:
+        lines = list(objects(comparison["Differences"]))
+        print_lines(lines[:-1])  # The last line is blank.
     else:
-        click.echo(f"Revisions {found['From']} and {found['To']} are the same.")
+        click.echo(f"Revisions {comparison['From']} and {comparison['To']} are the same.")
 
 
 @command("rollback", "STACK [REVISION]", count=(1, 2))
@@ -135,15 +136,19 @@ def rollback(session: Session, args: list[str], /, **flags: Any) -> int:
         raise InvalidArgumentError("--json requires --dry-run")
     client = session.client
     stack = valid_name(args[0])
-    target = path("swarmd", "stacks", stack, "rollback")
+    rollback_path = path("swarmd", "stacks", stack, "rollback")
     query = {"to": "".join(args[1:]), "keep-secrets": str(int(flags["keep_secrets"]))}
     query |= {"with-data": "1"} if flags["with_data"] else {}
-    planned = client.get(target, query)
+    planned = client.get(rollback_path, query)
     if not flags["no_resolve_image"]:
         _check_images(client, stack, planned["Images"])
     is_brief = not (flags["verbose"] or flags["json"]) and fetch_project(client, stack).is_compose
-    changed = [found["Name"] for found in planned["Differences"] if found["Kind"] == "service"]
-    names = FileNames(stack, changed)
+    changed_services = [
+        difference["Name"]
+        for difference in planned["Differences"]
+        if difference["Kind"] == "service"
+    ]
+    names = FileNames(stack, changed_services)
     printer = ProjectPrinter(names, is_verbose=not is_brief)
     for warning in planned["Warnings"]:
         click.echo(one_line(names.reword_risk(warning) if is_brief else warning), err=True)
@@ -153,22 +158,22 @@ def rollback(session: Session, args: list[str], /, **flags: Any) -> int:
             click.echo(f"{loss[0].upper()}{loss[1:]}.", err=True)
         else:
             confirm(loss, "roll back", "--yes")
-            if client.get(target, query)["Data"] != planned["Data"]:
+            if client.get(rollback_path, query)["Data"] != planned["Data"]:
                 raise PreconditionError("other writes would go by now: run the command again")
     if flags["dry_run"]:
         return _show_rollback(printer.word_outcome(planned), flags)
-    answer = client.post(target, query={**query, "to": str(planned["To"])})
+    answer = client.post(rollback_path, query={**query, "to": str(planned["To"])})
     if flags["with_data"]:
         _follow_undo(client, stack, answer, flags, is_brief=is_brief)
         return 0
-    sent = announce(stack, answer, printer.messages)
+    deployment = announce(stack, answer, printer.messages)
     if not flags["detach"]:
-        wait_for(client, sent, is_quiet=flags["quiet"], is_brief=is_brief)
+        wait_for(client, deployment, is_quiet=flags["quiet"], is_brief=is_brief)
     return 0
 
 
 def _show_rollback(planned: Any, flags: Mapping[str, Any]) -> int:
-    has_differences = any(found["Action"] for found in planned["Differences"])
+    has_differences = any(difference["Action"] for difference in planned["Differences"])
     if flags["with_data"] and not (has_differences or flags["json"]):
         click.echo("Only the data would change.")
         return 0
@@ -184,7 +189,10 @@ def _follow_undo(
     seen: set[str] = set()
 
     def show_new(lines: Sequence[str]) -> None:
-        for line in (line.partition(" (")[0] for line in lines if not flags["quiet"]):
+        if flags["quiet"]:
+            return
+        for full_line in lines:
+            line, _, _details = full_line.partition(" (")
             if line not in seen:
                 seen.add(line)
                 click.echo(one_line(line))
@@ -197,11 +205,11 @@ def _follow_undo(
     for note in notes:
         click.echo(one_line(note))
     services = client.get(path("swarmd", "stacks", stack, "progress"))["Services"]
-    started = [service["ID"] for service in services if not service.get("IsStopped")]
+    started_ids = [service["ID"] for service in services if not service.get("IsStopped")]
     # After a rollback without data, no spec has changed.
     revision = answer["Revision"] or client.list(path("swarmd", "stacks", stack, "revisions"))[-1]
-    sent = Deployment(stack=stack, service_ids=started, revision=revision)
-    wait_for(client, sent, is_quiet=flags["quiet"], is_brief=is_brief)
+    deployment = Deployment(stack=stack, service_ids=started_ids, revision=revision)
+    wait_for(client, deployment, is_quiet=flags["quiet"], is_brief=is_brief)
 
 
 def check_built(client: Client, stack: str, image: str) -> None:
@@ -211,8 +219,8 @@ def check_built(client: Client, stack: str, image: str) -> None:
     """
     if not image.startswith(built_prefix(stack)):
         return
-    found = client.get(path("swarmd", "stacks", stack, "images"), {"name": image})
-    if not (found["Nodes"] or found.get("IsBackedUp")):
+    image_status = client.get(path("swarmd", "stacks", stack, "images"), {"name": image})
+    if not (image_status["Nodes"] or image_status.get("IsBackedUp")):
         raise PreconditionError(
             f"no node that answers has the image {image}\nNothing was changed. Start a node that "
             "has it, or deploy the sources of that revision with --build."

@@ -72,22 +72,22 @@ def limit(
         quotas = session.client.list("/swarmd/quotas")
         click.echo(json.dumps(quotas, indent=4) if is_json else _format_quotas(quotas))
         return
-    where = path("swarmd", "stacks", valid_name(args[0]), "quota")
+    quota_path = path("swarmd", "stacks", valid_name(args[0]), "quota")
     if body:
-        session.client.post(where, body)
-    found = session.client.get(where)
-    click.echo(json.dumps(found, indent=4) if is_json else _format_quota(found))
-    for note in _list_notes(found):
+        session.client.post(quota_path, body)
+    report = session.client.get(quota_path)
+    click.echo(json.dumps(report, indent=4) if is_json else _format_quota(report))
+    for note in _list_notes(report):
         click.echo(one_line(note), err=True)
 
 
-def _format_quota(found: Json) -> str:
+def _format_quota(report: Json) -> str:
     rows = [("RESOURCE", "BOOKED", "QUOTA", "DEFAULT LIMIT")]
-    for field, (name, text) in _RESOURCES.items():
-        bound = found["Quota"][field]
-        default = found["Quota"].get(f"Default{field}")
-        row = (text(bound) if bound else _NONE, text(default) if default else "-")
-        rows.append((name, text(found["Booked"][field]), *row))
+    for field, (name, format_amount) in _RESOURCES.items():
+        bound = report["Quota"][field]
+        default = report["Quota"].get(f"Default{field}")
+        row = (format_amount(bound) if bound else _NONE, format_amount(default) if default else "-")
+        rows.append((name, format_amount(report["Booked"][field]), *row))
     return table(rows).rstrip()
 
 
@@ -95,29 +95,33 @@ def _format_quotas(quotas: list[Json]) -> str:
     rows = [["NAME", *(name.upper() for name, _ in _RESOURCES.values())]]
     for quota in quotas:
         cells = [one_line(quota["Stack"])]
-        for field, (_, text) in _RESOURCES.items():
+        for field, (_, format_amount) in _RESOURCES.items():
             bound = quota["Quota"][field]
-            cells.append(f"{text(quota['Booked'][field])}/{text(bound) if bound else '-'}")
+            cells.append(
+                f"{format_amount(quota['Booked'][field])}/{format_amount(bound) if bound else '-'}"
+            )
         rows.append(cells)
     return table(rows).rstrip()
 
 
-def _list_notes(found: Json) -> Iterator[str]:
-    stack = found["Stack"]
-    quota = found["Quota"]
+def _list_notes(report: Json) -> Iterator[str]:
+    stack = report["Stack"]
+    quota = report["Quota"]
     if stack.endswith("*"):
         yield f"All stacks that match {stack} share this quota."
-    elif not found["Services"]:
+    elif not report["Services"]:
         yield f"Stack {stack} has no services."
-    over = [
-        name for field, (name, _) in _RESOURCES.items() if 0 < quota[field] < found["Booked"][field]
+    exceeded_resources = [
+        name
+        for field, (name, _) in _RESOURCES.items()
+        if 0 < quota[field] < report["Booked"][field]
     ]
-    if over:
+    if exceeded_resources:
         yield (
-            f"Stack {stack} is over its quota of {' and '.join(over)}. "
+            f"Stack {stack} is over its quota of {' and '.join(exceeded_resources)}. "
             "Its tasks keep running, but it cannot grow."
         )
-    if names := ", ".join(found["Unlimited"]):
+    if names := ", ".join(report["Unlimited"]):
         yield (
             f"These services have no CPU or memory limit, so they can use more than they book: {names}. "
             "To set one: swarmd service update --limit-cpu … --limit-memory … SERVICE"

@@ -65,11 +65,13 @@ def services(
     from swarmd.cli.commands.service.manage import listed_services, service_list  # noqa: PLC0415 - keep `ls` lean
 
     stack = valid_name(args[0])
-    found = listed_services(session.client, _build_stack_filters(stack, filter_), is_quiet=quiet)
-    if not found:
+    stack_services = listed_services(
+        session.client, _build_stack_filters(stack, filter_), is_quiet=quiet
+    )
+    if not stack_services:
         click.echo(f"Nothing found in stack: {stack}", err=True)
         return
-    click.echo(service_list(found, format_=format_, is_quiet=quiet), nl=False)
+    click.echo(service_list(stack_services, format_=format_, is_quiet=quiet), nl=False)
 
 
 @command("ps", "STACK", count=(1, 1))
@@ -121,22 +123,22 @@ def remove_stacks(
     client = DeploymentClient(session.client.host)
     problems: list[str] = []
     for stack in map(valid_name, args):
-        found = [
-            (kind, client.list(f"/{kind}s", filters(_build_stack_filters(stack))))
-            for kind in _KINDS
-        ]
-        staying = {
-            item["ID"] for item in dict(found)["service"] if ("service", name_of(item)) in kept
+        objects_by_kind = {
+            kind: client.list(f"/{kind}s", filters(_build_stack_filters(stack))) for kind in _KINDS
         }
-        found = [
-            (kind, [item for item in items if (kind, name_of(item)) not in kept])
-            for kind, items in found
-        ]
-        if not purge and not any(objects for _, objects in found):
+        staying_service_ids = {
+            item["ID"] for item in objects_by_kind["service"] if ("service", name_of(item)) in kept
+        }
+        removals_by_kind = {
+            kind: [item for item in items if (kind, name_of(item)) not in kept]
+            for kind, items in objects_by_kind.items()
+        }
+        if not purge and not any(removals_by_kind.values()):
             click.echo(f"Nothing found in stack: {stack}", err=True)
             continue
         failures = [
-            remove_all(client, kind, objects, messages or PRINTED) for kind, objects in found
+            remove_all(client, kind, objects, messages or PRINTED)
+            for kind, objects in removals_by_kind.items()
         ]
         if any(failures):
             problems.append(f"failed to remove some resources from stack: {stack}")
@@ -144,7 +146,7 @@ def remove_stacks(
         if purge:
             client.delete(path("swarmd", "stacks", stack, "revisions"))
         if not detach:
-            _wait_for_tasks(client, stack, staying)
+            _wait_for_tasks(client, stack, staying_service_ids)
     if problems:
         raise SeveralError(problems)
 
@@ -161,9 +163,9 @@ def valid_name(name: str) -> str:
 
 
 def _build_stack_filters(stack: str, given: Sequence[str] = ()) -> dict[str, list[str]]:
-    wanted = parsed_filters(given)
-    wanted.setdefault("label", []).append(f"{NAMESPACE_LABEL}={stack}")
-    return wanted
+    stack_filters = parsed_filters(given)
+    stack_filters.setdefault("label", []).append(f"{NAMESPACE_LABEL}={stack}")
+    return stack_filters
 
 
 #: The kinds in the order of their removal.  Networks come last, because services use them.
@@ -180,15 +182,15 @@ def _wait_for_tasks(client: Client, stack: str, staying: Container[str]) -> None
     for tasks in poll(
         lambda: client.list("/tasks", query), interval_s=_POLL_INTERVAL_S, advice=advice
     ):
-        busy = {
+        busy_node_ids = {
             task.get("NodeID", "")
             for task in tasks
             if STATES.get(task["Status"]["State"], 99) <= RUNNING
             and task.get("ServiceID") not in staying
         }
-        down = retry(lambda: list_down_nodes(client), advice=advice) if busy else {}
-        if busy <= down.keys():
-            for name in sorted(down[key] for key in busy):
+        down_nodes = retry(lambda: list_down_nodes(client), advice=advice) if busy_node_ids else {}
+        if busy_node_ids <= down_nodes.keys():
+            for name in sorted(down_nodes[node_id] for node_id in busy_node_ids):
                 text = f"Node {name} is down. Its tasks of {stack} stop when it returns."
                 click.echo(one_line(text), err=True)
             return

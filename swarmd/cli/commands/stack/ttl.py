@@ -59,13 +59,15 @@ class TtlPlan:
     ) -> None:
         self._client = client
         self._stack = stack
-        self._old = fetch_expiries(client).get(stack)
+        self._old_expiry = fetch_expiries(client).get(stack)
         #: The requested TTL in nanoseconds, 0 for a permanent stack, or None to keep the current
         #: one.
         self._requested = requested
         #: Whether the stack will have a TTL. A stack that is created again needs the flag again.
-        self._expires = bool(self._old and is_deployed if requested is None else requested)
-        self._is_relevant = bool(requested or self._old)
+        self._expires = bool(requested)
+        if requested is None:
+            self._expires = bool(self._old_expiry and is_deployed)
+        self._is_relevant = bool(requested or self._old_expiry)
 
     @property
     def terms(self) -> list[str]:
@@ -75,9 +77,9 @@ class TtlPlan:
     @property
     def is_change(self) -> bool:
         """Whether this deployment does more than renew a running TTL."""
-        if self._old is None or self._requested is None:
+        if self._old_expiry is None or self._requested is None:
             return bool(self._requested)
-        return (self._old["TTL"], self._old["State"]) != (self._requested, "running")
+        return (self._old_expiry["TTL"], self._old_expiry["State"]) != (self._requested, "running")
 
     def check(self, *, is_take_over: bool) -> None:
         """Raise any refusal before something changes, and print the line of the plan."""

@@ -9,6 +9,7 @@ import math
 import re
 from collections.abc import Callable, Collection, Sequence
 from functools import partial
+from typing import NamedTuple
 
 import click
 
@@ -110,6 +111,13 @@ def _wait_for_each(client: Client, service_ids: Sequence[str], *, is_quiet: bool
         raise SeveralError(problems)
 
 
+class _Failure(NamedTuple):
+    """A service's state at its failure, and the end of the failed task's log."""
+
+    service: Json
+    log_tail: list[str]
+
+
 class _Wait:
     """Follows one deployment through the leader's progress reports, until it has ended."""
 
@@ -124,7 +132,7 @@ class _Wait:
         pause_s: float,
     ) -> None:
         self._client = client
-        self._sent = sent
+        self._deployment = sent
         self._timeout = timeout
         self._is_start_enough = is_start_enough
         self._pause_s = pause_s
@@ -134,18 +142,20 @@ class _Wait:
         changed = sent.revision["Changed"] if sent.revision else ()
         #: The ids of the services that get a line: those that changed, or were ever seen
         #: unfinished.
-        self._shown = {service["ID"] for service in changed}
-        self._changed = {item["Name"] for item in changed if item["Kind"] == "service"}
+        self._shown_ids = {service["ID"] for service in changed}
+        self._changed_names = {item["Name"] for item in changed if item["Kind"] == "service"}
         #: The names of the deployment's services that still have surplus containers.
-        self._stopping: list[str] = []
-        #: For each failed service's id, its state at the failure and the end of the task's log.
-        self._failures: dict[str, tuple[Json, list[str]]] = {}
+        self._stopping_names: list[str] = []
+        #: The failures by service id.
+        self._failures: dict[str, _Failure] = {}
         #: The revision that is awaited, even if an earlier command has made it.
-        self._since = ""
+        self._awaited_revision = ""
         #: The names of the awaited services.
-        self._names = {member["Name"] for member in changed if member["ID"] in sent.service_ids}
+        self._awaited_names = {
+            member["Name"] for member in changed if member["ID"] in sent.service_ids
+        }
         #: The awaited services that another client has changed since.
-        self._superseded: list[str] = []
+        self._superseded_names: list[str] = []
         #: The index of the last answer.  The leader holds the next one until its state is newer.
         self._index = ""
         #: The ids of the services whose first crash is still to be shown.
@@ -157,7 +167,7 @@ class _Wait:
         self.names: FileNames | None = None
         self.warnings = WarningLog()
         #: For each service's id, the texts that it has had while working.  The last is current.
-        self._texts: dict[str, list[str]] = {}
+        self._text_histories: dict[str, list[str]] = {}
 
     def run(self, on_started: Callable[[], None] | None) -> None:
         self._poll(self._has_ended, on_started)
@@ -167,11 +177,11 @@ class _Wait:
             self._follow_partial_rollback()
         elif self._atomic_state() == "superseded":
             self._fail(f"{self._title()} was superseded by a later deployment or removal.")
-        elif self._superseded:
-            names = ", ".join(self._superseded)
+        elif self._superseded_names:
+            names = ", ".join(self._superseded_names)
             self._fail(f"{self._title()} was superseded by a later change of {names}.")
         elif self._failures:
-            self._fail(f"{self._title()} failed.", self._list_ways_back())
+            self._fail(f"{self._title()} failed.", self._list_rollback_steps())
         elif stopped := self._list_interrupted():
             self._fail(
                 f"{self._title()} is unfinished, because somebody has stopped {', '.join(stopped)}."
@@ -192,7 +202,7 @@ class _Wait:
     def goes_on(self) -> str:
         """Return the message for a command that ends before the deployment does."""
         return _describe_continuation(
-            self._sent.stack, is_watched=self._atomic_state() in _UNDECIDED_STATES
+            self._deployment.stack, is_watched=self._atomic_state() in _UNDECIDED_STATES
         )
 
     # ---- polling
@@ -201,7 +211,7 @@ class _Wait:
         self, has_ended: Callable[[], bool], on_started: Callable[[], None] | None = None
     ) -> None:
         self._index = ""
-        self._texts = {}
+        self._text_histories = {}
         for _ in poll(self._refresh, interval_s=self._pause_s, advice=self.goes_on()):
             self._print_engine_warnings()
             if has_ended():
@@ -217,7 +227,7 @@ class _Wait:
 
     def _print_engine_warnings(self) -> None:
         for service in self._services:
-            if service["ID"] in self._shown and (texts := service.get("EngineWarnings")):
+            if service["ID"] in self._shown_ids and (texts := service.get("EngineWarnings")):
                 self.warnings.print_new(self._board, self._reword(service["Name"]), texts)
 
     def _explain_retries(self) -> None:
@@ -230,39 +240,54 @@ class _Wait:
 
     def _is_only_watching(self) -> bool:
         unfinished = [service for service in self._services if service["State"] != "done"]
-        is_sound = not self._failures and self._atomic_state() in ("", "watched")
-        return bool(unfinished) and is_sound and all(row.get("HasStarted") for row in unfinished)
+        has_no_failure = not self._failures and self._atomic_state() in ("", "watched")
+        return (
+            bool(unfinished) and has_no_failure and all(row.get("HasStarted") for row in unfinished)
+        )
 
     def _refresh(self) -> None:
         query = {"revision": str(self._revision["Number"])} if self._revision else {}
-        if self._since:
-            query["since"] = self._since
+        if self._awaited_revision:
+            query["since"] = self._awaited_revision
         if self._timeout:
             query["timeout"] = str(self._timeout)
         if self._index:
             query["after"] = self._index
-        found = self._client.get(path("swarmd", "stacks", self._sent.stack, "progress"), query)
-        self._revision = found["Revision"]
-        self._index = str(found.get("Index", ""))
-        self._last_good_revision = found.get("WayBack", self._last_good_revision)
-        by_id = {service["ID"]: service for service in found["Services"]}
+        progress = self._client.get(
+            path("swarmd", "stacks", self._deployment.stack, "progress"), query
+        )
+        self._revision = progress["Revision"]
+        self._index = str(progress.get("Index", ""))
+        self._last_good_revision = progress.get("WayBack", self._last_good_revision)
+        by_id = {service["ID"]: service for service in progress["Services"]}
         self._services = [
-            self._hide_setbacks(by_id[i]) for i in self._sent.service_ids if i in by_id
+            self._hide_setbacks(by_id[service_id])
+            for service_id in self._deployment.service_ids
+            if service_id in by_id
         ]
-        self._shown.update(
+        self._shown_ids.update(
             service["ID"] for service in self._services if service["State"] != "done"
         )
-        names = self._changed.union(service["Name"] for service in self._services)
-        self._stopping = sorted(names.intersection(found.get("Stopping", ())))
-        self._names.update(row["Name"] for row in self._services if row["ID"] in self._shown)
-        self._since = str(found.get("Since", ""))
-        self._superseded = [name for name in found.get("Superseded", ()) if name in self._names]
+        names = self._changed_names.union(service["Name"] for service in self._services)
+        self._stopping_names = sorted(names.intersection(progress.get("Stopping", ())))
+        self._awaited_names.update(
+            row["Name"] for row in self._services if row["ID"] in self._shown_ids
+        )
+        self._awaited_revision = str(progress.get("Since", ""))
+        self._superseded_names = [
+            name for name in progress.get("Superseded", ()) if name in self._awaited_names
+        ]
+        # During a rollback the answers describe that rollback, so no new failure is recorded.
         is_frozen = self._atomic_state() in ("undone", "stuck") or self._list_undone()
         for status in self._services:
-            known = self._failures.get(status["ID"])
-            if status["State"] in _FAILED_STATES and not (is_frozen or self._is_overtaken(status)):
-                lines = known[1] if known else _fetch_log_tail(self._client, status["TaskID"])
-                self._failures[status["ID"]] = (status, lines)
+            earlier_failure = self._failures.get(status["ID"])
+            if status["State"] in _FAILED_STATES and not (is_frozen or self._is_superseded(status)):
+                log_tail = (
+                    earlier_failure.log_tail
+                    if earlier_failure
+                    else _fetch_log_tail(self._client, status["TaskID"])
+                )
+                self._failures[status["ID"]] = _Failure(status, log_tail)
             elif self._atomic_state() in ("watched", "succeeded"):
                 self._failures.pop(status["ID"], None)
 
@@ -272,19 +297,21 @@ class _Wait:
         A setback is reported once, with its cause.  Further attempts leave the line as it is.
         """
         if self.names is None or service["State"] != "working":
-            self._texts.pop(service["ID"], None)
+            self._text_histories.pop(service["ID"], None)
             return service
         text = service["Text"]
-        earlier = self._texts.setdefault(service["ID"], [])
-        is_repeated = text in earlier and _COUNT.match(text) and _COUNT.match(earlier[-1])
-        if not earlier or not (is_repeated or text in (PREPARING, earlier[-1])):
-            earlier.append(text)
-        return {**service, "Text": earlier[-1]}
+        earlier_texts = self._text_histories.setdefault(service["ID"], [])
+        is_repeated = (
+            text in earlier_texts and _COUNT.match(text) and _COUNT.match(earlier_texts[-1])
+        )
+        if not earlier_texts or not (is_repeated or text in (PREPARING, earlier_texts[-1])):
+            earlier_texts.append(text)
+        return {**service, "Text": earlier_texts[-1]}
 
-    def _is_overtaken(self, service: Json) -> bool:
+    def _is_superseded(self, service: Json) -> bool:
         """Whether another client has changed the service, so that its state no longer counts here."""
         has_ended = self._atomic_state() in ("", "succeeded", "superseded")
-        return has_ended and service["Name"] in self._superseded
+        return has_ended and service["Name"] in self._superseded_names
 
     def _atomic_state(self) -> str:
         return str(((self._revision or {}).get("Atomic") or {}).get("State", ""))
@@ -300,8 +327,10 @@ class _Wait:
             for service in self._services
             if service["State"] not in ("done", "waiting", "failed")
             and not (self._is_start_enough and service.get("HasStarted"))
-        }.union(self._stopping)
-        return busy.isdisjoint(self._list_undone() or busy)
+        }.union(self._stopping_names)
+        if undone := self._list_undone():
+            return busy.isdisjoint(undone)
+        return not busy
 
     def _is_late(self) -> bool:
         return self._deadline.has_passed
@@ -319,7 +348,11 @@ class _Wait:
             return "IsGuarded" in self._revision["Atomic"] and (has_started or self._is_late())
         if self._atomic_state() in _UNDECIDED_STATES:
             return False  # The leader decides the outcome, and enforces the timeout.
-        if self._atomic_state() not in ("", "succeeded") or self._superseded or self._is_late():
+        if (
+            self._atomic_state() not in ("", "succeeded")
+            or self._superseded_names
+            or self._is_late()
+        ):
             return True
         is_recovering = any(service["State"] == "recovering" for service in self._services)
         return not is_recovering if self._failures else self._is_settled()
@@ -327,49 +360,51 @@ class _Wait:
     def _follow_rollback(self) -> None:
         assert self._revision is not None
         outcome = self._revision["Outcome"]
-        to = self._revision["Atomic"]["To"]
+        target_revision = self._revision["Atomic"]["To"]
         # The latest answer already shows the rollback, so keep the lines from before it.
         self._board.keep()
         _echo_error(self._format_failures())
-        more = self._next_command()
+        next_command = self._next_command()
         if self._atomic_state() == "stuck":
-            raise PreconditionError(one_line(f"{self._title()} {outcome}.  {more}"))
-        target = f"revision {to}" if to else "nothing: it was new"
+            raise PreconditionError(one_line(f"{self._title()} {outcome}.  {next_command}"))
+        target = f"revision {target_revision}" if target_revision else "nothing: it was new"
         _echo_error(
             [f"{self._title()} {self._reword(outcome)}.  Taking the stack back to {target}."]
         )
-        self._shown = set()
+        self._shown_ids = set()
         self._await_rollback()
         self._board.finish(self._format_lines(), "")
-        is_back = self._is_settled() and to
-        if not to:
+        is_back = self._is_settled() and target_revision
+        if not target_revision:
             state = "was removed"
         elif is_back:
-            state = f"is back at revision {to}"
+            state = f"is back at revision {target_revision}"
         else:
-            state = f"is going back to revision {to}"
-        raise PreconditionError(one_line(f"Stack {self._sent.stack} {state}.  {more}"))
+            state = f"is going back to revision {target_revision}"
+        raise PreconditionError(
+            one_line(f"Stack {self._deployment.stack} {state}.  {next_command}")
+        )
 
     def _follow_partial_rollback(self) -> None:
         assert self._revision is not None
         sentences = [f"{self._title()} {self._revision['Outcome']}."]
         if undone := self._list_undone():
             self._await_rollback()
-            to = self._revision["Atomic"]["To"]
+            target_revision = self._revision["Atomic"]["To"]
             verb = "Taken" if self._is_settled() else "Still going"
-            sentences.append(f"{verb} back to revision {to}: {', '.join(undone)}.")
+            sentences.append(f"{verb} back to revision {target_revision}: {', '.join(undone)}.")
         sentences.append("Correct the cause, and deploy again.")
         rollback = NextStep(
             "bring the former image back, if the new one has left the data as it was",
-            ("swarmd", "stack", "rollback", self._sent.stack),
+            ("swarmd", "stack", "rollback", self._deployment.stack),
             "otherwise that needs a backup of the data",
         )
-        self._fail("  ".join(sentences), self._list_ways_back() or [rollback])
+        self._fail("  ".join(sentences), self._list_rollback_steps() or [rollback])
 
-    def _list_ways_back(self) -> list[NextStep]:
+    def _list_rollback_steps(self) -> list[NextStep]:
         atomic = (self._revision or {}).get("Atomic") or {}
         revision = self._last_good_revision or atomic.get("To")
-        steps = list_ways_back(self._client, self._sent.stack, revision) if revision else []
+        steps = list_ways_back(self._client, self._deployment.stack, revision) if revision else []
         return [step._replace(cost=self._reword(step.cost)) for step in steps]
 
     def _await_rollback(self) -> None:
@@ -382,7 +417,8 @@ class _Wait:
         return self.names.reword(text) if self.names else text
 
     def _format_line(self, service: Json) -> str:
-        width = len(self._reword(max((row["Name"] for row in (service, *self._services)), key=len)))
+        longest_name = max((row["Name"] for row in (service, *self._services)), key=len)
+        width = len(self._reword(longest_name))
         failed = f"failed: {service['Cause']}" if service["State"] in _FAILED_STATES else ""
         text = self._reword("; ".join(filter(None, (failed, service["Text"]))))
         return one_line(f"{self._reword(service['Name']):<{width}}  {text}")
@@ -395,13 +431,13 @@ class _Wait:
         lines = {
             service["ID"]: self._format_line(service)
             for service in self._services
-            if service["ID"] in self._shown
+            if service["ID"] in self._shown_ids
             and service not in reported
-            and not self._is_overtaken(service)
+            and not self._is_superseded(service)
         }
-        if self._stopping:
+        if self._stopping_names:
             lines[""] = one_line(
-                self._reword(f"Waiting for tasks of {', '.join(self._stopping)} to stop")
+                self._reword(f"Waiting for tasks of {', '.join(self._stopping_names)} to stop")
             )
         return lines
 
@@ -412,7 +448,7 @@ class _Wait:
         return [one_line(line) for line in lines]
 
     def _label_log(self, service: Json, log: Sequence[str]) -> list[str]:
-        name = service["Name"].removeprefix(f"{self._sent.stack}_")
+        name = service["Name"].removeprefix(f"{self._deployment.stack}_")
         return [f"    {name}.{service['Slot']} | {line}" for line in log]
 
     def _title(self) -> str:
@@ -426,31 +462,34 @@ class _Wait:
         if any(service["State"] == "working" for service in self._services):
             return (
                 f"{self._title()} has started, and the leader still watches its tasks.  "
-                f"More: swarmd stack ps {self._sent.stack}"
+                f"More: swarmd stack ps {self._deployment.stack}"
             )
-        if self._sent.has_starts and not self._sent.revision:
+        if self._deployment.has_starts and not self._deployment.revision:
             return "Nothing else had to change."
-        return f"{self._title()} is deployed." if self._sent.revision else "Nothing had to change."
+        return (
+            f"{self._title()} is deployed."
+            if self._deployment.revision
+            else "Nothing had to change."
+        )
 
     def _summary(self, *sentences: str) -> str:
-        count = sum(service["ID"] not in self._shown for service in self._services)
+        count = sum(service["ID"] not in self._shown_ids for service in self._services)
         unchanged = f"{count} service{'' if count == 1 else 's'} unchanged." if count else ""
         return one_line(self._reword("  ".join(filter(None, (unchanged, *sentences)))))
 
     def _next_command(self) -> str:
         failed = [service for service, _ in self._failures.values()]
         suspects = failed or [service for service in self._services if service["State"] != "done"]
-        first = next(
-            (service for service in suspects if service["TaskID"]), next(iter(suspects), None)
-        )
+        suspects_with_task = [service for service in suspects if service["TaskID"]]
+        suspect = next(iter(suspects_with_task or suspects), None)
         if (
-            first is None
-            or self._superseded
+            suspect is None
+            or self._superseded_names
             or self._atomic_state() == "undone"
-            or first["Name"] in self._list_undone()
+            or suspect["Name"] in self._list_undone()
         ):
-            return f"More: swarmd history {self._sent.stack}"
-        return f"More: swarmd service explain {first['Name']}"
+            return f"More: swarmd history {self._deployment.stack}"
+        return f"More: swarmd service explain {suspect['Name']}"
 
     def _fail(self, sentence: str, steps: Sequence[NextStep] = ()) -> None:
         self._board.finish(self._format_lines(), "")

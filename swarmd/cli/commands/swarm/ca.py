@@ -99,11 +99,11 @@ def rotated_spec(spec: Json, flags: Any) -> Json:
     certificate = flags.get("ca_cert") or ""
     key = flags.get("ca_key") or ""
     external = [{"CACert": certificate, **item} for item in flags.get("external_ca", ())]
-    new = merged_spec(spec, {**flags, "external_ca": external or None})
-    config = {**(new.get("CAConfig") or {}), "SigningCACert": certificate, "SigningCAKey": key}
+    new_spec = merged_spec(spec, {**flags, "external_ca": external or None})
+    config = {**(new_spec.get("CAConfig") or {}), "SigningCACert": certificate, "SigningCAKey": key}
     if not certificate and not key:
         config["ForceRotate"] = config.get("ForceRotate", 0) + 1
-    return {**new, "CAConfig": config}
+    return {**new_spec, "CAConfig": config}
 
 
 def advise_removal(restore: str = "") -> str:
@@ -124,28 +124,31 @@ def _describe_removals(restore: Sequence[str], removals: Sequence[NextStep]) -> 
 
 def rotation_lines(swarm: Json, nodes: Sequence[Json]) -> tuple[tuple[Line, ...], bool]:
     """Return the progress lines of a root rotation, and whether it is done."""
-    wanted = swarm.get("TLSInfo", {})
-    infos = [node.get("Description", {}).get("TLSInfo") or {} for node in nodes]
-    issuer = ("CertIssuerPublicKey", "CertIssuerSubject")
-    certificates = sum(
-        all(info.get(key, "") == wanted.get(key, "") for key in issuer) for info in infos
+    swarm_tls = swarm.get("TLSInfo", {})
+    node_tls_infos = [node.get("Description", {}).get("TLSInfo") or {} for node in nodes]
+    issuer_keys = ("CertIssuerPublicKey", "CertIssuerSubject")
+    rotated_certificate_count = sum(
+        all(info.get(key, "") == swarm_tls.get(key, "") for key in issuer_keys)
+        for info in node_tls_infos
     )
-    is_settled = certificates == len(nodes) and not swarm.get("RootRotationInProgress")
-    roots = sum(info.get("TrustRoot") == wanted.get("TrustRoot") for info in infos)
-    shown = roots if is_settled else 0
+    is_settled = rotated_certificate_count == len(nodes) and not swarm.get("RootRotationInProgress")
+    rotated_root_count = sum(
+        info.get("TrustRoot") == swarm_tls.get("TrustRoot") for info in node_tls_infos
+    )
+    shown_root_count = rotated_root_count if is_settled else 0
     lines: tuple[Line, ...] = (
-        Line("  rotated TLS certificates", f"{certificates}/{len(nodes)} nodes"),
-        Line("  rotated CA certificates", f"{shown}/{len(nodes)} nodes"),
+        Line("  rotated TLS certificates", f"{rotated_certificate_count}/{len(nodes)} nodes"),
+        Line("  rotated CA certificates", f"{shown_root_count}/{len(nodes)} nodes"),
     )
     down_nodes = [
         node
-        for node, info in zip(nodes, infos, strict=True)
+        for node, info in zip(nodes, node_tls_infos, strict=True)
         if node.get("Status", {}).get("State") == "down"
-        and any(info.get(key, "") != wanted.get(key, "") for key in issuer)
+        and any(info.get(key, "") != swarm_tls.get(key, "") for key in issuer_keys)
     ]
     if down_nodes:
         lines = (*lines, Line("  waits for", _describe_wait(down_nodes)))
-    return lines, is_settled and roots == len(nodes)
+    return lines, is_settled and rotated_root_count == len(nodes)
 
 
 def _describe_wait(nodes: Sequence[Json]) -> str:
@@ -173,18 +176,20 @@ def _describe_outages(client: Client, node_ids: set[str]) -> list[str]:
 
 def _wait(client: Client, *, is_quiet: bool) -> None:
     display = Display(is_quiet=is_quiet)
-    reported = set[str]()
+    reported_ids = set[str]()
     try:
         for swarm, nodes in poll(
             lambda: (client.get("/swarm"), client.list("/nodes")),
             interval_s=_POLL_INTERVAL_S,
             advice="The rotation goes on without this command.",
         ):
-            down = {node["ID"] for node in nodes if node.get("Status", {}).get("State") == "down"}
-            if down - reported:
-                for text in _describe_outages(client, down - reported):
+            down_ids = {
+                node["ID"] for node in nodes if node.get("Status", {}).get("State") == "down"
+            }
+            if down_ids - reported_ids:
+                for text in _describe_outages(client, down_ids - reported_ids):
                     display.message(text)
-            reported = down
+            reported_ids = down_ids
             lines, is_done = rotation_lines(swarm, nodes)
             display.show(lines)
             if is_done:

@@ -66,7 +66,7 @@ def ca_flags(function: Callable[..., Any]) -> Callable[..., Any]:
 
 def merged_spec(spec: Json, flags: Mapping[str, Any]) -> Json:
     """Return the swarm's spec with the flags applied."""
-    new = dict(spec)
+    new_spec = dict(spec)
     for part, member, flag in (
         ("Orchestration", "TaskHistoryRetentionLimit", "task_history_limit"),
         ("Dispatcher", "HeartbeatPeriod", "dispatcher_heartbeat"),
@@ -78,10 +78,10 @@ def merged_spec(spec: Json, flags: Mapping[str, Any]) -> Json:
     ):
         value = flags.get(flag)
         if value is not None and value != ():
-            new[part] = {**(new.get(part) or {}), member: value}
+            new_spec[part] = {**(new_spec.get(part) or {}), member: value}
     if labels := setting_labels("swarm", flags):
-        new["Labels"] = {**(new.get("Labels") or {}), **labels}
-    return new
+        new_spec["Labels"] = {**(new_spec.get("Labels") or {}), **labels}
+    return new_spec
 
 
 def availability(text: str | None) -> Json:
@@ -112,7 +112,7 @@ def listen_address(text: str) -> str:
 
 def external_ca(text: str) -> Json:
     """Parse `protocol=cfssl,url=…[,cacert=FILE]`."""
-    found: Json = {"Options": {}}
+    authority: Json = {"Options": {}}
     for field in csv_fields(text):
         key, equals, value = field.partition("=")
         if not equals:
@@ -121,17 +121,17 @@ def external_ca(text: str) -> Json:
             case "protocol":
                 if value.lower() != "cfssl":
                     raise InvalidArgumentError(f"unrecognized external CA protocol {value}")
-                found["Protocol"] = "cfssl"
+                authority["Protocol"] = "cfssl"
             case "url":
-                found["URL"] = value
+                authority["URL"] = value
             case "cacert":
-                found["CACert"] = pem_file(value)
+                authority["CACert"] = pem_file(value)
             case _:
-                found["Options"][key] = value
+                authority["Options"][key] = value
     for member, name in (("Protocol", "protocol"), ("URL", "url")):
-        if member not in found:
+        if member not in authority:
             raise InvalidArgumentError(f"the external-ca option needs a {name}= parameter")
-    return found
+    return authority
 
 
 def pem_file(name: str) -> str:

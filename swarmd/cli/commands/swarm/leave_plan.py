@@ -33,7 +33,7 @@ def advise_manager(client: Client) -> Advice:
         return REMOVED_ADVICE
     own_id = info["NodeID"]
     nodes: list[Json] = []
-    if NO_LEADER_WARNING not in (info.get("Warnings") or ()):  # or the read takes long to fail
+    if NO_LEADER_WARNING not in (info.get("Warnings") or ()):  # without a leader, it fails slowly
         with suppress(SwarmError):
             nodes = client.list("/nodes")
     demotions = [
@@ -90,11 +90,13 @@ def plan_leave(client: Client, *, force: bool, is_json: bool) -> int:
         )
         return show(_forecast_locally(client, info["Name"]), is_json=is_json)
     nodes = [node for node in client.list("/nodes") if node["ID"] != swarm["NodeID"]]
-    others = [node["ManagerStatus"] for node in nodes if node.get("ManagerStatus")]
-    if not others:
+    other_managers = [node["ManagerStatus"] for node in nodes if node.get("ManagerStatus")]
+    if not other_managers:
         click.echo("This is the last manager: leaving erases the swarm's state.", err=True)
         return show(_forecast_locally(client, info["Name"]), is_json=is_json)
-    if 2 * sum(manager["Reachability"] == "reachable" for manager in others) <= len(others) + 1:
+    reachable_count = sum(manager["Reachability"] == "reachable" for manager in other_managers)
+    manager_count = len(other_managers) + 1
+    if 2 * reachable_count <= manager_count:
         click.echo("The other managers may lose their quorum: demote this node first.", err=True)
     planning = PlannedClient(client.host)
     planning.post("/swarm/leave", query={"node": swarm["NodeID"]})
@@ -114,10 +116,10 @@ def _forecast_locally(client: Client, hostname: str) -> Json:
         name = labels[TASK_NAME_LABEL].rpartition(".")[0]
         tasks = stopping.setdefault(labels[SERVICE_NAME_LABEL], [])
         tasks.append({"Task": name, "Before": hostname, "After": None})
-    left = {"Field": "membership", "Before": "member", "After": "left"}
-    found = [_difference("node", hostname, Action="update", Fields=[left])]
-    found += [_difference("service", name, Tasks=stopping[name]) for name in sorted(stopping)]
-    return {"Differences": found, "IsExact": True}
+    membership_change = {"Field": "membership", "Before": "member", "After": "left"}
+    differences = [_difference("node", hostname, Action="update", Fields=[membership_change])]
+    differences += [_difference("service", name, Tasks=stopping[name]) for name in sorted(stopping)]
+    return {"Differences": differences, "IsExact": True}
 
 
 def _difference(kind: str, name: str, **parts: object) -> Json:

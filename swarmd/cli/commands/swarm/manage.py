@@ -240,7 +240,7 @@ def _warn_of_trust(client: Client, values: Sequence[str]) -> None:
     """Say which entries of `--trusted-proxies` do more, or less, than they seem to."""
     if not any(values):
         return
-    nodes = {node["Status"].get("Addr") for node in client.list("/nodes")}
+    node_addresses = {node["Status"].get("Addr") for node in client.list("/nodes")}
     for network in map(ip_network, networks(TRUSTED_PROXIES, ",".join(values))):
         if network.prefixlen < _WIDEST_PRIVATE_PREFIX:
             click.echo(
@@ -248,7 +248,7 @@ def _warn_of_trust(client: Client, values: Sequence[str]) -> None:
                 "--route-allow and --route-rate: name only the networks of your proxies",
                 err=True,
             )
-        elif network.num_addresses == 1 and str(network[0]) in nodes:
+        elif network.num_addresses == 1 and str(network[0]) in node_addresses:
             click.echo(
                 f"WARNING: {network[0]} is a node's address, from which its tasks reach the other "
                 "nodes. So only that node trusts it: let your proxy connect to its own node. "

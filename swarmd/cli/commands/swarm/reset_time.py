@@ -17,18 +17,18 @@ def reset_time(session: Session, _args: list[str], *, dry_run: bool) -> None:
     Schedules, tokens and the history follow the swarm's time.  The times that were stored while it
     was wrong are corrected with it, and no task restarts.  Most managers' clocks must agree.
     """
-    found = session.client.get(_PATH) if dry_run else session.client.post(_PATH)
-    assert isinstance(found, dict)
-    click.echo(one_line(f"The swarm's time:     {found['SwarmTime'][:19]}Z"))
-    click.echo(one_line(f"The managers' clocks: {found['ClockTime'][:19]}Z"))
-    step = round(found["Step"], -9)
-    change = f"set {'back' if step < 0 else 'forward'} by {duration_text(abs(step))}"
-    if not step:
+    answer = session.client.get(_PATH) if dry_run else session.client.post(_PATH)
+    assert isinstance(answer, dict)
+    click.echo(one_line(f"The swarm's time:     {answer['SwarmTime'][:19]}Z"))
+    click.echo(one_line(f"The managers' clocks: {answer['ClockTime'][:19]}Z"))
+    step_ns = round(answer["Step"], -9)  # to whole seconds
+    change = f"set {'back' if step_ns < 0 else 'forward'} by {duration_text(abs(step_ns))}"
+    if not step_ns:
         click.echo("They agree, so there is nothing to reset.")
     elif dry_run:
         click.echo(f"The swarm's time would be {change}.")
         click.echo("If the managers' clocks are right, run: swarmd swarm reset-time")
     else:
         click.echo(f"The swarm's time was {change}.")
-    for warning in found["Warnings"]:
+    for warning in answer["Warnings"]:
         click.echo(one_line(f"WARNING: {warning}"), err=True)

@@ -1,5 +1,7 @@
 """Moves a Docker swarm to swarmd on the same hosts, and back: `node add --take-over`, `swarm hand-back`.
 
+A slot is one replica of a service, such as `db.1`, whichever task currently fills it.
+
 The invariant is that no slot starts without its data, and that the way back stays open.  The
 engines never leave Docker's swarm: its nodes are paused, and its state folder is renamed while the
 engines are stopped.  When that swarm returns, it therefore starts no task until each slot can be
@@ -17,7 +19,7 @@ These modules are pure:
 
 These act:
 
-    _engines    asks a host's engine or swarmd through ssh, as root
+    _engines    API clients that reach a host's engine or swarmd through ssh, as root
     _site       runs steps on all hosts, and keeps the record
     _secrets    reads the data of Docker's secrets
     _docker     sets Docker's swarm aside, and brings it back

@@ -14,10 +14,10 @@ from swarmd.errors import PreconditionError
 
 def check_name(name: str, swarm_id: str) -> None:
     """Raises PreconditionError if the name leads to another swarm."""
-    known = remembered.read(named_swarms.record_name(name))
-    if known and known.get("ClusterID") != swarm_id:
+    stored_swarm = remembered.read(named_swarms.record_name(name))
+    if stored_swarm and stored_swarm.get("ClusterID") != swarm_id:
         raise PreconditionError(
-            f"this machine's commands go to another swarm, at {known.get('Host')}: give this one a "
+            f"this machine's commands go to another swarm, at {stored_swarm.get('Host')}: give this one a "
             "name of its own with --new-swarm NAME"
         )
 
@@ -26,18 +26,18 @@ def remember(record: Record, name: str) -> str:
     """Store the logins and the managers.  Returns a sentence on where commands go."""
     logins = {node.id: node.login for node in record.nodes}
     remembered.keep("logins", remembered.read("logins") | logins)
-    known = manager_choice.Record(
+    swarm_address = manager_choice.Record(
         host=remote.url(record.managers[0].login),
         logins={},
         cluster_id=record.swarm_id,
         manager_ids=tuple(sorted(node.id for node in record.managers)),
     )
-    return finishing.remember(known, name)
+    return finishing.remember(swarm_address, name)
 
 
 def forget(record: Record) -> None:
     """Delete the names of a swarm that is Docker's again."""
     for name in (named_swarms.DEFAULT, *named_swarms.list_names()):
-        stored = named_swarms.record_name(name)
-        if remembered.read(stored).get("ClusterID") == record.swarm_id:
-            Path(remembered.file(stored)).unlink()
+        record_name = named_swarms.record_name(name)
+        if remembered.read(record_name).get("ClusterID") == record.swarm_id:
+            Path(remembered.file(record_name)).unlink()

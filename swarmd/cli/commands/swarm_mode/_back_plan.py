@@ -54,23 +54,23 @@ class BackPlan:
 
 def take_fingerprints(swarm: Json, lists: Lists) -> dict[str, str]:
     """Return a digest of each object by its title, such as `service web`, to detect changes later."""
-    parts: dict[str, object] = {"the swarm's settings": swarm["Spec"]}
+    objects_by_title: dict[str, object] = {"the swarm's settings": swarm["Spec"]}
     for service in lists["services"]:
-        parts[f"service {service['Spec']['Name']}"] = service["Spec"]
+        objects_by_title[f"service {service['Spec']['Name']}"] = service["Spec"]
     for kind in ("secret", "config"):
         for payload in lists[f"{kind}s"]:
             spec = payload["Spec"]
-            parts[f"{kind} {spec['Name']}"] = (payload["ID"], spec.get("Labels"))
+            objects_by_title[f"{kind} {spec['Name']}"] = (payload["ID"], spec.get("Labels"))
     for network in lists["networks"]:
         if network["Scope"] == "swarm" and not _slots.is_predefined(network):
-            parts[f"network {network['Name']}"] = network["Id"]
+            objects_by_title[f"network {network['Name']}"] = network["Id"]
     for node in lists["nodes"]:
         labels = (node["Spec"].get("Labels") or {}).items()
-        own = {key: text for key, text in labels if not key.startswith("swarmd.")}
-        parts[f"node {name_of(node)}"] = (node["Spec"]["Role"], own)
+        user_labels = {key: text for key, text in labels if not key.startswith("swarmd.")}
+        objects_by_title[f"node {name_of(node)}"] = (node["Spec"]["Role"], user_labels)
     return {
-        title: hashlib.sha256(json.dumps(part, sort_keys=True).encode()).hexdigest()
-        for title, part in parts.items()
+        title: hashlib.sha256(json.dumps(value, sort_keys=True).encode()).hexdigest()
+        for title, value in objects_by_title.items()
     }
 
 
@@ -83,19 +83,19 @@ def plan_back(
 
 def check_nodes(record: Record, nodes: Sequence[Json]) -> Iterator[str]:
     """Yield why these nodes of swarmd cannot become Docker's again."""
-    former = {node.id for node in record.nodes}
+    former_ids = {node.id for node in record.nodes}
     for node in nodes:
         name = name_of(node)
-        if node["ID"] not in former:
+        if node["ID"] not in former_ids:
             cause = f"Node {name} has joined since the move, so Docker's swarm does not know it"
             yield f"{Advice(cause, (_advise_taking_out(node),))}."
         elif node["Status"]["State"] != "ready":
             yield f"Node {name} is down: start it. If it is gone for good, see `swarmd status`."
-    present = {node["ID"] for node in nodes}
-    gone = [node.hostname for node in record.managers if node.id not in present]
-    if 2 * len(gone) >= len(record.managers):
+    present_ids = {node["ID"] for node in nodes}
+    removed_managers = [node.hostname for node in record.managers if node.id not in present_ids]
+    if 2 * len(removed_managers) >= len(record.managers):
         yield (
-            f"Docker's swarm has no quorum without {', '.join(gone)}. See 'Going back by hand' in "
+            f"Docker's swarm has no quorum without {', '.join(removed_managers)}. See 'Going back by hand' in "
             "docs/reference/from-swarm.md."
         )
 
@@ -169,31 +169,38 @@ class _Planner:
                 f"Docker's certificates have expired on {format_date(record.expires_at)}. See "
                 "'Going back by hand' in docs/reference/from-swarm.md."
             )
-        by_hostname = {self._hostnames[key]: found for key, found in self._inventories.items()}
+        by_hostname = {
+            self._hostnames[key]: node_inventory
+            for key, node_inventory in self._inventories.items()
+        }
         self._refusals += _refusals.check_containers(by_hostname)
-        current = {
+        current_services = {
             placed.name: self._follow_homes(placed)
             for placed in _slots.place_services(self._lists, self._inventories)
         }
-        placements = [self._place(former, current.get(former.name)) for former in record.services]
-        self._describe_new_volumes(current)
+        placements = [
+            self._place(former, current_services.get(former.name)) for former in record.services
+        ]
+        self._describe_new_volumes(current_services)
         shutdowns = {
-            node_id: _slots.plan_shutdown(node_id, inventory, list(current.values()), self._lists)
+            node_id: _slots.plan_shutdown(
+                node_id, inventory, list(current_services.values()), self._lists
+            )
             for node_id, inventory in self._inventories.items()
         }
         running = {
-            former.id: current[former.name].count_running()
+            former.id: current_services[former.name].count_running()
             for former in record.services
-            if former.name in current
+            if former.name in current_services
         }
-        planned = msgspec.structs.replace(
+        planned_record = msgspec.structs.replace(
             record,
             nodes=tuple(self._list_nodes([placement for placement in placements if placement])),
             shutdowns=shutdowns,
             placements=tuple(filter(None, placements)),
             running=running,
         )
-        return BackPlan(planned, list(self._describe(swarm, planned)), self._refusals)
+        return BackPlan(planned_record, list(self._describe(swarm, planned_record)), self._refusals)
 
     def _describe_new_volumes(self, current: Mapping[str, PlacedService]) -> None:
         former_names = {former.name for former in self._record.services}
@@ -207,9 +214,9 @@ class _Planner:
 
     def _list_nodes(self, placements: Sequence[Placement]) -> Iterator[FormerNode]:
         """Yield the nodes that return.  A drained one becomes active if a slot's data is on it."""
-        needed = {node_id for placement in placements for node_id in placement.node_ids}
+        needed_node_ids = {node_id for placement in placements for node_id in placement.node_ids}
         for node in self._record.nodes:
-            if node.id in needed and node.availability == "drain":
+            if node.id in needed_node_ids and node.availability == "drain":
                 self._lines.append(
                     f"{node.hostname} is not drained again, since tasks return to it."
                 )
@@ -221,10 +228,12 @@ class _Planner:
         """Put each sticky slot at its home, where its data is even if no task has run there yet."""
         if not is_sticky(placed.labels):
             return placed
-        known = {slot.former_number: slot for slot in placed.slots}
+        slots_by_former_number = {slot.former_number: slot for slot in placed.slots}
         slots = []
         for number in range(1, (placed.replicas or 0) + 1):
-            slot = replace(known.get(number) or Slot(number, number), number=number)
+            slot = replace(
+                slots_by_former_number.get(number) or Slot(number, number), number=number
+            )
             label = home_label(*home_slot(placed.labels, placed.name, number))
             homes = [
                 node["ID"]
@@ -259,7 +268,9 @@ class _Planner:
 
         Nobody knows whether its former spec still fits the data.
         """
-        candidates = (found for found in self._record.placements if found.service_id == former.id)
+        candidates = (
+            recorded for recorded in self._record.placements if recorded.service_id == former.id
+        )
         placement = next(candidates, None)
         if placement is None:
             return None
@@ -323,8 +334,8 @@ class _Planner:
         sources = [
             volume.name for volume in volumes(placed.spec) if volume.keeps_data and volume.is_local
         ]
-        unseen = range(len(placed.slots) + 1, (placed.replicas or 0) + 1)
-        for slot in (*placed.slots, *(Slot(number, number) for number in unseen)):
+        numbers_without_task = range(len(placed.slots) + 1, (placed.replicas or 0) + 1)
+        for slot in (*placed.slots, *(Slot(number, number) for number in numbers_without_task)):
             names = [
                 name
                 for name in (expand_slot(source, slot.number) for source in sources)
@@ -333,7 +344,9 @@ class _Planner:
             inventory = self._inventories.get(slot.node_id)
             if inventory is None:
                 has_run = is_sticky(placed.labels) or any(
-                    name in found.volumes for found in self._inventories.values() for name in names
+                    name in other_inventory.volumes
+                    for other_inventory in self._inventories.values()
+                    for name in names
                 )
                 is_lost = (bool(names) and has_run) or (placed.has_data and slot.has_run)
             else:
@@ -373,7 +386,7 @@ class _Planner:
                 yield f"removed: {title}"
             elif before[title] != now[title]:
                 yield f"changed: {title}"
-        former = {node.id: node.availability for node in self._record.nodes}
+        former_availabilities = {node.id: node.availability for node in self._record.nodes}
         for node in self._lists["nodes"]:
-            if former.get(node["ID"]) not in (None, node["Spec"]["Availability"]):
+            if former_availabilities.get(node["ID"]) not in (None, node["Spec"]["Availability"]):
                 yield f"changed: the availability of node {name_of(node)}"

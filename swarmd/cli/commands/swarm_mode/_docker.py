@@ -100,7 +100,8 @@ def bring_back(site: Site) -> None:
 def _start_engines(site: Site) -> None:
     """Start the engines with their swarm, and wait until all nodes are ready.
 
-    The workers come last: one that finds no manager misses Docker's gossip for a minute or more.
+    The workers come last, because a worker that finds no manager at its start misses Docker's
+    gossip for a minute or more.
     """
     managers = site.record.managers
     workers = [node for node in site.record.nodes if not node.is_manager]

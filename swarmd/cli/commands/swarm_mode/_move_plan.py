@@ -121,10 +121,10 @@ def format_date(seconds: int) -> str:
 
 
 def _build_settings(swarm: Json) -> Json:
-    authority = dict(swarm["Spec"].get("CAConfig") or {})
-    authority.pop("ExternalCAs", None)
+    ca_config = dict(swarm["Spec"].get("CAConfig") or {})
+    ca_config.pop("ExternalCAs", None)
     return {
-        "Spec": {**swarm["Spec"], "CAConfig": authority},
+        "Spec": {**swarm["Spec"], "CAConfig": ca_config},
         "DefaultAddrPool": swarm.get("DefaultAddrPool") or list(DEFAULT_ADDR_POOL),
         "SubnetSize": swarm.get("SubnetSize") or 24,
         "DataPathPort": swarm.get("DataPathPort") or VXLAN_PORT,
@@ -137,7 +137,7 @@ def _build_arrival(settings: Json, lists: Lists, services: Sequence[PlacedServic
         for network in lists["networks"]
         if _slots.is_predefined(network)
     }
-    requested = {
+    ids_with_chosen_subnet = {
         attachment["Network"]["ID"]
         for task in lists["tasks"]
         for attachment in task.get("NetworksAttachments") or ()
@@ -147,18 +147,21 @@ def _build_arrival(settings: Json, lists: Lists, services: Sequence[PlacedServic
         ArrivingNetwork(
             id=network["Id"],
             spec=network,
-            has_assigned_subnet=network["Id"] not in requested and _is_from_pool(network, settings),
+            has_assigned_subnet=network["Id"] not in ids_with_chosen_subnet
+            and _is_from_pool(network, settings),
         )
         for network in sorted(lists["networks"], key=lambda network: network["Name"])
         if network["Scope"] == "swarm" and network["Id"] not in predefined
     )
-    paused = [node["ID"] for node in lists["nodes"] if node["Spec"]["Availability"] == "pause"]
+    paused_node_ids = [
+        node["ID"] for node in lists["nodes"] if node["Spec"]["Availability"] == "pause"
+    ]
     return Arrival(
         nodes=_list_objects(lists["nodes"]),
         networks=tuple(networks),
         secrets=tuple(map(_without_template, _list_objects(lists["secrets"]))),
         configs=_list_objects(lists["configs"]),
-        services=tuple(_build_service(placed, predefined, paused) for placed in services),
+        services=tuple(_build_service(placed, predefined, paused_node_ids) for placed in services),
     )
 
 
@@ -185,15 +188,19 @@ def _is_from_pool(network: Json, settings: Json) -> bool:
 
 
 def _build_service(
-    placed: PlacedService, predefined: Mapping[str, str], paused: Sequence[str]
+    placed: PlacedService, predefined: Mapping[str, str], paused_node_ids: Sequence[str]
 ) -> ArrivingService:
     service = placed.service
     previous = service.get("PreviousSpec")
     slots = [slot for slot in placed.slots if _has_task(placed, slot)]
     if "GlobalJob" in placed.spec["Mode"]:
         # Paused nodes are active for a moment to get their tasks, and must not run the job then.
-        served = {slot.node_id for slot in slots}
-        slots += [Slot(0, 0, key, end="complete") for key in paused if key not in served]
+        node_ids_with_task = {slot.node_id for slot in slots}
+        slots += [
+            Slot(0, 0, node_id, end="complete")
+            for node_id in paused_node_ids
+            if node_id not in node_ids_with_task
+        ]
     return ArrivingService(
         id=service["ID"],
         spec=_name_predefined(placed.spec, predefined),
@@ -329,10 +336,10 @@ class _Rehearsal:
         self._write.add([PutCluster(record=cluster)])
 
     def _describe_nodes(self) -> None:
-        for listed in self._nodes:
-            host = self._hosts[listed["ID"]]
+        for docker_node in self._nodes:
+            host = self._hosts[docker_node["ID"]]
             description = replace(
-                convert(listed["Description"], NodeDescription),
+                convert(docker_node["Description"], NodeDescription),
                 subnets=host.subnets,
                 data_path_address=host.data_path_address,
                 feature_level=FEATURE_LEVEL,
@@ -340,7 +347,7 @@ class _Rehearsal:
                 holds_socket=True,
             )
             status = NodeStatus(state=NodeState.READY, addr=host.address, since=self._write.now)
-            node = self._write.view.nodes()[listed["ID"]]
+            node = self._write.view.nodes()[docker_node["ID"]]
             self._write.add([PutNode(record=replace(node, description=description, status=status))])
 
     def _add_each(self, arrivals: Mapping[str, Arrival]) -> list[str]:
@@ -357,7 +364,9 @@ class _Rehearsal:
 
     def _place(self) -> list[str]:
         view = self._write.view
-        tied = [task.id for key in view.services() for task in view.tasks_of(key).values()]
+        tied_task_ids = [
+            task.id for service_id in view.services() for task in view.tasks_of(service_id).values()
+        ]
         self._add(Arrival(is_complete=True))
         everything = DirtySet(services=tuple(view.services()), has_nodes=True)
         for _ in range(_MAX_ROUNDS):
@@ -365,7 +374,7 @@ class _Rehearsal:
                 break
             self._write.add(changes)
         refusals = {}
-        for task in filter(None, map(view.task, tied)):
+        for task in filter(None, map(view.task, tied_task_ids)):
             if task.state in UNPLACED_STATES and not task.status.err.startswith("waiting for"):
                 name = view.spec_of(task).name
                 hostname = view.nodes()[task.node_id].hostname
@@ -389,21 +398,21 @@ def _build_record(
     services: Sequence[PlacedService],
     rehearsal: _Rehearsal,
 ) -> Record:
-    listed = {node["ID"]: node for node in lists["nodes"]}
+    nodes_by_id = {node["ID"]: node for node in lists["nodes"]}
     nodes = (
         FormerNode(
             id=host.node_id,
-            hostname=name_of(listed[host.node_id]),
+            hostname=name_of(nodes_by_id[host.node_id]),
             login=host.login,
-            is_manager=listed[host.node_id]["Spec"]["Role"] == "manager",
-            availability=listed[host.node_id]["Spec"]["Availability"],
+            is_manager=nodes_by_id[host.node_id]["Spec"]["Role"] == "manager",
+            availability=nodes_by_id[host.node_id]["Spec"]["Availability"],
             engine_root=host.info["DockerRootDir"],
             address=host.address,
         )
         for host in hosts
-        if host.node_id in listed
+        if host.node_id in nodes_by_id
     )
-    former = (
+    former_services = (
         FormerService(
             id=placed.service["ID"],
             name=placed.name,
@@ -424,7 +433,7 @@ def _build_record(
         data_path_port=_build_settings(swarm)["DataPathPort"],
         expires_at=min(host.expires_at for host in hosts),
         nodes=tuple(nodes),
-        services=tuple(former),
+        services=tuple(former_services),
         shutdowns={
             host.node_id: _slots.plan_shutdown(host.node_id, host.inventory, services, lists)
             for host in hosts

@@ -25,9 +25,10 @@ from swarmd.errors import ErrorCode, UnavailableError
 #: How long Docker gets to spread the tasks without data.  Any later ones may all go to one node.
 _SPREAD_TIMEOUT_S = 10.0
 _PLACEMENT_TIMEOUT_S = 30.0
-_WANTED = ("ready", "running")
-#: The prefix of our own constraint.  Docker ignores its case, which tells it from a user's.
-_PIN = "Node.ID=="
+_LIVE_DESIRED_STATES = ("ready", "running")
+#: The prefix of the constraint that pins a service to a node.  Docker ignores the case of the key,
+#: so this unusual spelling tells our constraint apart from a user's `node.id==`.
+_PIN_PREFIX = "Node.ID=="
 
 
 def plan_rounds(
@@ -40,14 +41,15 @@ def plan_rounds(
     `counts` are the current replica counts.  An interrupted run may have left the last slot of each
     service pending, so that slot gets its round again.
     """
+    # For each service, the slots that are still to be added, each as (slot number, node id).
     queues = {}
     for placement in placements:
         node_ids = list(placement.node_ids)
         node_ids += [""] * ((placement.replicas or 0) - len(node_ids))
         slots = list(enumerate(node_ids, 1))
         queues[placement.service_id] = slots[max(0, counts[placement.service_id] - 1) :]
-    while heads := [queue[0][1] for queue in queues.values() if queue]:
-        node_id = heads[0]
+    while next_node_ids := [queue[0][1] for queue in queues.values() if queue]:
+        node_id = next_node_ids[0]
         replicas = {}
         for service_id, queue in queues.items():
             while queue and queue[0][1] == node_id:
@@ -56,7 +58,7 @@ def plan_rounds(
 
 
 def has_strayed(placement: Placement, tasks: Sequence[Json]) -> bool:
-    """Whether Docker has sent a slot away from its data."""
+    """Whether Docker has assigned a slot to another node than the one with its data."""
     nodes = {slot: node_id for slot, node_id in enumerate(placement.node_ids, 1) if node_id}
     return placement.has_local_data and any(
         task["NodeID"] != nodes.get(task["Slot"], task["NodeID"])
@@ -82,10 +84,10 @@ class Placer:
     def __init__(self, site: Site) -> None:
         self._site = site
         self._manager = connect_engine(site.record.managers[0].login)
-        self._singles = [
+        self._single_replica_placements = [
             placement for placement in site.record.placements if placement.replicas == 1
         ]
-        self._groups = [
+        self._multi_replica_placements = [
             placement for placement in site.record.placements if (placement.replicas or 0) > 1
         ]
         #: For each service's id, the reason why it lacks slots.
@@ -94,17 +96,19 @@ class Placer:
     def activate(self, node_ids: Collection[str] | None = None) -> None:
         """Let only these nodes take tasks, or with None those that did before the move."""
         nodes = retry(lambda: self._manager.list("/nodes"))
-        present = {node["ID"]: node["Spec"]["Availability"] for node in nodes}
+        current_availabilities = {node["ID"]: node["Spec"]["Availability"] for node in nodes}
         changes = {}
         for node in self._site.record.nodes:
-            wanted = node.availability
+            availability = node.availability
             if node_ids is not None and node.id in node_ids:
-                wanted = "active"
-            elif node_ids is not None and wanted == "active":
-                wanted = "pause"
-            if present.get(node.id, wanted) != wanted:
-                changes[node.id] = wanted
-        run_on_each(lambda key: set_availability(self._manager, key, changes[key]), changes)
+                availability = "active"
+            elif node_ids is not None and availability == "active":
+                availability = "pause"
+            if current_availabilities.get(node.id, availability) != availability:
+                changes[node.id] = availability
+        run_on_each(
+            lambda node_id: set_availability(self._manager, node_id, changes[node_id]), changes
+        )
 
     def hold(self) -> None:
         """Give each service with a placement its mounts, and remove its slots."""
@@ -130,21 +134,26 @@ class Placer:
 
     def start(self) -> None:
         """Add the slots, each on the node with its data."""
-        for task in retry(self._list_wanted):
-            is_grouped = any(
-                placement.service_id == task.get("ServiceID") for placement in self._groups
+        for task in retry(self._list_live_tasks):
+            has_several_replicas = any(
+                placement.service_id == task.get("ServiceID")
+                for placement in self._multi_replica_placements
             )
-            if is_grouped and not task.get("NodeID"):
+            if has_several_replicas and not task.get("NodeID"):
                 # An interrupted run has left this slot pending.
                 self._scale(task["ServiceID"], task["Slot"] - 1)
-        wait(lambda: self._describe_pending([placement.service_id for placement in self._groups]))
-        run_on_each(self._start_single, self._singles)
+        wait(
+            lambda: self._describe_pending(
+                [placement.service_id for placement in self._multi_replica_placements]
+            )
+        )
+        run_on_each(self._start_single, self._single_replica_placements)
         self._activate_all()
         try:
             wait(self._describe_unplaced, _SPREAD_TIMEOUT_S)
         except UnavailableError as error:
             remote.say(f"Going on, although {error}.")
-        self._run_rounds(self._groups)
+        self._run_rounds(self._multi_replica_placements)
 
     def finish(self) -> list[str]:
         """Wait for the tasks, then restore the nodes and constraints.  Returns why services lack slots."""
@@ -156,27 +165,33 @@ class Placer:
                     "and Docker then starts them away from their data."
                 )
         self.activate()
-        tasks = retry(self._list_wanted)
-        running = {task.get("ServiceID") for task in tasks if task["Status"]["State"] == "running"}
+        tasks = retry(self._list_live_tasks)
+        running_service_ids = {
+            task.get("ServiceID") for task in tasks if task["Status"]["State"] == "running"
+        }
         run_on_each(
-            lambda single: self._unpin(single, is_running=single.service_id in running),
-            self._singles,
+            lambda single: self._unpin(single, is_running=single.service_id in running_service_ids),
+            self._single_replica_placements,
         )
         # Make an empty update, so that the previous spec equals the current one.  Otherwise a
         # rollback would undo the mounts or the last change.
         service_ids = (placement.service_id for placement in self._site.record.placements)
-        run_on_each(lambda key: self._update(key, lambda _spec: None), service_ids)
+        run_on_each(lambda service_id: self._update(service_id, lambda _spec: None), service_ids)
         return list(self._problems.values())
 
     def _activate_all(self) -> None:
         """Activate the formerly active nodes, and paused ones whose slots may need a restart."""
         record = self._site.record
-        needed = {node_id for placement in record.placements for node_id in placement.node_ids}
-        self.activate({node.id for node in record.nodes if node.availability == "active"} | needed)
+        needed_node_ids = {
+            node_id for placement in record.placements for node_id in placement.node_ids
+        }
+        self.activate(
+            {node.id for node in record.nodes if node.availability == "active"} | needed_node_ids
+        )
 
     def _describe_unplaced(self) -> str:
         record = self._site.record
-        tasks = self._list_wanted()
+        tasks = self._list_live_tasks()
         placed = Counter(task.get("ServiceID") for task in tasks if task.get("NodeID"))
         pending = {task.get("ServiceID") for task in tasks if not task.get("NodeID")}
         for service in record.services:
@@ -188,7 +203,7 @@ class Placer:
         def change(spec: Json) -> None:
             _set_replicas(spec, 1)
             if any(placement.node_ids):
-                _set_constraint(spec, _PIN, _PIN + placement.node_ids[0])
+                _set_constraint(spec, _PIN_PREFIX, _PIN_PREFIX + placement.node_ids[0])
 
         self._update(placement.service_id, change)
 
@@ -198,11 +213,11 @@ class Placer:
         Docker leaves a task alone if only its constraints change, and its node meets the new ones.
         """
         if is_running or not placement.has_local_data:
-            self._update(placement.service_id, lambda spec: _set_constraint(spec, _PIN))
+            self._update(placement.service_id, lambda spec: _set_constraint(spec, _PIN_PREFIX))
         elif any(placement.node_ids):
             remote.say(
                 f"{self._read_name(placement.service_id)} does not run, so it keeps the constraint "
-                f"{_PIN}{placement.node_ids[0]}, which ties it to its data."
+                f"{_PIN_PREFIX}{placement.node_ids[0]}, which ties it to its data."
             )
 
     def _run_rounds(self, placements: Sequence[Placement]) -> None:
@@ -231,7 +246,9 @@ class Placer:
             return len({task["Slot"] for task in tasks if task.get("NodeID")})
 
         def describe_trouble() -> str:
-            tasks[:] = (task for task in self._list_wanted() if task.get("ServiceID") == service_id)
+            tasks[:] = (
+                task for task in self._list_live_tasks() if task.get("ServiceID") == service_id
+            )
             errors = (task["Status"].get("Err", "") for task in tasks)
             return (max(errors, default="") or "it waits") if count_assigned() < count else ""
 
@@ -248,7 +265,7 @@ class Placer:
         strayed: list[Placement] = []
 
         def watch(tasks: list[Json]) -> None:
-            for placement in self._groups:
+            for placement in self._multi_replica_placements:
                 if placement not in strayed and has_strayed(placement, tasks):
                     self._scale(placement.service_id, 0)
                     strayed.append(placement)
@@ -259,18 +276,24 @@ class Placer:
 
     def _await_removal(self, service_ids: Collection[str]) -> None:
         def describe_trouble() -> str:
-            has_slots = any(task.get("ServiceID") in service_ids for task in self._list_wanted())
+            has_slots = any(
+                task.get("ServiceID") in service_ids for task in self._list_live_tasks()
+            )
             return "Docker has not removed the former slots" if has_slots else ""
 
         wait(describe_trouble)
 
     def _describe_pending(self, service_ids: Collection[str]) -> str:
-        tasks = (task for task in self._list_wanted() if task.get("ServiceID") in service_ids)
+        tasks = (task for task in self._list_live_tasks() if task.get("ServiceID") in service_ids)
         pending = [task for task in tasks if not task.get("NodeID")]
         return f"Docker has not placed task {pending[0]['ID']}" if pending else ""
 
-    def _list_wanted(self) -> list[Json]:
-        return [task for task in self._manager.list("/tasks") if task["DesiredState"] in _WANTED]
+    def _list_live_tasks(self) -> list[Json]:
+        return [
+            task
+            for task in self._manager.list("/tasks")
+            if task["DesiredState"] in _LIVE_DESIRED_STATES
+        ]
 
     def _read_name(self, service_id: str) -> str:
         return str(retry(lambda: self._manager.get(path("services", service_id)))["Spec"]["Name"])

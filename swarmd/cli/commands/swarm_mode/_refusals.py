@@ -92,23 +92,26 @@ def check_hosts(hosts: Sequence[DockerHost]) -> Iterator[str]:
 
 def choose_manager(hosts: Sequence[DockerHost]) -> DockerHost | None:
     """Return the first host that all hosts know as a manager, so that no worker can pose as one."""
-    known = [
+    manager_ids_per_host = [
         {manager["NodeID"] for manager in host.info["Swarm"].get("RemoteManagers") or ()}
         for host in hosts
     ]
     managers = (host for host in hosts if host.is_manager)
-    return next((host for host in managers if all(host.node_id in ids for ids in known)), None)
+    return next(
+        (host for host in managers if all(host.node_id in ids for ids in manager_ids_per_host)),
+        None,
+    )
 
 
 def check_swarm(swarm: Json, lists: Lists, hosts: Sequence[DockerHost]) -> Iterator[str]:
     """Yield the nodes that are down, unnamed or removed, and a CA rotation that is under way."""
-    named = {host.node_id for host in hosts}
+    named_node_ids = {host.node_id for host in hosts}
     for node in lists["nodes"]:
         name = name_of(node)
         if not is_well(node):
             steps = (NextStep("start it"), _advise_removal(node))
             yield f"{Advice(f'Node {name} is down', steps)}."
-        elif node["ID"] not in named:
+        elif node["ID"] not in named_node_ids:
             yield f"Node {name} is missing from the command: all nodes move together."
     for host in hosts:
         if all(node["ID"] != host.node_id for node in lists["nodes"]):
@@ -130,19 +133,21 @@ def _advise_removal(node: Json) -> NextStep:
 
 def check_services(services: Sequence[PlacedService], lists: Lists) -> Iterator[str]:
     """Yield the updates and jobs that are under way, and the slots that could not go back."""
-    started: dict[str, list[Json]] = {}
+    started_tasks: dict[str, list[Json]] = {}
     for task in lists["tasks"]:
         if task["Status"]["State"] in _STARTED and task["DesiredState"] in ("running", "complete"):
-            started.setdefault(task.get("ServiceID", ""), []).append(task)
+            started_tasks.setdefault(task.get("ServiceID", ""), []).append(task)
     for placed in services:
         name = placed.name
-        tasks = started.get(placed.service["ID"], [])
+        tasks = started_tasks.get(placed.service["ID"], [])
         state = (placed.service.get("UpdateStatus") or {}).get("State")
-        wanted = get_container_spec(placed.spec)
-        is_mixed = any(task["Spec"].get("ContainerSpec") != wanted for task in tasks)
+        current_container_spec = get_container_spec(placed.spec)
+        has_outdated_task = any(
+            task["Spec"].get("ContainerSpec") != current_container_spec for task in tasks
+        )
         if state in ("updating", "rollback_started"):
             yield f"{name} is being updated: wait until `docker service ps {name}` shows the end."
-        elif state in ("paused", "rollback_paused") and is_mixed:
+        elif state in ("paused", "rollback_paused") and has_outdated_task:
             yield (
                 f"The update of {name} is paused, and the move would complete it: first finish it, "
                 f"or run `docker service rollback {name}`."

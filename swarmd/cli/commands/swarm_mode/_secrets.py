@@ -48,8 +48,8 @@ def _list_users(lists: Lists, secret_id: str) -> list[Json]:
 def read_secrets(record: Record, lists: Lists) -> dict[str, str]:
     """Return the data of each secret in base64, by its id.  Raises SwarmError."""
     nodes = {node.id: node for node in record.nodes}
-    plain = [secret for secret in lists["secrets"] if not secret["Spec"].get("Templating")]
-    data = _read_by_task(record, plain) if plain else {}
+    plain_secrets = [secret for secret in lists["secrets"] if not secret["Spec"].get("Templating")]
+    data = _read_by_task(record, plain_secrets) if plain_secrets else {}
     for secret in lists["secrets"]:
         if secret["ID"] in data:
             continue
@@ -120,8 +120,8 @@ def remove_reader(record: Record) -> None:
     retry(lambda: _delete(engine, path("services", READER)))
     if node.availability != "active":
         set_availability(engine, node.id, node.availability)
-    own = {"all": "1", **filters({"label": [f"com.docker.swarm.service.name={READER}"]})}
-    wait(lambda: f"{READER} has not ended" if engine.list("/containers/json", own) else "")
+    reader_query = {"all": "1", **filters({"label": [f"com.docker.swarm.service.name={READER}"]})}
+    wait(lambda: f"{READER} has not ended" if engine.list("/containers/json", reader_query) else "")
     _delete(engine, path("images", READER))
 
 

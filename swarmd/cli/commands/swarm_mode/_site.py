@@ -36,10 +36,11 @@ TASKS_TIMEOUT_S = 600.0
 _DEFAULT_TIMEOUT_S = 120.0
 #: The tasks count as settled once the same ones have been running for this long.
 _SETTLING_S = 5.0
-#: The wait for that is limited, because a service that has always crashed never settles.
+#: The wait for settled tasks is limited, because a service that has always crashed never settles.
 _SETTLING_TIMEOUT_S = 60.0
 _NOTICE_AFTER_S = 30.0
-#: This must exceed the number of managers, which have to stop within a heartbeat of each other.
+#: How many hosts are worked on at once.  This must exceed the number of managers, because they have
+#: to stop within a heartbeat of each other.
 _MAX_PARALLEL_HOSTS = 64
 _POLL_INTERVAL_S = 0.2
 _TASKS_INTERVAL_S = 1.0
@@ -172,8 +173,8 @@ class Site:
 
         Many tasks exit until their database is up.  `watch` is called with the tasks at each poll.
         """
-        began = time.perf_counter()
-        changed_at = began
+        started_at = time.perf_counter()
+        changed_at = started_at
         running: set[str] = set()
         has_told = False
 
@@ -191,7 +192,7 @@ class Site:
             nonlocal has_told
             describe_changes()
             shortage = self.describe_shortage(manager, program)
-            if shortage and not has_told and time.perf_counter() - began > _NOTICE_AFTER_S:
+            if shortage and not has_told and time.perf_counter() - started_at > _NOTICE_AFTER_S:
                 remote.say(f"Waiting for ten minutes at most, since {shortage}.")
                 has_told = True
             return shortage
@@ -204,11 +205,11 @@ class Site:
         """Describe a service that runs fewer tasks than before, or return "" if there is none."""
         for service in manager.list("/services", {"status": "true"}):
             counts = service["ServiceStatus"]
-            wanted = min(self.record.running.get(service["ID"], 0), counts["DesiredTasks"])
-            if counts["RunningTasks"] < wanted:
+            expected_count = min(self.record.running.get(service["ID"], 0), counts["DesiredTasks"])
+            if counts["RunningTasks"] < expected_count:
                 name = service["Spec"]["Name"]
                 return (
-                    f"{name} runs {counts['RunningTasks']} of {wanted} tasks: see "
+                    f"{name} runs {counts['RunningTasks']} of {expected_count} tasks: see "
                     f"`{program} service ps --no-trunc {name}`"
                 )
         return ""

@@ -31,7 +31,7 @@ from swarmd.wire.times import parse_rfc3339
 
 Lists = Mapping[str, Sequence[Json]]
 
-_UNWANTED = ("shutdown", "remove", "orphaned")
+_FINAL_DESIRED_STATES = ("shutdown", "remove", "orphaned")
 _ENDED = ("complete", "failed", "rejected")
 
 
@@ -141,9 +141,11 @@ class PlacedService:
     def mounts(self) -> list[Json]:
         """Its mounts, after the anonymous volumes have got their names."""
         paths = {mount["Target"] for mount in self.named_mounts}
-        given = get_container_spec(self.spec).get("Mounts") or ()
-        kept = (mount for mount in given if posixpath.normpath(mount["Target"]) not in paths)
-        return [*kept, *self.named_mounts]
+        declared_mounts = get_container_spec(self.spec).get("Mounts") or ()
+        kept_mounts = (
+            mount for mount in declared_mounts if posixpath.normpath(mount["Target"]) not in paths
+        )
+        return [*kept_mounts, *self.named_mounts]
 
     @property
     def formerly_anonymous_mounts(self) -> list[Json]:
@@ -201,11 +203,11 @@ def place_services(lists: Lists, inventories: Mapping[str, Inventory]) -> list[P
     for task in sorted(lists["tasks"], key=lambda task: parse_rfc3339(task["CreatedAt"]) or 0):
         container = containers.get((task.get("NodeID", ""), task["ID"]))
         tasks[task.get("ServiceID")].append({**task, "Container": container})
-    taken = {name for inventory in inventories.values() for name in inventory.volumes}
+    taken_volume_names = {name for inventory in inventories.values() for name in inventory.volumes}
     placed = []
     for service in sorted(lists["services"], key=lambda service: service["Spec"]["Name"]):
         slots = list(_find_slots(service, tasks[service["ID"]], inventories))
-        mounts = list(_name_volumes(service["Spec"], slots, taken))
+        mounts = list(_name_volumes(service["Spec"], slots, taken_volume_names))
         placed.append(PlacedService(service, slots, mounts))
     return placed
 
@@ -230,15 +232,22 @@ def _find_slots(
             number = int(key) + 1  # Docker counts the slots of a job from 0
             yield _describe_slot(service["Spec"], number, number, history, inventories)
     else:
-        # After a scale-down, the history of a surplus slot may still be there.
-        ranked = sorted(histories, key=lambda key: (not any(map(_is_wanted, histories[key])), key))
-        filled = sorted(map(int, ranked[: mode.get("Replicated", {}).get("Replicas", 1)]))
-        for number, former in enumerate(filled, 1):
-            yield _describe_slot(service["Spec"], number, former, histories[former], inventories)
+        # After a scale-down, the history of a surplus slot may still be there.  So the slots with
+        # a wanted task are ranked first, and only as many slots count as the service has replicas.
+        ranked_numbers = sorted(
+            histories, key=lambda key: (not any(map(_is_wanted, histories[key])), key)
+        )
+        filled_numbers = sorted(
+            map(int, ranked_numbers[: mode.get("Replicated", {}).get("Replicas", 1)])
+        )
+        for number, former_number in enumerate(filled_numbers, 1):
+            yield _describe_slot(
+                service["Spec"], number, former_number, histories[former_number], inventories
+            )
 
 
 def _is_wanted(task: Json) -> bool:
-    return task["DesiredState"] not in _UNWANTED
+    return task["DesiredState"] not in _FINAL_DESIRED_STATES
 
 
 def _describe_slot(
@@ -252,7 +261,7 @@ def _describe_slot(
         task for task in history if _is_wanted(task) and task["Status"]["State"] == "running"
     ]
     started = running or list(filter(_may_have_run, history))
-    end = _find_end(spec, history)
+    end = _find_final_state(spec, history)
     if not (running or (started and started[-1]["Container"])):
         node_id = history[-1].get("NodeID", "") if end else ""
         node_id = node_id if node_id in inventories else ""
@@ -261,7 +270,7 @@ def _describe_slot(
     container = task["Container"] or {}
     inventory = inventories.get(task["NodeID"], Inventory())
     anonymous = find_anonymous_volumes(spec, task, container)
-    data = [name for name in inventory.list_local_data(container) if task["ID"] not in name]
+    local_data = [name for name in inventory.list_local_data(container) if task["ID"] not in name]
     return Slot(
         number=number,
         former_number=former_number,
@@ -274,8 +283,8 @@ def _describe_slot(
             path: name for path, name in anonymous.items() if inventory.is_local(name)
         },
         lost_paths=[path for path, name in anonymous.items() if not inventory.is_local(name)],
-        has_local_data=bool(data),
-        other_writers=inventory.list_other_writers(data),
+        has_local_data=bool(local_data),
+        other_writers=inventory.list_other_writers(local_data),
     )
 
 
@@ -286,12 +295,12 @@ def _may_have_run(task: Json) -> bool:
     return bool(container_id) and task["Status"]["State"] in ("complete", "failed", "shutdown")
 
 
-def _find_end(spec: Json, history: Sequence[Json]) -> str:
+def _find_final_state(spec: Json, history: Sequence[Json]) -> str:
     states = [task["Status"]["State"] for task in history]
     if is_job(spec) and "complete" in states:
         return "complete"
-    is_resting = not (is_always_restarted(spec) or any(map(_is_wanted, history)))
-    return states[-1] if is_resting and states[-1] in _ENDED else ""
+    stays_ended = not (is_always_restarted(spec) or any(map(_is_wanted, history)))
+    return states[-1] if stays_ended and states[-1] in _ENDED else ""
 
 
 def _name_volumes(spec: Json, slots: Sequence[Slot], taken: set[str]) -> Iterator[Json]:
@@ -305,7 +314,7 @@ def _name_volumes(spec: Json, slots: Sequence[Slot], taken: set[str]) -> Iterato
     short_name = spec["Name"].removeprefix(f"{stack}_")
     suffix = REPLICA_SUFFIX if "Replicated" in spec["Mode"] else ""
     mounts = get_container_spec(spec).get("Mounts") or ()
-    given = {posixpath.normpath(mount["Target"]): mount for mount in mounts}
+    mounts_by_path = {posixpath.normpath(mount["Target"]): mount for mount in mounts}
     for path in sorted({path for slot in slots if not slot.end for path in slot.anonymous_volumes}):
         base = f"{stack or spec['Name']}_{name_anonymous_volume(short_name, path)}"
         for count in itertools.count(1):
@@ -314,7 +323,7 @@ def _name_volumes(spec: Json, slots: Sequence[Slot], taken: set[str]) -> Iterato
             if taken.isdisjoint(names):
                 break
         taken |= names
-        mount = {**given.get(path, {}), "Type": "volume", "Source": source, "Target": path}
+        mount = {**mounts_by_path.get(path, {}), "Type": "volume", "Source": source, "Target": path}
         if stack:
             options = mount.get("VolumeOptions", {})
             labels = {**options.get("Labels", {}), NAMESPACE_LABEL: stack}
@@ -327,8 +336,8 @@ def plan_placement(placed: PlacedService, service_id: str) -> Placement | None:
     has_ended = bool(placed.slots) and all(slot.end for slot in placed.slots)
     if is_job(placed.spec) or has_ended:
         return None
-    is_tied = any(map(_holds_data, placed.mounts))
-    if not is_tied and is_always_restarted(placed.spec):
+    mounts_data = any(map(_holds_data, placed.mounts))
+    if not mounts_data and is_always_restarted(placed.spec):
         return None
     node_ids = (slot.node_id for slot in placed.slots if slot.number)
     return Placement(
@@ -364,7 +373,7 @@ def plan_shutdown(
     node_id: str, inventory: Inventory, services: Sequence[PlacedService], lists: Lists
 ) -> Shutdown:
     """Plan what a node does with its volumes and containers when its engine restarts."""
-    named = [
+    named_volumes = [
         NamedVolume(
             anonymous_name=slot.anonymous_volumes[mount["Target"]],
             name=expand_slot(mount["Source"], slot.number),
@@ -375,29 +384,31 @@ def plan_shutdown(
         for mount in placed.named_mounts
         if slot.node_id == node_id and mount["Target"] in slot.anonymous_volumes
     ]
-    templates = {task["ID"]: task["Spec"].get("ContainerSpec") or {} for task in lists["tasks"]}
+    container_specs = {
+        task["ID"]: task["Spec"].get("ContainerSpec") or {} for task in lists["tasks"]
+    }
     local_networks = {
         network["Name"]
         for network in lists["networks"]
         if network["Scope"] == "swarm" and network["Driver"] != "overlay"
         if not is_predefined(network)
     }
-    joined: set[str] = set()
+    joined_networks: set[str] = set()
     grace_periods = {}
     for container in inventory.containers:
         task_id = _get_task_id(container)
         if task_id and container["State"] == "running":
-            grace = templates.get(task_id, {}).get("StopGracePeriod", STOP_GRACE)
+            grace = container_specs.get(task_id, {}).get("StopGracePeriod", STOP_GRACE)
             grace_periods[container["Id"]] = math.ceil(grace / SECOND)
-            joined.update(_list_networks(container))
+            joined_networks.update(_list_networks(container))
     standalone = list_standalone(inventory)
     return Shutdown(
-        named_volumes=tuple(named),
+        named_volumes=tuple(named_volumes),
         grace_periods=grace_periods,
         standalone=tuple(map(get_name, standalone)),
         socket_holders=tuple(holders(standalone)),
         dependent_units=tuple(inventory.dependent_units),
-        has_local_networks=bool(joined & local_networks),
+        has_local_networks=bool(joined_networks & local_networks),
     )
 
 

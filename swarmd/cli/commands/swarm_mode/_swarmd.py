@@ -113,11 +113,11 @@ def _build_addresses(host: DockerHost) -> dict[str, str]:
     A worker of Docker's swarm may never have been given an address to listen on.
     """
     has_ipv6 = ":" in host.address
-    bound, _, port = (host.listen_address or f":{NODE_PORT}").rpartition(":")
-    if bound in ("", "0.0.0.0"):  # noqa: S104 - as Docker has it
-        bound = "[::]" if has_ipv6 else "0.0.0.0"  # noqa: S104
+    listen_ip, _, port = (host.listen_address or f":{NODE_PORT}").rpartition(":")
+    if listen_ip in ("", "0.0.0.0"):  # noqa: S104 - as Docker has it
+        listen_ip = "[::]" if has_ipv6 else "0.0.0.0"  # noqa: S104
     return {
-        "ListenAddr": f"{bound}:{port}",
+        "ListenAddr": f"{listen_ip}:{port}",
         "AdvertiseAddr": f"[{host.address}]:{port}" if has_ipv6 else f"{host.address}:{port}",
         "DataPathAddr": host.data_path_address,
     }

@@ -30,7 +30,7 @@ from swarmd.errors import PreconditionError, SwarmError, UnavailableError
 from swarmd.model.storage.operation import Action
 
 #: These operations change no volume, so the hand-back may end them.
-_UPKEEP = (Action.BACKUP, Action.PRUNE)
+_HARMLESS_ACTIONS = (Action.BACKUP, Action.PRUNE)
 #: This wait is short, because placing the slots has already waited for the tasks.
 _LAST_WAIT_S = 30.0
 _NO_RECORD = (
@@ -110,8 +110,8 @@ def _plan(site: Site) -> BackPlan:
     manager = _swarmd.connect_manager(site)
     lists = retry(lambda: read_objects(manager))
     remote.refuse(list(check_nodes(record, lists["nodes"])))
-    present = {node["ID"] for node in lists["nodes"]}
-    nodes = [node for node in record.nodes if node.id in present]
+    present_ids = {node["ID"] for node in lists["nodes"]}
+    nodes = [node for node in record.nodes if node.id in present_ids]
     hosts = run_on_each(read_host, [node.login for node in nodes])
     problems = [
         text for node, host in zip(nodes, hosts, strict=True) for text in check_host(node, host)
@@ -119,7 +119,8 @@ def _plan(site: Site) -> BackPlan:
     problems += [
         f"The {operation['Title']} is under way: see `swarmd volume ps`."
         for operation in retry(lambda: manager.get(OPERATIONS))["Operations"]
-        if operation["Phase"] not in ("done", "failed") and operation["Action"] not in _UPKEEP
+        if operation["Phase"] not in ("done", "failed")
+        and operation["Action"] not in _HARMLESS_ACTIONS
     ]
     problems += _swarmd.list_left_data(manager)
     inventories = {node.id: host.inventory for node, host in zip(nodes, hosts, strict=True)}
@@ -140,15 +141,15 @@ def _find_record(session: Session) -> Record:
         )
         return msgspec.structs.replace(record, nodes=tuple(nodes))
 
-    first = next(_iter_records(session), None)
-    if first is None:
+    first_record = next(_iter_records(session), None)
+    if first_record is None:
         raise PreconditionError(_NO_RECORD)
-    records = [first]
-    for manager in with_own_logins(first).managers:
+    records = [first_record]
+    for manager in with_own_logins(first_record).managers:
         try:
             records += filter(None, [read_newest_record([manager.login])])
         except UnavailableError as error:
-            if first.stage is not Stage.MOVED:
+            if first_record.stage is not Stage.MOVED:
                 # After a finished move, the plan decides whether this host is needed.
                 raise PreconditionError(f"{error} All hosts are needed.") from error
     return with_own_logins(max(records, key=lambda record: record.sequence))
@@ -166,10 +167,12 @@ def _iter_records(session: Session) -> Iterator[Record]:
     if not session.host.startswith("ssh://"):
         return
     logins = remembered.read("logins")
-    known = named_swarms.read_record(session.swarm) if session.swarm else {}
-    others = (logins[node_id] for node_id in known.get("Managers", ()) if node_id in logins)
+    stored_swarm = named_swarms.read_record(session.swarm) if session.swarm else {}
+    manager_logins = (
+        logins[node_id] for node_id in stored_swarm.get("Managers", ()) if node_id in logins
+    )
     errors = []
-    for login in dict.fromkeys((session.host.removeprefix("ssh://"), *others)):
+    for login in dict.fromkeys((session.host.removeprefix("ssh://"), *manager_logins)):
         try:
             yield from filter(None, [read_newest_record([login])])
         except UnavailableError as error:

@@ -110,10 +110,10 @@ def take_over(session: Session, logins: Sequence[str], flags: Json) -> int:
 
 
 def _check_resumption(record: Record, logins: Sequence[str], name: str) -> None:
-    recorded = [node.login for node in record.nodes]
-    if set(recorded) != set(logins):
+    recorded_logins = [node.login for node in record.nodes]
+    if set(recorded_logins) != set(logins):
         raise PreconditionError(
-            f"these hosts belong to the take-over of {' '.join(recorded)}: name exactly those, or "
+            f"these hosts belong to the take-over of {' '.join(recorded_logins)}: name exactly those, or "
             "add a further host without --take-over"
         )
     _addressing.check_name(name, record.swarm_id)
@@ -125,30 +125,31 @@ def _choose_packages(hosts: Sequence[Facts], files: Sequence[str]) -> dict[str, 
     The versions must match, because the plan is rehearsed with this command's code.
     """
     hosts_to_install = [host for host in hosts if files or not _is_own_version(host.version)]
-    found = remote.packages(files, hosts_to_install)
+    available_packages = remote.packages(files, hosts_to_install)
     problems = [
         f"The package has version {package.version}: give one of this command's {swarmd.__version__}."
-        for package in found
+        for package in available_packages
         if not _is_own_version(package.version)
     ]
     for host in hosts:
-        offered = found if host in hosts_to_install else []
+        offered = available_packages if host in hosts_to_install else []
         # Check the host as it will be without Docker's swarm, and without another version of
         # swarmd.  A host with the snap keeps its swarm state, on which the advice of its refusal
         # depends.
-        after = host if host.snap_root else replace(host, engine=host.engine and "inactive")
+        future_host = host if host.snap_root else replace(host, engine=host.engine and "inactive")
         if host in hosts_to_install:
-            after = replace(after, version="")
+            future_host = replace(future_host, version="")
         how_to_get = remote.explain_missing_package(host)
         problems.append(remote.forwarding_trouble(host.name))
         problems.append(
-            joining.refusal(after, (), offered, installs_engine=False, how_to_get=how_to_get)
+            joining.refusal(future_host, (), offered, installs_engine=False, how_to_get=how_to_get)
             if host.engine
             else f"No Docker Engine answers on {host.name}: name only the hosts of Docker's swarm."
         )
     remote.refuse(problems)
     return {
-        host.name: package_for(host, found) if host in hosts_to_install else None for host in hosts
+        host.name: package_for(host, available_packages) if host in hosts_to_install else None
+        for host in hosts
     }
 
 
@@ -160,9 +161,9 @@ def _survey(logins: Sequence[str]) -> _Survey:
     """Read Docker's swarm, and plan its move.  Raises SwarmError with each refusal."""
     hosts = run_on_each(read_host, logins)
     remote.refuse(list(_refusals.check_hosts(hosts)))
-    chosen = _refusals.choose_manager(hosts)
-    assert chosen is not None
-    manager = connect_engine(chosen.login)
+    manager_host = _refusals.choose_manager(hosts)
+    assert manager_host is not None
+    manager = connect_engine(manager_host.login)
     swarm = manager.get("/swarm")
     lists = read_objects(manager)
     plan = plan_move(swarm, lists, hosts, time.time_ns())
@@ -194,10 +195,10 @@ def _check_ports(survey: _Survey) -> Iterator[str]:
             )
     if not (survey.plan.is_encrypted and hosts[1:]):
         return
-    for host, heard in zip(hosts, run_on_each(listen, hosts), strict=True):
-        if _scripts.PORT_IN_USE in heard:
+    for host, heard_addresses in zip(hosts, run_on_each(listen, hosts), strict=True):
+        if _scripts.PORT_IN_USE in heard_addresses:
             yield f"Encrypted networks need {TUNNEL_PORT}/udp, which is in use on {host.login}: free it."
-        elif missing := sorted(set(list_others(host)) - set(heard)):
+        elif missing := sorted(set(list_others(host)) - set(heard_addresses)):
             yield (
                 f"{missing[0]} does not reach {host.login} on {TUNNEL_PORT}/udp: open that port "
                 "between all nodes, for the encrypted networks."
@@ -214,9 +215,9 @@ def _install(host: Facts, package: Package | None) -> None:
     remote.admit_user(host.name)
 
 
-def _move_or_return(site: Site, shown: _Survey) -> None:
+def _move_or_return(site: Site, shown_survey: _Survey) -> None:
     try:
-        _move(site, shown)
+        _move(site, shown_survey)
     except (SwarmError, OSError) as error:
         cause = str(error).removesuffix(remote.UNCHANGED).strip()
         click.echo(f"The move has failed: {in_lines(cause)}", err=True)
@@ -224,17 +225,17 @@ def _move_or_return(site: Site, shown: _Survey) -> None:
             if _swarmd.has_started(site):
                 return
             hand_back.return_to_docker(site)
-        except (SwarmError, OSError) as second:
-            raise PreconditionError(f"{second}\n{_GO_ON}") from error
+        except (SwarmError, OSError) as return_error:
+            raise PreconditionError(f"{return_error}\n{_GO_ON}") from error
         raise PreconditionError(
             "Docker's swarm runs as before. Mend the cause, and try again."
         ) from error
 
 
-def _move(site: Site, shown: _Survey) -> None:
+def _move(site: Site, shown_survey: _Survey) -> None:
     site.begin()
     remote.say("Reading the secrets.")
-    secrets = _secrets.read_secrets(site.record, shown.lists)
+    secrets = _secrets.read_secrets(site.record, shown_survey.lists)
     remote.say("Pausing Docker's nodes.")
     _docker.pause(site)
     # Tasks may have moved since the plan was shown.  Now they stay where they are.
@@ -243,8 +244,11 @@ def _move(site: Site, shown: _Survey) -> None:
     lists = _as_before_pause(read_objects(manager), site.record)
     plan = plan_move(manager.get("/swarm"), lists, hosts, time.time_ns())
     remote.refuse(plan.refusals)
-    is_same = plan.lines == shown.plan.lines and plan.arrival.secrets == shown.plan.arrival.secrets
-    if not is_same or _read_key_digest(manager, plan) != shown.key_digest:
+    is_same = (
+        plan.lines == shown_survey.plan.lines
+        and plan.arrival.secrets == shown_survey.plan.arrival.secrets
+    )
+    if not is_same or _read_key_digest(manager, plan) != shown_survey.key_digest:
         raise PreconditionError("Docker's swarm has changed since the plan was shown.")
     site.record = msgspec.structs.replace(
         plan.record, sequence=site.record.sequence, key_digest=site.record.key_digest
@@ -256,8 +260,11 @@ def _move(site: Site, shown: _Survey) -> None:
 
 
 def _as_before_pause(lists: Lists, record: Record) -> Lists:
-    before = {node.id: {"Availability": node.availability} for node in record.nodes}
-    nodes = [{**node, "Spec": node["Spec"] | before.get(node["ID"], {})} for node in lists["nodes"]]
+    former_settings = {node.id: {"Availability": node.availability} for node in record.nodes}
+    nodes = [
+        {**node, "Spec": node["Spec"] | former_settings.get(node["ID"], {})}
+        for node in lists["nodes"]
+    ]
     return {**lists, "nodes": nodes}
 
 

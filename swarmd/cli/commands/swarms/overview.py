@@ -35,7 +35,8 @@ def show_all_swarms(*, is_whole: bool, is_json: bool) -> int:
         reports.append(report)
         if not is_json:
             for number, line in enumerate(_describe(report, is_whole=is_whole)):
-                click.echo(f"{'' if number else name:<{width}}  {one_line(line)}")
+                label = name if number == 0 else ""
+                click.echo(f"{label:<{width}}  {one_line(line)}")
     if is_json:
         click.echo(json_text(reports, indent=4))
     return int(any(map(_is_failing, reports)))

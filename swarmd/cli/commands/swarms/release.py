@@ -28,17 +28,17 @@ def deploy_in_order(
     for index, session in enumerate(sessions):
         address_advice(session.swarm)
         click.echo(("\n" if index else "") + f"Swarm {session.swarm} ({index + 1} of {len(names)})")
-        stop = _describe_stop(names, index, is_dry_run=flags["dry_run"])
+        stop_message = _describe_stop(names, index, is_dry_run=flags["dry_run"])
         try:
             status = max(status, deploy(session))
             if session is not sessions[-1] and not flags["dry_run"]:
                 _check_decided(session.client, stack)
         except SwarmError as error:
-            raise SeveralError([error, stop]) from error
+            raise SeveralError([error, stop_message]) from error
         except OSError as error:
-            raise SeveralError([explained(error), stop]) from error
+            raise SeveralError([explained(error), stop_message]) from error
         except KeyboardInterrupt:
-            click.echo(stop, err=True)
+            click.echo(stop_message, err=True)
             raise
     return status
 

@@ -99,20 +99,20 @@ def plan_renewal(client: Client, file: Path, location: str) -> Renewal:
     machine.
     """
     keys = _read_exported_keys() if has_exported_keys(location) else {}
-    found = _compare(client, file, keys)
-    writing = f"Write the backups' password and keys to {file}, for a rebuild."
-    if keys and not found.has_same_keys:
-        former = f" in place of {found.key_id}" if found.key_id else ""
-        change = (
+    comparison = _compare(client, file, keys)
+    file_step = f"Write the backups' password and keys to {file}, for a rebuild."
+    if keys and not comparison.has_same_keys:
+        former = f" in place of {comparison.key_id}" if comparison.key_id else ""
+        key_step = (
             f"Check the key {abbreviate_key(keys)} in ${KEY_ID}, and use it{former} for the "
             "backups of all projects."
         )
-        storing = (
-            f"Make a new secret, and remove {found.secret_name} unless something else uses it."
+        secret_step = (
+            f"Make a new secret, and remove {comparison.secret_name} unless something else uses it."
         )
-        return Renewal(NewKeys(location=location, keys=keys), [change, writing, storing])
-    is_outdated = file.exists() and not found.is_file_current
-    return Renewal(NewKeys(location=location), [writing] if is_outdated else [])
+        return Renewal(NewKeys(location=location, keys=keys), [key_step, file_step, secret_step])
+    is_outdated = file.exists() and not comparison.is_file_current
+    return Renewal(NewKeys(location=location), [file_step] if is_outdated else [])
 
 
 def fetch_checked_credentials(client: Client, new: NewKeys) -> str:
@@ -153,16 +153,16 @@ def _parse(data: bytes) -> dict[str, str]:
 
 def save_privately(file: Path, data: bytes) -> None:
     """Write the file atomically, readable only by its owner.  Raises PreconditionError."""
-    new = file.with_suffix(".new")
+    temporary = file.with_suffix(".new")
     try:
         file.parent.mkdir(0o700, parents=True, exist_ok=True)
-        new.unlink(missing_ok=True)
-        new.touch(0o600, exist_ok=False)
-        with new.open("wb") as opened:
+        temporary.unlink(missing_ok=True)
+        temporary.touch(0o600, exist_ok=False)
+        with temporary.open("wb") as opened:
             opened.write(data)
             opened.flush()
             os.fsync(opened.fileno())
-        new.replace(file)
+        temporary.replace(file)
     except OSError as error:
         raise PreconditionError(
             f"could not save the backups' password ({error}): make {file.parent} writable"

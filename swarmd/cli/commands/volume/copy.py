@@ -47,8 +47,10 @@ def import_(session: Session, args: list[str], /, **flags: Any) -> None:
                 "content, make the archive with `tar -C FOLDER --xattrs -cf FILE .`"
             )
             click.echo(one_line(warning), err=True)
-        ended = import_volume(client, target, source, _make_display(), replace=flags["replace"])
-    report_outcomes(client, [dict(ended)])
+        ended_operation = import_volume(
+            client, target, source, _make_display(), replace=flags["replace"]
+        )
+    report_outcomes(client, [dict(ended_operation)])
     if target.is_undeployed:
         click.echo("No service mounts it yet: the next `swarmd up` will.")
 
@@ -67,22 +69,24 @@ def export(session: Session, args: list[str], /, **flags: Any) -> None:
     client, target = _find_target(session, reference, flags)
     messages = sys.stderr if name == _STDOUT else sys.stdout
     with _create_archive(name) as write, contextlib.redirect_stdout(messages):
-        ended = export_volume(client, target, write, _make_display(), is_live=flags["live"])
+        ended_operation = export_volume(
+            client, target, write, _make_display(), is_live=flags["live"]
+        )
     with contextlib.redirect_stdout(messages):
-        report_outcomes(client, [dict(ended)])
+        report_outcomes(client, [dict(ended_operation)])
 
 
 def _find_target(
     session: Session, reference: str, flags: Mapping[str, Any], source: str = ""
 ) -> tuple[Client, Target]:
     slot, _, volume = reference.partition(":")
-    asked = Target(slot=slot, volume=volume, node=flags.get("node", ""))
+    named_target = Target(slot=slot, volume=volume, node=flags.get("node", ""))
     try:
         project = find(Asked.from_flags(flags), os.environ, warn, needs_files=False)
     except NoProjectError:
-        return session.client, asked
+        return session.client, named_target
     session.follow_pin(project.pin)
-    return session.client, resolve_target(session.client, project, asked, source)
+    return session.client, resolve_target(session.client, project, named_target, source)
 
 
 def _make_display() -> OnProgress:

@@ -45,7 +45,7 @@ _OPERATION_HEADINGS = {
     "Status": "STATUS",
 }
 #: What the SLOT column shows for the swarm's own state.
-_STATE = "(swarm)"
+_SWARM_STATE_SLOT = "(swarm)"
 _LEFT_OVER = ("orphan", "old copy")
 
 
@@ -58,19 +58,19 @@ def ls(
     session: Session, _args: list[str], *, is_all: bool, orphans: bool, no_size: bool, format_: str
 ) -> None:
     """List the volumes of all nodes."""
-    found = session.client.get("/swarmd/volumes", {} if no_size else {"sizes": "1"})
+    listing = session.client.get("/swarmd/volumes", {} if no_size else {"sizes": "1"})
     volumes = [
         volume
-        for volume in found["Volumes"]
+        for volume in listing["Volumes"]
         if (is_all or not volume["IsAnonymous"]) and (volume["State"] in _LEFT_OVER or not orphans)
     ]
     volumes.sort(key=lambda volume: (natural_key(volume["Name"]), natural_key(volume["Hostname"])))
     _print([_make_volume_row(volume) for volume in volumes], _VOLUME_HEADINGS, format_)
     if not format_ and (hint := _explain_orphans(volumes)):
         click.echo(one_line(hint), err=True)
-    for node in found["Missing"]:
+    for node in listing["Missing"]:
         name = node["Hostname"] or node["NodeID"]
-        if any(volume["Hostname"] == name for volume in found["Volumes"]):
+        if any(volume["Hostname"] == name for volume in listing["Volumes"]):
             name = f"the former {name} ({node['NodeID']})"
         click.echo(one_line(f"The volumes of {name} are not listed: {node['Error']}"), err=True)
 
@@ -108,7 +108,7 @@ def backups(session: Session, args: list[str], *, format_: str) -> None:
     rows: list[Row] = [
         {
             "ID": backup["ID"][:8],
-            "Slot": one_line(backup["Slot"] or _STATE),
+            "Slot": one_line(backup["Slot"] or _SWARM_STATE_SLOT),
             "Time": local_time(backup["Time"]),
             "Mode": describe_mode(backup),
             "Size": size_text(backup["SizeBytes"]),
@@ -130,16 +130,16 @@ def backups(session: Session, args: list[str], *, format_: str) -> None:
 @click.option("--format", "format_", default="", help=FORMAT_HELP)
 def ps(session: Session, _args: list[str], *, format_: str) -> None:
     """List each slot's latest move, backup, restore, trial restore and prune, and its mirror."""
-    listed = session.client.get(OPERATIONS)
+    listing = session.client.get(OPERATIONS)
     rows: list[Row] = [
         {
-            "Slot": one_line(operation["Slot"] or _STATE),
+            "Slot": one_line(operation["Slot"] or _SWARM_STATE_SLOT),
             "Action": operation["Action"],
             "Node": one_line(operation["Node"]),
             "Since": age(operation["Since"], utc_now()),
             "Status": one_line(operation["Text"]),
         }
-        for operation in listed["Operations"]
+        for operation in listing["Operations"]
     ]
     rows += (
         {
@@ -149,7 +149,7 @@ def ps(session: Session, _args: list[str], *, format_: str) -> None:
             "Since": age(mirror["Time"], utc_now()) if mirror["Time"] else "",
             "Status": one_line(mirror["Text"]),
         }
-        for mirror in listed.get("Mirrors", ())
+        for mirror in listing.get("Mirrors", ())
     )
     _print(rows, _OPERATION_HEADINGS, format_)
 

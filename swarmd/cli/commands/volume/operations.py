@@ -70,11 +70,13 @@ def backup(session: Session, args: list[str], /, *, allow_empty: bool, **flags: 
     """
     args = [qualify_slot(session, arg) for arg in args]
     homes = [home["Slot"] for home in session.client.get(OPERATIONS)["Homes"]]
-    slots = (
+    slot_groups = (
         sorted(home for home in homes if home.rpartition(".")[0] == arg) or [arg] for arg in args
     )
-    unique = dict.fromkeys(slot for group in slots for slot in group)
-    requests = [{"Action": "backup", "Slot": slot, "AllowEmpty": allow_empty} for slot in unique]
+    unique_slots = dict.fromkeys(slot for group in slot_groups for slot in group)
+    requests = [
+        {"Action": "backup", "Slot": slot, "AllowEmpty": allow_empty} for slot in unique_slots
+    ]
     carry_out(session.client, requests, **flags)
 
 
@@ -125,12 +127,19 @@ def _choose_backup(client: Client, backups: Sequence[Json], at: str, slot: str) 
         click.echo(one_line(f"WARNING: {note}"), err=True)
     if not at:
         for operation in client.get(OPERATIONS)["Operations"]:
-            is_own = (operation["Action"], operation["Slot"]) == ("backup", chosen["Slot"])
-            last = operation.get("Backup") if is_own else None
-            if last and last["Time"] > chosen["Time"] and last["ID"] != chosen["ID"]:
+            is_backup_of_slot = (operation["Action"], operation["Slot"]) == (
+                "backup",
+                chosen["Slot"],
+            )
+            last_backup = operation.get("Backup") if is_backup_of_slot else None
+            if (
+                last_backup
+                and last_backup["Time"] > chosen["Time"]
+                and last_backup["ID"] != chosen["ID"]
+            ):
                 warning = (
-                    f"WARNING: the last backup of {chosen['Slot']}, of {local_time(last['Time'])} "
-                    f"({last['ID'][:8]}), is damaged or missing in the repository. An older one is taken."
+                    f"WARNING: the last backup of {chosen['Slot']}, of {local_time(last_backup['Time'])} "
+                    f"({last_backup['ID'][:8]}), is damaged or missing in the repository. An older one is taken."
                 )
                 click.echo(one_line(warning), err=True)
     return chosen
@@ -187,27 +196,27 @@ def _advise_on_left_out(slot: str) -> Advice:
 
 def restore_lost(client: Client, at: str, node: str = "", **how: bool) -> None:
     """Restore each slot whose home is down or gone.  One that cannot be restored keeps waiting."""
-    listed = client.get(OPERATIONS)
-    losses = listed.get("Losses", ())
-    homes = [home for home in listed["Homes"] if home["State"] == "down"]
-    down = {home["Slot"] for home in homes if home["IsWanted"]}
+    listing = client.get(OPERATIONS)
+    losses = listing.get("Losses", ())
+    down_homes = [home for home in listing["Homes"] if home["State"] == "down"]
+    waiting_slots = {home["Slot"] for home in down_homes if home["IsWanted"]}
     warnings = [loss["Text"] for loss in losses if not loss["IsWaiting"]]
-    left_out = sorted({home["Slot"] for home in homes} - down)
+    left_out = sorted({home["Slot"] for home in down_homes} - waiting_slots)
     warnings += (str(_advise_on_left_out(slot)) for slot in left_out)
     for warning in warnings:
         click.echo(one_line(f"WARNING: {warning}"), err=True)
     requests = []
     problems = []
     mirrors = {
-        mirror["Slot"]: mirror for mirror in listed.get("Mirrors", ()) if mirror["Time"] and not at
+        mirror["Slot"]: mirror for mirror in listing.get("Mirrors", ()) if mirror["Time"] and not at
     }
-    for slot in sorted(down | {loss["Slot"] for loss in losses if loss["IsWaiting"]}):
+    for slot in sorted(waiting_slots | {loss["Slot"] for loss in losses if loss["IsWaiting"]}):
         try:
             request = _request_best_copy(client, slot, mirrors.get(slot), at, node)
             request |= {"IfLost": True}
             client.post(OPERATIONS, request, {"dry-run": "1"})
         except SwarmError as error:
-            awaited = "its node" if slot in down else "its data"
+            awaited = "its node" if slot in waiting_slots else "its data"
             problems.append(f"{slot} keeps waiting for {awaited}: {_get_error_text(error)}")
         else:
             requests.append(request)
@@ -295,18 +304,18 @@ def return_(session: Session, args: list[str]) -> None:
 def cancel(session: Session, args: list[str]) -> None:
     """End a move, backup or restore.  The slot goes on with the data that it had."""
     args = [qualify_slot(session, args[0])]
-    listed = session.client.get(OPERATIONS)["Operations"]
-    own = (operation for operation in listed if _concerns(operation, args[0]))
-    found = [
+    operations = session.client.get(OPERATIONS)["Operations"]
+    slot_operations = (operation for operation in operations if _concerns(operation, args[0]))
+    active_operations = [
         candidate
-        for candidate in own
+        for candidate in slot_operations
         if candidate["Phase"] not in ("done", "failed") or candidate.get("IsRetried")
     ]
-    if not found:
+    if not active_operations:
         raise PreconditionError(f"nothing works on the data of {args[0]}").with_steps(
             NextStep("list the latest operations", ("swarmd", "volume", "ps"))
         )
-    for item in found:
+    for item in active_operations:
         session.client.delete(f"{OPERATIONS}/{item['ID']}")
         click.echo(one_line(f"Cancelled the {item['Title']}."))
 
@@ -329,8 +338,8 @@ def drain(session: Session, args: list[str], *, move_data: bool, dry_run: bool) 
     address, the command waits until it has handed that over.
     """
     client = session.client
-    found = client.get(path("nodes", args[0]))
-    node_id = found["ID"]
+    drained_node = client.get(path("nodes", args[0]))
+    node_id = drained_node["ID"]
     for warning in client.get("/swarmd/whatif", {"drain": node_id}).get("Warnings") or ():
         click.echo(one_line(f"WARNING: {warning}"), err=True)
     while slots := [
@@ -358,20 +367,20 @@ def drain(session: Session, args: list[str], *, move_data: bool, dry_run: bool) 
                 client, node_id, lambda node: node["Spec"] | {"Availability": "drain"}
             )
         )
-        _wait_for_hand_over(client, found.get("Description", {}).get("Hostname", ""))
+        _wait_for_hand_over(client, drained_node.get("Description", {}).get("Hostname", ""))
     click.echo(f"Node {args[0]} {'would be' if dry_run else 'is'} drained.")
 
 
 def _move_slots(client: Client, slots: Sequence[str], *, dry_run: bool) -> None:
     """Follow the moves of a drain that has begun, or else queue them."""
-    begun = [
+    begun_moves = [
         operation
         for operation in retry(lambda: client.get(OPERATIONS))["Operations"]
         if operation.get("IsForDrain") and operation["Phase"] not in ("done", "failed")
         if operation["Slot"] in slots
     ]
-    if begun and not dry_run:
-        _follow(client, begun)
+    if begun_moves and not dry_run:
+        _follow(client, begun_moves)
     else:
         moves = _plan_moves(client, slots)
         carry_out(client, moves, dry_run=dry_run, detach=False, is_for_drain=True)
@@ -415,7 +424,8 @@ def _plan_moves(client: Client, slots: Sequence[str]) -> list[Json]:
             )
             if not plan.get("NodeID"):
                 break  # before 0.4, the leader chooses only when a move begins
-            request["Node"] = targets[request["Slot"]] = plan["NodeID"]
+            request["Node"] = plan["NodeID"]
+            targets[request["Slot"]] = plan["NodeID"]
     return moves
 
 
@@ -453,8 +463,10 @@ def carry_out(
 
 
 def _post(client: Client, request: Json, query: dict[str, str]) -> Json:
-    found: Json = in_values(json.loads(client.call("POST", OPERATIONS, query, body=request).read()))
-    return found
+    answer: Json = in_values(
+        json.loads(client.call("POST", OPERATIONS, query, body=request).read())
+    )
+    return answer
 
 
 def _describe_plan(operation: Json) -> str:
@@ -575,22 +587,25 @@ def _list_holders(client: Client, move: Json) -> list[str]:
 def _wait_for_start(client: Client, slot: str) -> str:
     """Wait until the slot runs again.  Returns why it does not, or "" if it does."""
     service, _, number = slot.rpartition(".")
-    wanted = filters({"service": [service], "desired-state": ["running", "ready"]})
+    task_query = filters({"service": [service], "desired-state": ["running", "ready"]})
     first_task_id = ""
     advice = f"see `swarmd service explain {service}`"
-    for listed in poll(
-        lambda: client.list("/tasks", wanted),
+    for tasks in poll(
+        lambda: client.list("/tasks", task_query),
         timeout_s=_START_TIMEOUT_S,
         advice=f"The operation is done, but {slot} may not have started: {advice}",
     ):
-        task = next((task for task in listed if str(task.get("Slot")) == number), None)
+        task = next((task for task in tasks if str(task.get("Slot")) == number), None)
         if task is None or task["Status"]["State"] == "running":
             return ""
         first_task_id = first_task_id or task["ID"]
-        if task["ID"] != first_task_id:
+        if task["ID"] != first_task_id:  # The first task was replaced before it ran.
             break
     return f"{slot} has not started: {advice}"
 
 
 def _get_error_text(error: SwarmError) -> str:
-    return one_line(getattr(error, "message", str(error)).rpartition(" desc = ")[2])
+    """Return the error's message without the prefix `rpc error: code = … desc = `."""
+    message = getattr(error, "message", str(error))
+    _, _, description = message.rpartition(" desc = ")
+    return one_line(description)

@@ -51,14 +51,16 @@ def _open_engine_root(session: Session, *words: str, size: int | None = None) ->
     """
     session.pin_host()
     flags = () if size is None else ("--size", _format_size(size))
-    line = one_line(shlex.join(("sudo", "swarmd", "volume", "pool", *words, *flags)))
+    command_line = one_line(shlex.join(("sudo", "swarmd", "volume", "pool", *words, *flags)))
     alternative = f", or {_NAME_NODE}" if words == ("grow",) else ""
     if not session.client.host.startswith("unix://"):
         raise PreconditionError(
-            f"a pool belongs to one host: log in there, and run `{line}`{alternative}"
+            f"a pool belongs to one host: log in there, and run `{command_line}`{alternative}"
         )
     if os.geteuid():
-        raise NotPermittedError(f"only root can see or change the pool: run `{line}`{alternative}")
+        raise NotPermittedError(
+            f"only root can see or change the pool: run `{command_line}`{alternative}"
+        )
     root = Path(session.client.get("/info")["DockerRootDir"])
     if not (root / "volumes").is_dir():
         raise PreconditionError(
@@ -124,11 +126,11 @@ def grow(session: Session, args: list[str], *, size: int | None) -> None:
         if info is None:
             raise PreconditionError(f"this host has no pool: {_NAME_NODE}")
         _check_usable(info)
-        chosen = choose_requested_size(info, size)
-        pool_setup.grow(root, chosen)
+        new_size = choose_requested_size(info, size)
+        pool_setup.grow(root, new_size)
         _print_state(root)
     file = info.file
-    if size is None and file and chosen == file.size_bytes and not file.unfinished_bytes:
+    if size is None and file and new_size == file.size_bytes and not file.unfinished_bytes:
         click.echo(_HAS_ROOM)
 
 

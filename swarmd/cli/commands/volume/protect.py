@@ -75,10 +75,12 @@ def protect(session: Session, args: list[str], /, **flags: Any) -> None:
     and AWS_SECRET_ACCESS_KEY from the environment.  That also changes the keys, from any folder.
     """
     has_options = any(flags[name] for name in ("backup_to", "pool_size", "pool_device"))
-    if sum((has_options or flags["dry_run"], flags["trial"], flags["off"])) > 1:
+    has_setup_flags = has_options or flags["dry_run"]
+    if sum((has_setup_flags, flags["trial"], flags["off"])) > 1:
         raise InvalidArgumentError("--trial and --off each go alone: run one command for each")
-    given = {name: flags[name] for option in OPTIONS if flags.get(name := str(option.name))}
-    session.project_flags = {**session.project_flags, **given}
+    project_flag_names = [str(option.name) for option in OPTIONS]
+    given_project_flags = {name: flags[name] for name in project_flag_names if flags.get(name)}
+    session.project_flags = {**session.project_flags, **given_project_flags}
     if args and session.project_flags:
         raise InvalidArgumentError(
             "name a stack or a service, or choose a project by flags: not both"
@@ -171,16 +173,16 @@ def _renew_keys(client: Client, swarm: _Swarm, flags: Mapping[str, Any]) -> bool
 
     The keys in the environment are used only if the user names the swarm's location.
     """
-    given = flags["backup_to"]
-    if not given or LOCATION.parse("--backup-to", given) != swarm.location:
+    given_location = flags["backup_to"]
+    if not given_location or LOCATION.parse("--backup-to", given_location) != swarm.location:
         return False
     has_keys = backup_keys.has_exported_keys(swarm.location)
     if swarm.level < BACKUP_KEYS_LEVEL:
         if has_keys:
             _say("The swarm keeps its keys: to change them, first run `swarmd node upgrade --all`.")
         return False
-    new, lines = backup_keys.plan_renewal(client, swarm.file, swarm.location)
-    if has_keys and not new.keys:
+    renewal, lines = backup_keys.plan_renewal(client, swarm.file, swarm.location)
+    if has_keys and not renewal.keys:
         _say("The swarm has these keys already.")
     _print_section(f"To renew the keys of {swarm.location}:", lines)
     if flags["dry_run"] or not lines:
@@ -188,13 +190,13 @@ def _renew_keys(client: Client, swarm: _Swarm, flags: Mapping[str, Any]) -> bool
     if not flags["yes"]:
         confirm("nothing has changed yet", "renew the keys", "--yes")
     # The file comes first, so that a second run has nothing to do once the swarm has the keys.
-    text = backup_keys.fetch_checked_credentials(client, new)
+    text = backup_keys.fetch_checked_credentials(client, renewal)
     if copy := backup_keys.keep_other_password(swarm.file, text):
         _say(f"The former file had another password, which may open earlier backups: see {copy}.")
     backup_keys.save_privately(swarm.file, text.encode())
     _say(f"Copy {swarm.file} to a safe place outside the swarm: a rebuild needs its present keys.")
-    if new.keys:
-        client.post(backup_keys.KEYS, msgspec.to_builtins(new))
+    if renewal.keys:
+        client.post(backup_keys.KEYS, msgspec.to_builtins(renewal))
         _say("The swarm has the new keys. Only operations that are under way use the former ones.")
     return True
 

@@ -35,17 +35,19 @@ def rm(session: Session, names: list[str], /, *, node: str, **flags: bool) -> No
     # Only a leader answers these requests.  A manager that is cut off might mistake the current
     # copy for an old one.
     nodes = [client.get(path("nodes", node))] if node else client.list("/nodes")
-    node_ids = {found["ID"] for found in nodes}
-    listed = client.get("/swarmd/volumes")
-    volumes = [volume for volume in listed["Volumes"] if volume["NodeID"] in node_ids]
+    node_ids = {listed_node["ID"] for listed_node in nodes}
+    listing = client.get("/swarmd/volumes")
+    volumes = [volume for volume in listing["Volumes"] if volume["NodeID"] in node_ids]
     problems = [
         f"the volumes on {_get_node_name(missing)} stay, because {missing['Error']}: try again later"
-        for missing in listed["Missing"]
+        for missing in listing["Missing"]
         if missing["NodeID"] in node_ids
     ]
-    old = sorted({volume["Name"] for volume in volumes if volume["State"] == _OLD_COPY})
-    last_error = None  # its steps count, if it ends the message
-    for name in dict.fromkeys(names or old):
+    old_copy_names = sorted({volume["Name"] for volume in volumes if volume["State"] == _OLD_COPY})
+    # This becomes the cause of the final error, whose next steps are then those of this error if
+    # its text ends the message.
+    last_error = None
+    for name in dict.fromkeys(names or old_copy_names):
         try:
             copies = _select_copies(name, volumes)
         except SwarmError as error:
@@ -54,7 +56,7 @@ def rm(session: Session, names: list[str], /, *, node: str, **flags: bool) -> No
         for copy in copies:
             try:
                 if not flags["force"]:
-                    _check_superseded(copy, listed["Volumes"])
+                    _check_superseded(copy, listing["Volumes"])
                 _check_detached(copy)
                 if not flags["dry_run"]:
                     _remove(client, copy)
@@ -80,18 +82,19 @@ def _select_copies(name: str, volumes: Sequence[Json]) -> list[Json]:
     copies = [volume for volume in volumes if volume["Name"] == name]
     if not copies:
         raise NotFoundError("volume", name, hint="write its name as `swarmd volume ls` shows it")
-    if old := [copy for copy in copies if copy["State"] == _OLD_COPY]:
-        return old
+    if old_copies := [copy for copy in copies if copy["State"] == _OLD_COPY]:
+        return old_copies
     if len(copies) > 1:
         nodes = " and ".join(sorted(map(_get_node_name, copies)))
         raise InvalidArgumentError(f"{nodes} each have a volume {name}: choose one with --node")
-    is_only_attached = copies[0]["UsedBy"] == copies[0].get("ForeignContainers")
-    if copies[0]["State"] == _IDLE and is_only_attached:
-        _check_detached(copies[0])
-    if copies[0]["State"] != _ORPHAN:
-        users = ", ".join(copies[0]["UsedBy"])
+    (only_copy,) = copies
+    has_only_foreign_users = only_copy["UsedBy"] == only_copy.get("ForeignContainers")
+    if only_copy["State"] == _IDLE and has_only_foreign_users:
+        _check_detached(only_copy)
+    if only_copy["State"] != _ORPHAN:
+        users = ", ".join(only_copy["UsedBy"])
         raise PreconditionError(
-            f"{_describe(copies[0])} is used by {users}, so it stays: "
+            f"{_describe(only_copy)} is used by {users}, so it stays: "
             "`swarmd volume ls --orphans` lists what can be removed"
         )
     return copies
