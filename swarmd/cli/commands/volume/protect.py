@@ -181,8 +181,8 @@ def _renew_keys(client: Client, swarm: _Swarm, flags: Mapping[str, Any]) -> bool
         if has_keys:
             _say("The swarm keeps its keys: to change them, first run `swarmd node upgrade --all`.")
         return False
-    renewal, lines = backup_keys.plan_renewal(client, swarm.file, swarm.location)
-    if has_keys and not renewal.keys:
+    new_keys, lines = backup_keys.plan_renewal(client, swarm.file, swarm.location)
+    if has_keys and not new_keys.keys:
         _say("The swarm has these keys already.")
     _print_section(f"To renew the keys of {swarm.location}:", lines)
     if flags["dry_run"] or not lines:
@@ -190,13 +190,13 @@ def _renew_keys(client: Client, swarm: _Swarm, flags: Mapping[str, Any]) -> bool
     if not flags["yes"]:
         confirm("nothing has changed yet", "renew the keys", "--yes")
     # The file comes first, so that a second run has nothing to do once the swarm has the keys.
-    text = backup_keys.fetch_checked_credentials(client, renewal)
+    text = backup_keys.fetch_checked_credentials(client, new_keys)
     if copy := backup_keys.keep_other_password(swarm.file, text):
         _say(f"The former file had another password, which may open earlier backups: see {copy}.")
     backup_keys.save_privately(swarm.file, text.encode())
     _say(f"Copy {swarm.file} to a safe place outside the swarm: a rebuild needs its present keys.")
-    if renewal.keys:
-        client.post(backup_keys.KEYS, msgspec.to_builtins(renewal))
+    if new_keys.keys:
+        client.post(backup_keys.KEYS, msgspec.to_builtins(new_keys))
         _say("The swarm has the new keys. Only operations that are under way use the former ones.")
     return True
 
