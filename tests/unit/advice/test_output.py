@@ -211,7 +211,7 @@ def test_a_take_over_is_brief_and_its_count_only_grows(
     assert "  db stays on h2, with /cache, ./media, rows\n" in text
     assert counts == sorted(counts)
     assert counts[0] < counts[-1]
-    assert "swarmd down --hand-back" in screen.run("down")
+    assert "swarmd down -p blog --hand-back" in screen.run("down")
 
 
 @pytest.fixture
