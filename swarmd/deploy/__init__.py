@@ -7,16 +7,16 @@ commits all specs in one write.  The objects are written one by one only if the 
 a whole deployment, or if the deployment is too large.
 
     files     loads the Compose files, with the .env and env_files beside them
-    steps     makes the specs, and sends what `compose` has planned
+    steps     makes a stack's specs, and sends the writes that `compose` has planned
     remove    removes objects of a stack
-    revision  makes the requests one revision; applies a saved plan
-    commit    has the leader carry them out in one write
+    revision  groups a deployment's requests into one revision; applies a saved plan
+    commit    has the leader carry out those requests in one write
     protect   carries out the plan of `swarmd protect`
     project   finds the files, variables and name of a project, and reads what it mounts
     sources   what the swarm knows of a deployed project
-    inputs    the variables and mounts that a revision keeps of it
+    inputs    the variables and mounts of a project that a revision stores
     stored    plans a project from the stored inputs, without its folder
-    request   what a caller asks for
+    request   the options with which a caller deploys a project
     planner   decides all that such a request will do
     facts     answers the planner's queries through the API
     pipeline  the one sequence by which a project is deployed, whoever asks
@@ -24,7 +24,7 @@ a whole deployment, or if the deployment is too large.
     up down   what `swarmd up` and `down` add to a deployment and a removal
     pulls     fetches images before anything changes
     _migrations  lets a running migration finish first
-    _shared_networks  extends the bridges that a project shares, before a take-over
+    _shared_networks  connects shared bridge networks to overlays, before a take-over
     followed  keeps the image of a service that follows its tag
     ship      builds images on the client, and uploads them
     take_over replaces a project's containers of Docker Compose, and keeps their data
@@ -35,14 +35,14 @@ a whole deployment, or if the deployment is too large.
     wording   puts a plan and its progress into the words of the Compose file
     pool_moves  waits for the stop that a new mirror causes
     git       fetches one commit of a repository
-    checkout  confines the project of such a commit
+    checkout  opens the project in a fetched commit, without access to other files
     follower  the process that deploys a followed branch for the leader
-    followed_commit  deploys one commit for that process
+    followed_commit  deploys the commit that the follower has fetched
 
     volume_copies   imports and exports a volume of any node
     volume_targets  finds the volume that a project's short name means
     _volumes        sends the files of mounted folders, and adopts anonymous volumes
-    folder_scans    lists such a folder, and packs a version of it
+    folder_scans    lists the files of a mounted folder, and packs them for upload
     long_calls      repeats a pull or a folder query after an outage
     tar_streams     reads a folder or an archive as a stream
 

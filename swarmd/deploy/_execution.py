@@ -37,7 +37,8 @@ from swarmd.deploy.up import set_home
 if TYPE_CHECKING:
     from swarmd.deploy.take_over.switch import Switch
 
-#: How long a caller that awaits no deployment waits for changed files to arrive in their volumes.
+#: How long to wait for changed files to arrive in their volumes, if the caller does not wait for
+#: the deployment itself.
 _ARRIVAL_TIMEOUT_S = 30.0
 
 
@@ -56,6 +57,7 @@ class Execution:
     wait: Callable[[Deployment], None] | None = None
     #: The warnings that the steps have given so far.
     warnings: list[str] = field(default_factory=list, init=False)
+    #: The deployment, once its writes are committed.
     sent: Deployment | None = field(default=None, init=False)
 
     def __post_init__(self) -> None:
@@ -64,7 +66,7 @@ class Execution:
         self.uploader = FolderUploader(self.client, self.plan.folders)
         self._recording_messages = record_warnings(self.messages, self.warnings.append)
         self._loaded = self.plan.data.files.loaded
-        self._built: dict[str, Json] = {}
+        self._built_images: dict[str, Json] = {}
 
     def carry_out(self, pending: Iterable[steps.Step]) -> None:
         """Take these steps in turn.  Raises SwarmError."""
@@ -99,7 +101,9 @@ class Execution:
             case steps.SendFolder():
                 self.uploader.upload(step, self._recording_messages)
             case steps.AwaitMigration():
-                await_migration(client, stack, step.service, self._list_changed, self.messages)
+                await_migration(
+                    client, stack, step.service, self._list_changed_objects, self.messages
+                )
             case steps.CommitWrites():
                 self._commit_and_wait(step)
             case steps.CheckArrival():
@@ -120,7 +124,7 @@ class Execution:
             self._recording_messages,
             is_quiet=self.is_build_quiet,
             nodes=plan.data.swarm.nodes.values(),
-            on_built=self._built.__setitem__,
+            on_built=self._built_images.__setitem__,
             # Copying images must not lengthen the downtime of a take-over.
             copies=None if plan.take_over else self.copies,
         )
@@ -130,35 +134,35 @@ class Execution:
     ) -> list[steps.Change]:
         """Replace the plan now that the images are there, and return the steps that remain."""
         accepted = self.accepted
-        planned = accepted.plan_again(
-            self._loaded, self._fetch_declared(), self._recording_messages
+        new_plan = accepted.plan_again(
+            self._loaded, self._fetch_declared_volumes(), self._recording_messages
         )
-        self.plan = replace(planned, specs=adapt(planned.specs))
+        self.plan = replace(new_plan, specs=adapt(new_plan.specs))
         options = make_options(self.plan)
-        dry_run = functools.cache(lambda: simulate(self.client, planned, options))
-        if planned.data.kept != accepted.data.kept:
+        dry_run = functools.cache(lambda: simulate(self.client, new_plan, options))
+        if new_plan.data.kept != accepted.data.kept:
             dry_run()  # the leader may refuse the new volumes
             for line in describe_departures(
-                self._loaded, planned.data.stack, planned.specs.services, accepted.specs.services
+                self._loaded, new_plan.data.stack, new_plan.specs.services, accepted.specs.services
             ):
                 self.messages.progress(indent(line))
         forecast = forecast_of(dry_run)
-        if planned.volumes:
-            planned.volumes.check_replaced(forecast)
-        listed = list_steps(self.plan, forecast)
-        return [step for step in listed if isinstance(step, steps.Change)]
+        if new_plan.volumes:
+            new_plan.volumes.check_replaced(forecast)
+        all_steps = list_steps(self.plan, forecast)
+        return [step for step in all_steps if isinstance(step, steps.Change)]
 
-    def _fetch_declared(self) -> Paths:
+    def _fetch_declared_volumes(self) -> Paths:
         """Return the volume paths that built and pulled images declare, by short service name."""
         plan = self.accepted
         pulled: Paths = {}
         if plan.volumes and plan.rollout.images:
             puller = Puller(self.client, plan.rollout.images, plan.request.logins)
             pulled = puller.fetch_volumes(plan.volumes.unknown, self._recording_messages)
-        built = cast("dict[str, answers.Image]", self._built)
+        built = cast("dict[str, answers.Image]", self._built_images)
         return {**pulled, **read_built_volumes(self._loaded, built)}
 
-    def _list_changed(self) -> list[str]:
+    def _list_changed_objects(self) -> list[str]:
         return [difference["Name"] for difference in list_differences(self.client, self.plan)]
 
     def _commit_and_wait(self, step: steps.CommitWrites) -> None:
@@ -202,8 +206,8 @@ class Execution:
             sent = switch.deploy(commit, write_all, plan.data)
         else:
             sent = commit.send(write_all, self.messages)
-        unknown = frozenset(plan.volumes.unknown if plan.volumes else ())
-        return replace(sent, has_starts=plan.tasks.starts_services, unknown_images=unknown)
+        unknown_images = frozenset(plan.volumes.unknown if plan.volumes else ())
+        return replace(sent, has_starts=plan.tasks.starts_services, unknown_images=unknown_images)
 
 
 def make_options(plan: Plan) -> Options:

@@ -30,8 +30,8 @@ def await_migration(
     stop_command = f"swarmd -p {stack} stop {name.removeprefix(f'{stack}_')}"
     messages.progress(f"Waiting for {name}, which is still running")
     list_running = partial(_list_running, client, name)
-    rounds = poll(list_running, interval_s=_POLL_INTERVAL_S, timeout_s=_TIMEOUT_S)
-    if not any(task_ids.isdisjoint(running_ids) for running_ids in rounds):
+    polled_task_ids = poll(list_running, interval_s=_POLL_INTERVAL_S, timeout_s=_TIMEOUT_S)
+    if not any(task_ids.isdisjoint(running_ids) for running_ids in polled_task_ids):
         raise UnavailableError(
             f"nothing was deployed, because that would stop {name} half way: deploy again "
             f"when it has ended. If it hangs, first run `{stop_command}`"

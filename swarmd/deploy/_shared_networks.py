@@ -23,8 +23,8 @@ def await_overlay(client: Client, step: AwaitOverlay) -> None:
     This proves that the overlay works on the host, which by then also knows which addresses to
     forward.
     """
-    answers = poll(partial(_list_members, client, step.name), timeout_s=_JOIN_TIMEOUT_S)
-    if not any(step.containers & members for members in answers):
+    polled_members = poll(partial(_list_members, client, step.name), timeout_s=_JOIN_TIMEOUT_S)
+    if not any(step.containers & members for members in polled_members):
         raise PreconditionError(
             one_line(
                 f"{min(step.containers)} has not joined the overlay {step.name}, so nothing was stopped: see "

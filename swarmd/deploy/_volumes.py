@@ -40,8 +40,8 @@ class FolderUploader:
     def __init__(self, client: Client, planner: FolderPlanner) -> None:
         self._client = client
         self._planner = planner
-        self._items = {item.folder.volume: item for item in planner.items}
-        self._homes: dict[str, str] = {}
+        self._plans_by_volume = {item.folder.volume: item for item in planner.items}
+        self._node_ids_by_slot: dict[str, str] = {}
         self.node_ids: dict[str, str] = {}
 
     def upload(self, step: SendFolder, messages: Messages) -> None:
@@ -49,17 +49,17 @@ class FolderUploader:
 
         All folders of a slot go to the node that received the first one.
         """
-        item = self._items[step.volume]
+        item = self._plans_by_volume[step.volume]
         target = Target(
             slot=step.slot,
             volume=step.volume + STORE_SUFFIX if step.version else step.volume,
-            node=self._homes.get(step.slot) or step.node_id,
+            node=self._node_ids_by_slot.get(step.slot) or step.node_id,
             is_undeployed=True,
             constraints=list(step.constraints),
         )
         source = _pack_changes(item) if step.version else _pack_whole(item)
         node_id = self._import(item.folder, target, source, messages)
-        self.node_ids[step.volume] = self._homes[step.slot] = node_id
+        self.node_ids[step.volume] = self._node_ids_by_slot[step.slot] = node_id
 
     def _import(self, folder: Folder, target: Target, source: TarStream, messages: Messages) -> str:
         """Upload an archive into a volume, and return the id of its node."""
@@ -88,7 +88,7 @@ class FolderUploader:
         version.  Raises PreconditionError if the application has changed a file since the plan was
         made.
         """
-        item = self._items[step.volume]
+        item = self._plans_by_volume[step.volume]
         node_id = self.node_ids.get(step.volume, step.node_id)
         if not node_id:
             return
@@ -97,10 +97,11 @@ class FolderUploader:
         for state in poll(fetch, interval_s=0.5):
             if item.is_new or state.version == step.version or deadline.has_passed:
                 break
-        missing = {name for name, _ in state.entries.items() ^ item.update.version.entries.items()}
-        if missing and state.version == step.version:
+        differing_entries = state.entries.items() ^ item.update.version.entries.items()
+        differing_paths = {name for name, _ in differing_entries}
+        if differing_paths and state.version == step.version:
             raise PreconditionError(
-                f"the services are deployed, but without your change of {item.join(missing)}, "
+                f"the services are deployed, but without your change of {item.join(differing_paths)}, "
                 "which the application has changed meanwhile: deploy again"
             )
 
@@ -123,8 +124,8 @@ def adopt_volume(client: Client, step: AdoptVolume, messages: Messages) -> None:
     """Give an anonymous volume a name.  Its task keeps writing to it until the task is replaced."""
     body = {"Volume": step.volume, "Name": step.name, "IsSetAside": step.is_set_aside}
     response = client.post(path("swarmd", "tasks", step.task_id, "volumes"), body)
-    given = cast("api.Volume", response)["Name"]
-    messages.progress(one_line(f"Keeping {step.subject} as volume {given}"))
+    given_name = cast("api.Volume", response)["Name"]
+    messages.progress(one_line(f"Keeping {step.subject} as volume {given_name}"))
 
 
 def forecast_of(rehearse: Callable[[], PlannedClient]) -> Callable[[], answers.Outcome]:

@@ -20,9 +20,9 @@ from swarmd.deploy.planner._builds import replace_builds
 from swarmd.deploy.project import Asked, NoProjectError, Project, confine, find, normalize_name
 from swarmd.errors import InvalidArgumentError
 
-#: Shorter values, such as 1 or true, occur in messages by chance.
+#: Shorter values, such as 1 or true, are not masked, because they occur in messages by chance.
 _MIN_MASKED_CHARS = 6
-#: Suggested commands and grants must work as they are printed.
+#: Matches suggested commands and grants.  They are not masked, because they must work as printed.
 _ADVICE = r"(`swarmd [^`]*`|(?m:^ *swarmd .*)|the grant \S+)"
 
 
@@ -48,19 +48,19 @@ def open_checkout(root: Path, asked: Asked, variables: str) -> Project:
         folder = Path(confine(root, directory)).resolve()
         if variables:
             dotenv = Path(confine(root, str(folder / ".env"))).resolve()
-            tracked = text(str(dotenv)) if dotenv.exists() else ""
-            dotenv.write_text(f"{tracked}\n{variables}", encoding="utf-8")
+            committed_text = text(str(dotenv)) if dotenv.exists() else ""
+            dotenv.write_text(f"{committed_text}\n{variables}", encoding="utf-8")
             dotenv.chmod(0o644)
         try:
-            found = find(replace(asked, env_files=()), {"PWD": str(folder)}, _refuse, root=root)
+            project = find(replace(asked, env_files=()), {"PWD": str(folder)}, _refuse, root=root)
         except NoProjectError:
             raise NoProjectError("the commit has no compose.yaml: name one with --file") from None
-    confine(root, str(found.folder))
+    confine(root, str(project.folder))
     return _Checkout(
-        name=found.name,
-        folder=found.folder,
-        texts=found.texts,
-        variables=found.variables,
+        name=project.name,
+        folder=project.folder,
+        texts=project.texts,
+        variables=project.variables,
         root=root,
         private_file=dotenv,
         private_variables=variables,
@@ -121,11 +121,11 @@ class _Checkout(Project):
                 "this folder has the .env with the given variables, which the service might "
                 "publish: mount only the files and subfolders that it needs"
             )
-        nearest = next(path for path in (source, *source.parents) if path.exists())
-        for path in (nearest, *source.rglob("*")):
+        nearest_existing = next(path for path in (source, *source.parents) if path.exists())
+        for path in (nearest_existing, *source.rglob("*")):
             if path.is_file():
                 confine(self.root, str(path))
-            elif path.is_dir() and not any(path.iterdir()):  # git has no other empty folders
+            elif path.is_dir() and not any(path.iterdir()):  # only a submodule is empty in git
                 raise InvalidArgumentError(
                     f"{path.name} is a submodule, which is not fetched: commit its files, or copy "
                     "them into the image"

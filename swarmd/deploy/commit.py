@@ -53,10 +53,10 @@ class Commit:
         attempt = 1
         while True:
             planned = PlannedClient(self.host)
-            held = _HeldMessages(messages)
-            service_ids = write(planned, held.messages)
+            held_messages = _HeldMessages(messages)
+            service_ids = write(planned, held_messages.messages)
             try:
-                response = self._post(planned, held.warnings, messages)
+                response = self._post(planned, held_messages.warnings, messages)
             except ApiError as error:
                 if error.code is ErrorCode.OUT_OF_SEQUENCE and attempt < _MAX_ATTEMPTS:
                     attempt += 1
@@ -66,7 +66,7 @@ class Commit:
                 elif not _is_unknown_route(error):
                     raise
                 return self.send_in_parts(write, messages)
-            held.release()
+            held_messages.release()
             for warning in response.get("Warnings", ()):
                 messages.warn(warning)
             revision = response["Revision"]
@@ -137,15 +137,15 @@ class _HeldMessages:
 
 def repeat_while_outdated(attempt: Callable[[], _T], warn: Callable[[str], None]) -> _T:
     """Call a function that plans and deploys, and retry it if the stack changed after the plan."""
-    remaining = _MAX_ATTEMPTS
+    attempts_left = _MAX_ATTEMPTS
     while True:
         try:
             return attempt()
         except SwarmError as error:
             if error.code is not ErrorCode.PLAN_OUTDATED:
                 raise
-            remaining -= 1
-            if not remaining:
+            attempts_left -= 1
+            if not attempts_left:
                 advice = "Nothing was deployed: run the command again when others have finished"
                 raise PreconditionError(f"{error}. {advice}").with_code(error.code) from error
             warn(one_line(f"Planning again, because {error}"))

@@ -42,7 +42,8 @@ from swarmd.model.storage.volumes import REPLICA_SUFFIX, expand_slot, home_slot
 from swarmd.model.storage.volumes import volumes as volumes_of
 from swarmd.model.storage.writers import advise_on_holders
 
-#: A node removes the containers of a removed service a little later.
+#: How long to wait for a volume to be released.  A removed service's containers still hold it
+#: until their node has removed them.
 _RELEASE_TIMEOUT_S = 30.0
 _POLL_INTERVAL_S = 0.5
 _SLOT = "{{.Task.Slot}}"
@@ -57,13 +58,13 @@ def describe_stale_folders(
 ) -> list[str]:
     """Return lines that list the folders and anonymous volumes whose data is out of date.
 
-    They lack what the deployed services have written.  Each line has the command that exports the
-    current data.
+    The copies that Docker Compose would use lack what the deployed services have written.  Each
+    line has the command that exports the current data.
     """
-    paths = {}
+    shown_paths = {}
     if loaded:
         for source in find_uses(loaded):
-            paths[f"{stack}_{name_data_directory(loaded.folder, source)}"] = show_path(
+            shown_paths[f"{stack}_{name_data_directory(loaded.folder, source)}"] = show_path(
                 loaded, source
             )
     lines = {}
@@ -72,13 +73,17 @@ def describe_stale_folders(
             continue
         name = spec["Name"].removeprefix(f"{stack}_")
         # Anonymous volumes matter only if the project was taken over from Compose.
-        infixes = (DATA_DIRECTORY, UNNAMED) if is_taken_over(spec) else (DATA_DIRECTORY,)
+        volume_kinds = (DATA_DIRECTORY, UNNAMED) if is_taken_over(spec) else (DATA_DIRECTORY,)
         for mount in volumes_of(spec):
             volume = expand_slot(mount.name, 1)
-            if mount.is_writable and volume.removeprefix(f"{stack}_").startswith(infixes):
-                shown = paths.get(volume.removesuffix(FILE_SUFFIX), f"{mount.target} of {name}")
+            if mount.is_writable and volume.removeprefix(f"{stack}_").startswith(volume_kinds):
+                shown_path = shown_paths.get(
+                    volume.removesuffix(FILE_SUFFIX), f"{mount.target} of {name}"
+                )
                 words = map(quote_word, (stack, f"{name}:{mount.target}", f"{volume}.tar"))
-                lines[volume] = one_line(f"  {shown}: `swarmd volume export -p {' '.join(words)}`")
+                lines[volume] = one_line(
+                    f"  {shown_path}: `swarmd volume export -p {' '.join(words)}`"
+                )
     if not lines:
         return []
     advice = Advice(_STALE_FOLDERS, [advise_handing_back(stack, "return them")])
@@ -157,11 +162,11 @@ def _list_declared(stack: str, loaded: compose.Loaded) -> Iterator[str]:
         for service in loaded.model["services"].values()
         for mount in service.get("volumes", ())
     )
-    numbered = {mount.get("source") for mount in mounts if mount.get("per")}
+    per_slot_keys = {mount.get("source") for mount in mounts if mount.get("per")}
     for key, definition in loaded.model["volumes"].items():
         name = volume_name(stack, key, definition)
         yield name
-        if key in numbered and not definition.get("external"):
+        if key in per_slot_keys and not definition.get("external"):
             yield f"{name}-{_SLOT}"
 
 
@@ -237,17 +242,21 @@ class Scope:
         If any service stays, only the objects that the leaving services alone have used are
         removed.
         """
-        kept = external_objects(self.loaded)
+        kept_objects = external_objects(self.loaded)
         if not self.staying:
-            return kept
-        kept.update(("service", name) for name in self.staying)
-        unused = _list_references(self.leaving.values()) - _list_references(self.staying.values())
+            return kept_objects
+        kept_objects.update(("service", name) for name in self.staying)
+        released_objects = _list_references(self.leaving.values()) - _list_references(
+            self.staying.values()
+        )
         query = filters({"label": [f"{NAMESPACE_LABEL}={self.stack}"]})
         for kind in ("secret", "config", "network"):
-            for found in client.list(f"/{kind}s", query):
-                if unused.isdisjoint({(kind, name_of(found)), (kind, found.get("Id", ""))}):
-                    kept.add((kind, name_of(found)))
-        return kept
+            for listed_object in client.list(f"/{kind}s", query):
+                if released_objects.isdisjoint(
+                    {(kind, name_of(listed_object)), (kind, listed_object.get("Id", ""))}
+                ):
+                    kept_objects.add((kind, name_of(listed_object)))
+        return kept_objects
 
     def split_volumes(self, swarm: Swarm) -> tuple[list[api.Volume], list[api.Volume]]:
         """Return the project's volumes on all nodes, and the other volumes of its stack."""
@@ -256,31 +265,35 @@ class Scope:
         is_own = own_volumes(self.stack, leaving, self.loaded, are_its_files=self.are_its_files)
         is_of_stack = own_volumes(self.stack, swarm, self.loaded, are_its_files=False)
         external = external_objects(self.loaded)
-        own = []
-        spared = []
+        project_volumes = []
+        spared_volumes = []
         for volume in swarm.volumes()["Volumes"]:
             name = volume["Name"]
             is_labelled = volume.get("Stack") == self.stack and ("volume", name) not in external
             if is_own(name) and not _is_mounted(name, self.staying.values()):
-                own.append(volume)
+                project_volumes.append(volume)
             elif is_own(name) or is_of_stack(name) or is_labelled:
-                spared.append(volume)
-        return own, spared
+                spared_volumes.append(volume)
+        return project_volumes, spared_volumes
 
     def find_doubt(self, volumes: Sequence[api.Volume]) -> Doubt | None:
         """Say why some of these volumes may be another project's, if another folder has used them."""
-        rivals = {self.folders[name] for name in self.foreign if name in self.folders}
+        rival_folders = {self.folders[name] for name in self.foreign if name in self.folders}
         doubts = []
         for name, folder in sorted(self.folders.items()):
-            if used := sorted(
+            if used_volumes := sorted(
                 {volume["Name"] for volume in volumes if self._may_use(name, volume["Name"])}
             ):
-                further = ", beside services that the files do not have" if folder in rivals else ""
-                text = (
-                    f"the files name {', '.join(used)}, but {folder} has deployed {name} with that "
-                    f"data{further}. If that is another project, give this one its own `name`"
+                rival_clause = (
+                    ", beside services that the files do not have"
+                    if folder in rival_folders
+                    else ""
                 )
-                doubts.append(Doubt(one_line(text), is_likely=folder in rivals))
+                text = (
+                    f"the files name {', '.join(used_volumes)}, but {folder} has deployed {name} with that "
+                    f"data{rival_clause}. If that is another project, give this one its own `name`"
+                )
+                doubts.append(Doubt(one_line(text), is_likely=folder in rival_folders))
         return max(doubts, key=lambda doubt: doubt.is_likely, default=None)
 
     def _may_use(self, service: str, volume: str) -> bool:
@@ -351,15 +364,17 @@ def find_scope(
         deployed = fetch_project(client, project.name)
         own_folder = str(project.folder)
         folders = {name: other for name, other in deployed.folders.items() if other != own_folder}
-        lasting = [name for name, spec in specs.items() if not is_one_off(spec["Labels"])]
+        regular_services = [name for name, spec in specs.items() if not is_one_off(spec["Labels"])]
         # If the stack is down, its history tells which services it had.
-        orphans = _list_orphans(project.name, loaded, lasting or folders)
+        orphans = _list_orphans(project.name, loaded, regular_services or folders)
         foreign = deployed.select_foreign(orphans, own_folder)
-    kept = set() if removes_orphans else foreign
+    kept_orphans = set() if removes_orphans else foreign
+    # A one-off service of `swarmd run` stays if the service that it was made from stays.
     staying = {
         name: spec
         for name, spec in specs.items()
-        if name in kept or name_in(project.name, spec["Labels"].get(ONE_OFF_OF_LABEL, "")) in kept
+        if name in kept_orphans
+        or name_in(project.name, spec["Labels"].get(ONE_OFF_OF_LABEL, "")) in kept_orphans
     }
     return Scope(
         stack=project.name,
@@ -380,31 +395,41 @@ def _list_orphans(stack: str, loaded: compose.Loaded, services: Iterable[str]) -
 
 def _list_references(specs: Iterable[api.ServiceSpec]) -> set[tuple[str, str]]:
     """Return the kind and the name or id of each secret, config and network that these use."""
-    found: set[tuple[str, str]] = set()
+    references: set[tuple[str, str]] = set()
     for spec in specs:
         template = spec["TaskTemplate"]
         container = template["ContainerSpec"]
-        found.update(("secret", secret["SecretName"]) for secret in container.get("Secrets", ()))
-        found.update(("config", config["ConfigName"]) for config in container.get("Configs", ()))
-        found.update(("network", network["Target"]) for network in template.get("Networks", ()))
-    return found
+        references.update(
+            ("secret", secret["SecretName"]) for secret in container.get("Secrets", ())
+        )
+        references.update(
+            ("config", config["ConfigName"]) for config in container.get("Configs", ())
+        )
+        references.update(
+            ("network", network["Target"]) for network in template.get("Networks", ())
+        )
+    return references
 
 
 def skip_foreign_volumes(
     stack: str, volumes: Sequence[api.Volume], messages: Messages
 ) -> Iterator[api.Volume]:
     """Yield the volumes, but skip and report those that belong to another stack."""
-    owners = {
+    foreign_owners = {
         entry["Name"]: entry["Stack"]
         for entry in volumes
         if entry.get("Stack") not in (None, "", stack)
     }
-    own = {(entry["Name"], entry["NodeID"]) for entry in volumes if entry.get("Stack") == stack}
+    own_copies = {
+        (entry["Name"], entry["NodeID"]) for entry in volumes if entry.get("Stack") == stack
+    }
     for volume in volumes:
         name = volume["Name"]
-        if name in owners and (name, volume["NodeID"]) not in own:
+        if name in foreign_owners and (name, volume["NodeID"]) not in own_copies:
             subject = f"volume {name} on {volume['Hostname']}"
-            messages.progress(one_line(f"Keeping {subject}: it belongs to stack {owners[name]}"))
+            messages.progress(
+                one_line(f"Keeping {subject}: it belongs to stack {foreign_owners[name]}")
+            )
         else:
             yield volume
 
@@ -413,10 +438,13 @@ def check_may_remove(
     client: Client, stack: str, swarm: Swarm, volumes: Sequence[api.Volume]
 ) -> None:
     """Raises NotPermittedError if the caller could remove the stack, but not its volumes or homes."""
-    kept = [volume for volume in volumes if volume["Name"].startswith(f"{stack}_{DATA_DIRECTORY}")]
+    data_directories = [
+        volume for volume in volumes if volume["Name"].startswith(f"{stack}_{DATA_DIRECTORY}")
+    ]
     homes = swarm.places.find_homes_of_services(swarm.services.__contains__)
-    homes -= {volume["NodeID"] for volume in kept}
-    if (homes or len(kept) < len(volumes)) and client.is_limited():
+    homes -= {volume["NodeID"] for volume in data_directories}
+    removes_volumes = len(data_directories) < len(volumes)  # data directories are never removed
+    if (homes or removes_volumes) and client.is_limited():
         raise NotPermittedError(
             "--volumes needs the role administer, so nothing was removed: leave it out to keep the data"
         )
@@ -429,14 +457,14 @@ def remove_volumes(
 
     Return the ids of the nodes that keep a volume, and a message for each problem.
     """
-    kept = set()
+    keeping_node_ids = set()
     problems = []
     for volume in volumes:
         subject = one_line(f"volume {volume['Name']} on {volume['Hostname']}")
         if volume["Name"].startswith(f"{stack}_{DATA_DIRECTORY}"):
             line = f"Keeping {subject}: it is a data directory, which Compose keeps too"
             messages.progress(Remark(line) if is_store(volume["Name"]) else line)
-            kept.add(volume["NodeID"])
+            keeping_node_ids.add(volume["NodeID"])
             continue
         if KEPT_SUFFIX.search(volume["Name"]):
             deletion = _advise_deleting(client, volume)
@@ -445,15 +473,15 @@ def remove_volumes(
         if containers := volume.get("ForeignContainers"):
             reason = advise_on_holders(containers, volume["Hostname"])
             problems.append(one_line(f"{subject} stays, because {reason}"))
-            kept.add(volume["NodeID"])
+            keeping_node_ids.add(volume["NodeID"])
             continue
         messages.progress(f"Removing {subject}")
         try:
             _remove_volume(client, volume)
         except (ApiError, UnavailableError) as error:
             problems.append(f"failed to remove {subject}: {error}")
-            kept.add(volume["NodeID"])
-    return kept, problems
+            keeping_node_ids.add(volume["NodeID"])
+    return keeping_node_ids, problems
 
 
 def _advise_deleting(client: Client, volume: api.Volume) -> NextStep:
@@ -498,11 +526,11 @@ def forget_homes(
     """
     services = {*swarm.services, *names}.difference(kept_homes)
     places = swarm.places
-    obsolete = {
+    obsolete_labels = {
         label: ids for label, ids in places.homes.items() if home_service(label) in services
     }
     for volume in removed:
-        obsolete[old_copy_label(volume["Name"])] = places.old_copies.get(volume["Name"], ())
+        obsolete_labels[old_copy_label(volume["Name"])] = places.old_copies.get(volume["Name"], ())
     for node_id in sorted(swarm.nodes.keys() - set(kept)):
-        if labels := [label for label, node_ids in obsolete.items() if node_id in node_ids]:
+        if labels := [label for label, node_ids in obsolete_labels.items() if node_id in node_ids]:
             retry(partial(relabel, client, node_id, remove=labels))

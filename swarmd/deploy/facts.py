@@ -61,10 +61,10 @@ class ClientFacts:
         return cast("answers.Progress", answer)["Services"]
 
     def list_tasks(self, service: str, desired_state: str = "") -> list[api.Task]:
-        wanted = {"service": [service]}
+        task_filters = {"service": [service]}
         if desired_state:
-            wanted["desired-state"] = [desired_state]
-        return cast("list[api.Task]", self.client.list("/tasks", filters(wanted)))
+            task_filters["desired-state"] = [desired_state]
+        return cast("list[api.Task]", self.client.list("/tasks", filters(task_filters)))
 
     def find_secrets(self, names: Sequence[str]) -> dict[str, api.Payload]:
         return cast("dict[str, api.Payload]", named(self.client, "secret", names))
@@ -149,11 +149,14 @@ def look_at(client: Client, stack: str, ignored_nodes: Collection[str] = ()) -> 
             ) from error
 
     def explain_hidden(name: str) -> str:
+        """Say why the caller may not see this volume, or return "" if nothing hides it."""
         if name.startswith(f"{stack}_") or not client.is_limited():
             return ""
         caller = cast("answers.Caller", client.get("/swarmd/caller"))
-        owners = (name[:index] for index, letter in enumerate(name) if letter == "_")
-        if not caller["Stacks"] or any(match_stack(caller["Stacks"], owner) for owner in owners):
+        possible_stacks = (name[:index] for index, letter in enumerate(name) if letter == "_")
+        if not caller["Stacks"] or any(
+            match_stack(caller["Stacks"], owner) for owner in possible_stacks
+        ):
             return ""
         if not any(fnmatchcase(f"volume={name}", grant) for grant in caller["Grants"]):
             return f"you may not see volume {name}: ask for the grant volume={name}"
@@ -165,9 +168,15 @@ def look_at(client: Client, stack: str, ignored_nodes: Collection[str] = ()) -> 
 
     def takes_folders() -> bool:
         versions = fetch_versions()
-        ready = {key for key, node in nodes.items() if node["Status"]["State"] == "ready"}
-        levels = (level for key, level in versions.get("Nodes", {}).items() if key in ready)
-        return all(level.get("FeatureLevel", 0) >= FOLDERS_LEVEL for level in (versions, *levels))
+        ready_ids = {
+            node_id for node_id, node in nodes.items() if node["Status"]["State"] == "ready"
+        }
+        node_levels = (
+            level for node_id, level in versions.get("Nodes", {}).items() if node_id in ready_ids
+        )
+        return all(
+            level.get("FeatureLevel", 0) >= FOLDERS_LEVEL for level in (versions, *node_levels)
+        )
 
     fetch_places = functools.cache(lambda: fetch_project(client, stack).places)
     # The answers are cached, so that planning again after the build chooses the same homes.
@@ -245,15 +254,15 @@ def fetch_last_specs(client: Client, stack: str, names: set[str]) -> dict[str, a
     def fetch_objects(number: int) -> list[answers.Member]:
         return cast("answers.Revision", client.get(f"{target}/{number}", {"specs": "1"}))["Objects"]
 
-    before_removal = {
-        changed["Name"]: before["Number"]
-        for before, revision in itertools.pairwise(revisions)
+    last_revision_by_service = {
+        changed["Name"]: previous["Number"]
+        for previous, revision in itertools.pairwise(revisions)
         for changed in revision["Changed"]
         if changed["Kind"] == "service" and changed["Name"] in names and not changed["ID"]
     }
     return {
         name: member["Spec"]
-        for name, number in before_removal.items()
+        for name, number in last_revision_by_service.items()
         for member in fetch_objects(number)
         if member["Name"] == name and "Spec" in member
     }

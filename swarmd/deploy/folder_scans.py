@@ -53,7 +53,7 @@ def scan_folder(
     if not os.path.lexists(root):
         return scan
     is_inside = Path(folder.path).is_relative_to(project)
-    if is_inside and not root.is_relative_to(project.resolve()):  # a link hides this
+    if is_inside and not root.is_relative_to(project.resolve()):  # the path only seems to be inside
         return Scan(problems={root_name: "it leads out of the project by a link"})
     if not (root.is_file() if folder.file_name else root.is_dir()):
         return Scan(problems={root_name: f"it is no {'file' if folder.file_name else 'folder'}"})
@@ -61,21 +61,28 @@ def scan_folder(
     while pending:
         name, path, siblings = pending.pop()
         try:
-            names = _add_entry(scan, name, path, siblings, is_written=folder.is_written)
+            child_names = _add_entry(scan, name, path, siblings, is_written=folder.is_written)
         except OSError as error:
             scan.problems[name] = str(error.strerror).lower()
         except UnicodeError:
             scan.problems[name.encode(errors="replace").decode()] = "its name is not UTF-8"
         else:
-            children = ((f"{name}/{child}".removeprefix("./"), child) for child in names)
-            pending += [(key, path / child, names) for key, child in children if key not in skipped]
+            children = ((f"{name}/{child}".removeprefix("./"), child) for child in child_names)
+            pending += [
+                (entry_name, path / child, child_names)
+                for entry_name, child in children
+                if entry_name not in skipped
+            ]
         if len(scan.entries) + len(pending) > MAX_ENTRIES:
             return Scan(problems={ROOT: f"it has more than {MAX_ENTRIES:,} files"})
     _drop_placeholders(scan, folder)
     if owner:
         uid, gid = owner
         scan.entries.update(
-            {key: replace(entry, uid=uid, gid=gid) for key, entry in scan.entries.items()}
+            {
+                entry_name: replace(entry, uid=uid, gid=gid)
+                for entry_name, entry in scan.entries.items()
+            }
         )
     return scan
 
@@ -88,21 +95,20 @@ def _uncover_parts(
     Return the paths that stay covered, and the entries of the uncovered folders that the scan must
     skip because they lead to no part.
     """
-    ancestors = {ancestor for part in parts for ancestor in (ROOT, *list_parents(part))} - set(
-        parts
-    )
-    wanted = ancestors.union(parts)
+    ancestors = {ancestor for part in parts for ancestor in (ROOT, *list_parents(part))}
+    ancestors -= set(parts)
+    scanned_paths = ancestors.union(parts)
     skipped = set[str]()
     pending = sorted(ancestors.intersection(covered))
     while pending:
         ancestor = pending.pop()
         with contextlib.suppress(OSError):  # the scan reports it
-            names = {
+            children = {
                 f"{ancestor}/{child.name}".removeprefix("./")
                 for child in (root / ancestor).iterdir()
             }
-            skipped |= names - wanted
-            pending += names & ancestors
+            skipped |= children - scanned_paths
+            pending += children & ancestors
     return set(covered) - ancestors, skipped
 
 
@@ -119,20 +125,22 @@ def _add_entry(
 ) -> frozenset[str]:
     """Add one path to the scan, and return the names of its children that are to be scanned."""
     info = path.lstat()
-    names = frozenset[str]()
+    child_names = frozenset[str]()
     content = ""
     size = 0
     is_database = False
     if stat.S_ISDIR(info.st_mode):
-        children = () if name in scan.covered else path.iterdir()  # then it is only a mount point
+        # A folder that another mount covers is only a mount point, so its children are skipped.
+        children = () if name in scan.covered else path.iterdir()
         kind = EntryKind.DIRECTORY
-        names = frozenset(child.name for child in children) - {FINDER_FILE}
-        is_database = is_written and is_database_directory(names)
+        child_names = frozenset(child.name for child in children) - {FINDER_FILE}
+        is_database = is_written and is_database_directory(child_names)
     elif stat.S_ISLNK(info.st_mode):
         kind = EntryKind.LINK
         content = os.readlink(path)  # noqa: PTH115 - a Path would normalize it
     elif stat.S_ISREG(info.st_mode) and name in scan.covered:
-        # An empty mount point: the store would show the services what the mount is to hide.
+        # Another mount covers this file, so it is sent as an empty mount point.  Its real contents
+        # would be readable in the store, although the mount is meant to hide them.
         kind = EntryKind.FILE
         content = hashlib.sha256().hexdigest()
     elif stat.S_ISREG(info.st_mode):
@@ -144,7 +152,7 @@ def _add_entry(
             kind = EntryKind.FILE
             size = file.tell()
     else:
-        return names  # a socket or a pipe belongs to a process of this machine
+        return child_names  # a socket or a pipe belongs to a process of this machine
     (name + content).encode()  # raises UnicodeError if the name or a link's target is not UTF-8
     if is_database:
         scan.databases.append(name)
@@ -155,7 +163,7 @@ def _add_entry(
         kind, content, mode, info.st_uid, info.st_gid, modified_at, size, scan.origin
     )
     scan.changed_at[name] = info.st_ctime_ns
-    return names
+    return child_names
 
 
 def pack_version(version: FolderVersion, files: Mapping[Path, Entry]) -> TarStream:
@@ -180,7 +188,7 @@ def _pack_member(name: str, size: int, pieces: Iterator[bytes]) -> Iterator[byte
     header.mode = 0o600
     yield header.tobuf(tarfile.GNU_FORMAT)
     yield from pieces
-    yield bytes(-size % tarfile.BLOCKSIZE)
+    yield bytes(-size % tarfile.BLOCKSIZE)  # pad to a whole block
 
 
 def _read_unchanged(path: Path, entry: Entry) -> Iterator[bytes]:

@@ -24,11 +24,11 @@ def keep_followed_image(
     versions = cast(
         "answers.ServiceVersions", client.get(path("swarmd", "services", service_id, "versions"))
     )
-    state = versions.get("Following")
+    following = versions.get("Following")
     digest = image.partition("@")[2]
-    if not state or state["Tag"] != tag_of(image) or "@" in spec["Labels"][IMAGE_LABEL]:
+    if not following or following["Tag"] != tag_of(image) or "@" in spec["Labels"][IMAGE_LABEL]:
         return None
-    if digest in state["Rejected"]:
+    if digest in following["Rejected"]:
         reason = (
             f"{short_image(digest)} was taken back. To try that again: "
             f"swarmd service update --image {image} {name}"
@@ -37,12 +37,14 @@ def keep_followed_image(
         reason = f"the registry gave no digest for {image}"
     else:
         return None
-    deployed = cast("api.Service", client.get(path("services", service_id)))["Spec"]["TaskTemplate"]
-    kept = template.copy()
-    kept["ContainerSpec"] = {
+    deployed_template = cast("api.Service", client.get(path("services", service_id)))["Spec"][
+        "TaskTemplate"
+    ]
+    new_template = template.copy()
+    new_template["ContainerSpec"] = {
         **template["ContainerSpec"],
-        "Image": deployed["ContainerSpec"]["Image"],
+        "Image": deployed_template["ContainerSpec"]["Image"],
     }
-    platforms = deployed.get("Placement", {}).get("Platforms", [])
-    kept["Placement"] = {**template.get("Placement", {}), "Platforms": platforms}
-    return {**spec, "TaskTemplate": kept}, f"{name} keeps its image, because {reason}"
+    platforms = deployed_template.get("Placement", {}).get("Platforms", [])
+    new_template["Placement"] = {**template.get("Placement", {}), "Platforms": platforms}
+    return {**spec, "TaskTemplate": new_template}, f"{name} keeps its image, because {reason}"

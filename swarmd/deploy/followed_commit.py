@@ -28,11 +28,11 @@ from swarmd.model.deployment.branch import BranchSpec, describe_commit
 from swarmd.model.deployment.project import Source
 from swarmd.ports.follower import FollowerJob, FollowerResult
 
-#: The flags that a refusal of `up` may advise, and that following does not take.
+#: The flags that a refusal of `up` may advise, but that `stack follow` does not accept.
 _ONE_TIME_FLAGS = re.compile("--(overwrite-files|keep-files|ignore-node)")
 _PRUNING_UP = "`swarmd up --remove-orphans`"
 _FINGERPRINT_BYTES = 16
-_TRANSIENT = (
+_TRANSIENT_CODES = (
     ErrorCode.NO_LEADER,
     ErrorCode.NO_QUORUM,
     ErrorCode.NOT_AUTHENTICATED,
@@ -110,10 +110,10 @@ def _has_new_images(plan: ProjectPlan) -> bool:
     deployed = plan.data.swarm.services
     for name, image in plan.rollout.lookups.items():
         digest = image.partition("@")[2] or look_up_digest(plan.client, None, image)
-        running = (
+        deployed_image = (
             deployed[name]["TaskTemplate"]["ContainerSpec"]["Image"] if name in deployed else ""
         )
-        if not (digest and running.endswith(digest)):
+        if not (digest and deployed_image.endswith(digest)):
             return True
     return False
 
@@ -142,6 +142,6 @@ def _check_pin(pin: Pin | None, swarm: str) -> None:
 def _is_transient(error: BaseException | None) -> bool:
     if isinstance(error, ConnectionError | MissingImageError):
         return True
-    if isinstance(error, SwarmError) and error.code in _TRANSIENT:
+    if isinstance(error, SwarmError) and error.code in _TRANSIENT_CODES:
         return True
     return error is not None and _is_transient(error.__cause__)

@@ -1,7 +1,7 @@
 """The follower process: looks up a branch's newest commit, or deploys one, in a sandbox.
 
-It reads a `FollowerJob` from standard input, and prints a `FollowerResult`.  After a failure that
-is not the commit's it prints an error instead, and the leader tries again.
+It reads a `FollowerJob` from standard input, and prints a `FollowerResult`.  If it fails for a
+reason other than a faulty commit, it prints an error instead, and the leader tries again.
 """
 
 import contextlib
@@ -24,13 +24,13 @@ from swarmd.ports.follower import FollowerJob, FollowerResult
 
 _CHECKOUT = Path("/repository")
 _RESOLVER_FILES = ("/etc/hosts", "/etc/resolv.conf")
-_ROOTS = "/etc/roots"
+_CA_BUNDLE = "/etc/roots"
 _LOGIN = "/etc/login"
 _KEY = "/etc/key"
 _KNOWN_HOSTS = "/etc/known_hosts"
 _GIT_VARIABLES = {
     "PATH": "/usr/bin:/bin",
-    "GIT_SSL_CAINFO": _ROOTS,
+    "GIT_SSL_CAINFO": _CA_BUNDLE,
     "GIT_CONFIG_PARAMETERS": f"'credential.helper=store --file={_LOGIN}'",
     "GIT_SSH_COMMAND": f"ssh -i {_KEY} -oUserKnownHostsFile={_KNOWN_HOSTS} -oBatchMode=yes",
 }
@@ -46,7 +46,7 @@ def main(socket_path: Path) -> None:
     job = msgspec.json.decode(sys.stdin.buffer.read(), type=FollowerJob)
     spec = msgspec.json.decode(job.spec, type=BranchSpec)
     files = {name: Path(name).read_bytes() for name in _RESOLVER_FILES if Path(name).exists()}
-    files |= {_ROOTS: read_roots(), **_make_credential_files(spec.url, job.credentials)}
+    files |= {_CA_BUNDLE: read_roots(), **_make_credential_files(spec.url, job.credentials)}
     proxies = {name: value for name, value in os.environ.items() if name.lower().endswith("_proxy")}
     environ = proxies | _GIT_VARIABLES
     os.environ.clear()

@@ -44,13 +44,15 @@ def may_leave_data(
     stack: str, swarm: Swarm, loaded: compose.Loaded | None, removed: Sequence[api.Volume]
 ) -> bool:
     """Return whether the project may still have data after `down --volumes` removes these volumes."""
-    own = {volume["Name"] for volume in removed}
-    gone = {name for name in own if not KEPT_SUFFIX.search(name)}
-    staying = {volume["Name"] for volume in retry(swarm.volumes)["Volumes"]} - gone
-    if any(name.startswith(f"{stack}_") or name in own for name in staying):
+    project_volumes = {volume["Name"] for volume in removed}
+    deleted_volumes = {name for name in project_volumes if not KEPT_SUFFIX.search(name)}
+    remaining_volumes = {
+        volume["Name"] for volume in retry(swarm.volumes)["Volumes"]
+    } - deleted_volumes
+    if any(name.startswith(f"{stack}_") or name in project_volumes for name in remaining_volumes):
         return True
     if swarm.services:
-        return any(_stores_elsewhere(spec, staying) for spec in swarm.services.values())
+        return any(_stores_elsewhere(spec, remaining_volumes) for spec in swarm.services.values())
     return loaded is None or _declares_other_storage(loaded)
 
 
@@ -65,12 +67,15 @@ def _stores_elsewhere(spec: api.ServiceSpec, staying: Container[str]) -> bool:
 
 
 def _declares_other_storage(loaded: compose.Loaded) -> bool:
-    declared = loaded.model["volumes"].values()
-    carried = [path for path in find_uses(loaded) if is_within(path, loaded.folder)]
-    return any(volume.get("external") or volume.get("driver_opts") for volume in declared) or any(
+    """Return whether the files keep data outside the project's own plain volumes."""
+    declared_volumes = loaded.model["volumes"].values()
+    project_paths = [path for path in find_uses(loaded) if is_within(path, loaded.folder)]
+    if any(volume.get("external") or volume.get("driver_opts") for volume in declared_volumes):
+        return True
+    return any(
         mount.get("type") == "bind"
         and not mount.get("read_only")
-        and not (mount.get("is_relative") and mount.get("source") in carried)
+        and not (mount.get("is_relative") and mount.get("source") in project_paths)
         for service in loaded.model["services"].values()
         for mount in service.get("volumes", ())
     )

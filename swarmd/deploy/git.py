@@ -75,13 +75,14 @@ def fetch(
     """
     _check_url_and_ref(url, ref)
     folder.mkdir(parents=True, exist_ok=True)
-    online = _make_environment(environ)
+    online_env = _make_environment(environ)
     # Without the user's configuration, .gitattributes can name no filter program.
-    offline = {"PATH": online.get("PATH", os.defpath), "GIT_CONFIG_NOSYSTEM": "1"}
+    offline_env = {"PATH": online_env.get("PATH", os.defpath), "GIT_CONFIG_NOSYSTEM": "1"}
     login_options = []
-    if login := _HTTP_LOGIN.match(url):  # every user of this machine can read git's arguments
+    if login := _HTTP_LOGIN.match(url):
+        # Pass the login in a variable, because every user of this machine can read git's arguments.
         scheme, user, password, host = login.groups()
-        online["SWARMD_GIT_LOGIN"] = unquote(f"username={user}\npassword={password}\n")
+        online_env["SWARMD_GIT_LOGIN"] = unquote(f"username={user}\npassword={password}\n")
         helper = f"credential.{scheme}{host}.helper={_LOGIN_HELPER}"
         url = redact(url)
         login_options = ["-c", "credential.helper=", "-c", helper]
@@ -96,10 +97,12 @@ def fetch(
                     [f"--git-dir={git_dir}", *args], variables, f"{ref} of {url}", timeout_s
                 )
 
-            run(offline | {"GIT_DEFAULT_HASH": hash_name}, "init", "-q", "--bare", "--template=")
-            run(online, *login_options, "fetch", "-q", "--depth=1", "--no-tags", "--", url, ref)
-            commit = run(offline, "rev-parse", "--verify", "FETCH_HEAD^{commit}")
-            run(offline, f"--work-tree={folder}", "read-tree", "--reset", "-u", commit)
+            run(
+                offline_env | {"GIT_DEFAULT_HASH": hash_name}, "init", "-q", "--bare", "--template="
+            )
+            run(online_env, *login_options, "fetch", "-q", "--depth=1", "--no-tags", "--", url, ref)
+            commit = run(offline_env, "rev-parse", "--verify", "FETCH_HEAD^{commit}")
+            run(offline_env, f"--work-tree={folder}", "read-tree", "--reset", "-u", commit)
         return commit
 
     try:
@@ -114,9 +117,9 @@ def find_head(url: str, branch: str, *, environ: Mapping[str, str] | None = None
     ref = f"refs/heads/{branch}"
     source = f"{branch} of {url}"
     args = ("ls-remote", "--heads", "--", url, ref)
-    listed = _run(args, _make_environment(environ), source, _LOOKUP_TIMEOUT_S)
-    if found := re.search(rf"^([0-9a-f]{{40,64}})\t{re.escape(ref)}$", listed, re.MULTILINE):
-        return found[1]
+    output = _run(args, _make_environment(environ), source, _LOOKUP_TIMEOUT_S)
+    if match := re.search(rf"^([0-9a-f]{{40,64}})\t{re.escape(ref)}$", output, re.MULTILINE):
+        return match[1]
     raise ProgramError(f"{redact(url)} has no branch {branch}: push it, or name another")
 
 

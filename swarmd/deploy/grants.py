@@ -58,10 +58,10 @@ def name_missing_grants(
         grants = find_missing_grants(error)
         if not grants:
             raise
-        further_refusal, further = _find_own_needs(client, make_specs)
-        if further - grants:
+        further_refusal, further_grants = _find_own_needs(client, make_specs)
+        if further_grants - grants:
             refusal = f"{refusal}\n{further_refusal}"
-            grants = grants | further
+            grants = grants | further_grants
     if not (refusal or (builds and client.is_limited())):
         return
     caller = cast("answers.Caller", client.get("/swarmd/caller"))

@@ -1,7 +1,10 @@
-"""Decides which inputs of a project a revision keeps besides its Compose files, for `stored`.
+"""Decides which inputs of a project a revision stores besides its Compose files.
 
-A revision keeps no data of a secret.  Nor does it keep a variable that is unused, or that only a
-secret or a build uses.
+The inputs are the project's variables, its env files, and the names and modes of its mounted files.
+With them, `deploy.stored` can plan the project again without access to its folder.
+
+As little as possible is stored, because variables often hold passwords.  A revision never stores a
+secret's data, an unused variable, or a variable that only a secret or a build uses.
 """
 
 import os
@@ -19,50 +22,58 @@ from swarmd.errors import InvalidArgumentError
 from swarmd.model.deployment.files import MountedFile, ProjectInputs, StackFile
 from swarmd.model.deployment.project import Source
 
+#: Matches `$NAME` and `${NAME`.  It also matches the escape `$$`, with an empty group.
 _VARIABLE = re.compile(r"\$\$|\$\{?([A-Za-z_]\w*)")
 _COMMENT = re.compile(r"^[ \t]*#.*\n?", re.MULTILINE)
 _ASSIGNMENT = re.compile(r"^[^=:\n]+[=:]", re.MULTILINE)
 _RAW_FORMAT = re.compile(r"format\W+raw")
+#: Python decodes the bytes of paths and variables that are not valid UTF-8 as lone surrogates.
 _SURROGATE = re.compile("[\ud800-\udfff]")
 
 
-def _parse_env_file(text: str, known: Mapping[str, str]) -> dict[str, str]:
+def _parse_env_file(text: str, variables: Mapping[str, str]) -> dict[str, str]:
     try:
-        return parse_as_compose(text, known, name="", warn=lambda _: None)
-    except InvalidArgumentError:  # it has the format raw
+        return parse_as_compose(text, variables, name="", warn=lambda _: None)
+    except InvalidArgumentError:  # assume `format: raw`, in which values are taken literally
         return dict(re.findall(r"^[ \t]*([^#=\s]+)=(.*)", text, re.MULTILINE))
 
 
-def _list_mentioned(value: Json) -> Iterator[str]:
+def _list_mentioned_variables(value: Json) -> Iterator[str]:
+    """Yield the name of each variable that the strings in a YAML value refer to."""
     if isinstance(value, str):
-        yield from filter(None, _VARIABLE.findall(value))
+        yield from (name for name in _VARIABLE.findall(value) if name)
         if value.startswith("~"):
             yield "HOME"
     elif isinstance(value, dict):
-        yield from _list_mentioned(list(value.values()))
+        yield from _list_mentioned_variables(list(value.values()))
     elif isinstance(value, list):
         for item in value:
-            yield from _list_mentioned(item)
+            yield from _list_mentioned_variables(item)
 
 
-def _list_extended(loaded: compose.Loaded) -> Iterator[Json]:
+def _list_extended_services(loaded: compose.Loaded) -> Iterator[Json]:
+    """Yield the service that each service's `extends` names, or None if it extends nothing."""
     for document in loaded.documents:
-        if isinstance(services := document.values.get("services"), dict):
-            bases = (keys.get("extends") for keys in services.values() if isinstance(keys, dict))
-            yield from (base.get("service") if isinstance(base, dict) else base for base in bases)
+        services = document.values.get("services")
+        if not isinstance(services, dict):
+            continue
+        for service in services.values():
+            if isinstance(service, dict):
+                extends = service.get("extends")
+                yield extends.get("service") if isinstance(extends, dict) else extends
 
 
-def _list_deployed_parts(loaded: compose.Loaded) -> Iterator[Json]:
+def _list_deployed_sections(loaded: compose.Loaded) -> Iterator[Json]:
     """Yield the sections of the files as written, without builds and services of other profiles.
 
     Extension sections are skipped, because a YAML anchor counts only where it is used.
     """
-    unused = set(loaded.left_out) - set(_list_extended(loaded))
+    unused_services = set(loaded.left_out) - set(_list_extended_services(loaded))
     for document in loaded.documents:
         for key, section in document.values.items():
             if key == "services" and isinstance(section, dict):
                 for name, service in section.items():
-                    if isinstance(service, dict) and name not in unused:
+                    if isinstance(service, dict) and name not in unused_services:
                         yield {**service, "build": None}
             elif key.startswith("x-swarmd") or not key.startswith("x-"):
                 yield section
@@ -70,56 +81,94 @@ def _list_deployed_parts(loaded: compose.Loaded) -> Iterator[Json]:
 
 def find_used_variables(loaded: compose.Loaded, env_files: Iterable[str] = ()) -> set[str]:
     """Return the names of the variables that the services, networks, volumes and configs use."""
-    names = {profiles.VARIABLE, *_list_mentioned([*_list_deployed_parts(loaded), *env_files])}
+    sections = [*_list_deployed_sections(loaded), *env_files]
+    names = {profiles.VARIABLE, *_list_mentioned_variables(sections)}
     for service in loaded.written["services"].values():
-        own = service.get("environment", {})
-        names.update(name for name in own if own[name] == loaded.environment.get(name))
-    return names | {config.get("environment", "") for config in loaded.written["configs"].values()}
+        # An entry such as `environment: [NAME]` takes the client's value without any `$`.  We
+        # recognize it by its value being the same as the client's.
+        environment = service.get("environment", {})
+        names.update(
+            name for name, value in environment.items() if value == loaded.environment.get(name)
+        )
+    names.update(config.get("environment", "") for config in loaded.written["configs"].values())
+    return names
 
 
 def _trim_env_file(
-    text: str, wanted: Collection[str], variables: Mapping[str, str], *, is_raw: bool
+    text: str, names_to_keep: Collection[str], variables: Mapping[str, str], *, is_raw: bool
 ) -> str:
-    """Return an env file without unused variables and comments, where old passwords tend to linger."""
-    values = _parse_env_file(text, variables)
+    """Return an env file without its comments and unused variables, which may hold old passwords.
+
+    If it is enough to drop the comment lines, the other lines stay as the user wrote them.
+    Otherwise the file is generated anew from the values to keep.
+    """
+    all_values = _parse_env_file(text, variables)
+    kept_values = {name: value for name, value in all_values.items() if name in names_to_keep}
     uncommented = _COMMENT.sub("", text)
-    used = {name: value for name, value in values.items() if name in wanted}
-    if not is_raw and ("#" in uncommented or len(_ASSIGNMENT.findall(uncommented)) > len(used)):
-        return format_variables(used)
-    return (
-        uncommented if _parse_env_file(uncommented, variables) == used else format_variables(used)
-    )
+    if not is_raw:  # in the raw format, a `#` within a line belongs to the value
+        may_have_inline_comment = "#" in uncommented
+        has_extra_assignments = len(_ASSIGNMENT.findall(uncommented)) > len(kept_values)
+        if may_have_inline_comment or has_extra_assignments:
+            return format_variables(kept_values)
+    if _parse_env_file(uncommented, variables) != kept_values:
+        return format_variables(kept_values)
+    return uncommented
+
+
+def _collect_env_files(plan: Plan, loaded: compose.Loaded) -> dict[str, str]:
+    """Return the trimmed text of each env file, by its path relative to the project's folder."""
+    project = plan.project
+    names_to_keep = find_used_variables(loaded)
+    for service in loaded.written["services"].values():
+        # The files under `env_file` and `label_file` have supplied some of these names.
+        names_to_keep.update(service.get("environment", ()), service.get("labels", ()))
+    compose_texts = {file["Text"] for file in plan.files}
+    uses_raw_format = any(_RAW_FORMAT.search(text) for text in compose_texts)
+    # Of the files that loading has read, all but the Compose files are env files.
+    texts = {os.path.relpath(path, project.folder): text for path, text in project.read.items()}
+    return {
+        name: _trim_env_file(
+            text, names_to_keep, project.variables, is_raw=uses_raw_format and name != ".env"
+        )
+        for name, text in texts.items()
+        if text not in compose_texts
+    }
+
+
+def _find_mentioned_variables(loaded: compose.Loaded) -> set[str]:
+    """Return all variables that the Compose files refer to, even in builds and secrets."""
+    documents: list[Json] = [dict(document.values) for document in loaded.documents]
+    names = set(_list_mentioned_variables(documents))
+    names.update(secret.get("environment", "") for secret in loaded.written["secrets"].values())
+    return names
 
 
 def _collect_inputs(plan: Plan, loaded: compose.Loaded) -> ProjectInputs:
     project = plan.project
-    used = find_used_variables(loaded)
     variables = project.variables
-    parsed = {file["Text"] for file in plan.files}
-    wanted = used.union(
-        *(
-            {*service.get("environment", ()), *service.get("labels", ())}
-            for service in loaded.written["services"].values()
-        )
-    )
-    read = {os.path.relpath(path, project.folder): text for path, text in project.read.items()}
-    has_raw = any(map(_RAW_FORMAT.search, parsed))
-    env_files = {
-        name: _trim_env_file(text, wanted, variables, is_raw=has_raw and name != ".env")
-        for name, text in read.items()
-        if text not in parsed
+    env_files = _collect_env_files(plan, loaded)
+    used_names = find_used_variables(loaded, env_files.values())
+    # A later plan gets these values from the stored `.env` and from the project's name.  A used
+    # variable is stored separately only if its value differs, as when the shell has set it.
+    implied_values = _parse_env_file(env_files.get(".env", ""), variables)
+    implied_values[NAME_VARIABLE] = project.name
+    stored_variables = {
+        name: variables[name]
+        for name in sorted(used_names & variables.keys())
+        if variables[name] != implied_values.get(name)
     }
-    used = find_used_variables(loaded, env_files.values())
-    mentioned = {*_list_mentioned([dict(document.values) for document in loaded.documents])}
-    mentioned |= {secret.get("environment", "") for secret in loaded.written["secrets"].values()}
-    implied = {**_parse_env_file(env_files.get(".env", ""), variables), NAME_VARIABLE: project.name}
-    kept = sorted(name for name in used & variables.keys() if implied.get(name) != variables[name])
+    # For the other variables that are set and mentioned, only the names are stored.
+    withheld_names = [
+        name
+        for name in sorted(_find_mentioned_variables(loaded))
+        if name in variables and name not in used_names and name not in implied_values
+    ]
     return ProjectInputs(
         folder=str(project.folder),
         main_files=tuple(project.texts),
         profiles=tuple(plan.request.profiles),
-        variables={name: variables[name] for name in kept},
-        withheld=tuple(sorted(mentioned & variables.keys() - used - implied.keys())),
+        variables=stored_variables,
+        withheld=tuple(withheld_names),
         env_files=env_files,
         mounts={
             path: tuple(
@@ -135,7 +184,7 @@ def _collect_inputs(plan: Plan, loaded: compose.Loaded) -> ProjectInputs:
 def list_files(plan: Plan) -> list[StackFile]:
     """Return the plan's Compose files, as a revision stores them.
 
-    The first file carries the project's inputs, unless a branch or an app keeps those.
+    The first file carries the project's inputs, unless they come from a branch or an app.
     """
     first, *others = (StackFile(name=file["Name"], text=file["Text"]) for file in plan.files)
     if plan.loaded and plan.request.source is Source.FILES and not plan.project.is_private(".env"):
@@ -155,25 +204,31 @@ def index_values(files: Sequence[StackFile]) -> dict[str, set[str]]:
 
     The keys are the names that `ProjectInputs.edited` uses.
     """
-    found: dict[str, set[str]] = {}
+    values_by_name: dict[str, set[str]] = {}
     for file in files:
-        found.setdefault(Path(file.name).name, set()).add("\n".join(file.text.strip().splitlines()))
+        normalized_text = "\n".join(file.text.strip().splitlines())
+        values_by_name.setdefault(Path(file.name).name, set()).add(normalized_text)
     if inputs := files[0].inputs:
-        of_files = (_parse_env_file(text, inputs.variables) for text in inputs.env_files.values())
-        for variables in (inputs.variables, *of_files):
+        env_file_values = (
+            _parse_env_file(text, inputs.variables) for text in inputs.env_files.values()
+        )
+        for variables in (inputs.variables, *env_file_values):
             for name, value in variables.items():
-                found.setdefault(name, set()).add(value)
-    return found
+                values_by_name.setdefault(name, set()).add(value)
+    return values_by_name
 
 
 def describe_undone_edits(plan: Plan) -> str:
     """Return a clause that names the console's edits which the plan would undo, or "" if none."""
     if (inputs := plan.deployed.inputs) is None:
         return ""
-    old = index_values(plan.deployed.files)
-    new = index_values(list_files(plan))
+    deployed_values = index_values(plan.deployed.files)
+    planned_values = index_values(list_files(plan))
+    # A withheld variable has no stored value to compare, so we assume that its edit is undone.
     names = [
-        name for name in inputs.edited if name in inputs.withheld or old.get(name) != new.get(name)
+        name
+        for name in inputs.edited
+        if name in inputs.withheld or deployed_values.get(name) != planned_values.get(name)
     ]
     if not names:
         return ""

@@ -127,21 +127,23 @@ class ProjectPlan(planner.Plan):
 
     def check_payloads_unchanged(self) -> None:
         """For `run`: refuse to give deployed services this machine's secrets, configs or uploads."""
-        own = (*self.specs.secrets.specs, *self.specs.configs.specs)
-        users = {
+        payload_names = (*self.specs.secrets.specs, *self.specs.configs.specs)
+        service_by_payload = {
             reference[f"{kind}Name"]: name
             for name, spec in cast("Json", self.data.swarm.services).items()
             if not is_one_off(spec["Labels"])
             for kind in ("Secret", "Config")
             for reference in spec["TaskTemplate"]["ContainerSpec"].get(f"{kind}s") or ()
         }
-        if users.keys().isdisjoint(own):
+        if service_by_payload.keys().isdisjoint(payload_names):
             return
         for change in list_differences(self.client, self):
-            if change["Kind"] in ("secret", "config") and (user := users.get(change["Name"])):
+            if change["Kind"] in ("secret", "config") and (
+                service := service_by_payload.get(change["Name"])
+            ):
                 raise PreconditionError(
                     f"{change['Kind']} {change['Name']} has other data here than in the swarm, and "
-                    f"{user} would be restarted with it: use the deployed file, or deploy this one first"
+                    f"{service} would be restarted with it: use the deployed file, or deploy this one first"
                 )
 
 
@@ -168,7 +170,10 @@ def plan_pull(client: Client, project: Project, request: Request) -> ImagePlanne
 
 @contextlib.contextmanager
 def _explain_refusal(client: Client, request: Request, data: DataPlan) -> Iterator[None]:
-    """Name all missing grants if a folder or image query lacks one, since no dry run follows."""
+    """Name all missing grants if a query about a folder or an image is refused for lack of one.
+
+    Normally the dry run names them, but such a refusal ends the planning before the dry run.
+    """
     try:
         yield
     except SwarmError as error:

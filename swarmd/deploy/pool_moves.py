@@ -14,7 +14,7 @@ from swarmd.model.storage.volumes import MIRROR
 
 #: How long to wait for a new mirror to report that it needs a move.  Its first round finds that out
 #: at once, so a round that takes longer is already copying.
-_VERDICT_TIMEOUT_S = 15.0
+_DECISION_TIMEOUT_S = 15.0
 #: How long to wait for a move to begin.  The leader begins it once the tasks have been ready for a
 #: minute.
 _BEGIN_TIMEOUT_S = 180.0
@@ -30,39 +30,40 @@ class PoolMoves:
         before: Mapping[str, api.ServiceSpec],
         after: Mapping[str, api.ServiceSpec],
     ) -> None:
-        self._fetch = functools.partial(client.get, OPERATIONS)
-        self._services = _list_mirrored(after) - _list_mirrored(before)
-        earlier = retry(self._fetch)["Operations"] if self._services else ()
+        self._fetch_operations = functools.partial(client.get, OPERATIONS)
+        self._newly_mirrored = _list_mirrored(after) - _list_mirrored(before)
+        earlier = retry(self._fetch_operations)["Operations"] if self._newly_mirrored else ()
         self._earlier_ids = {operation["ID"] for operation in earlier}
 
     def wait(self, messages: Messages, deadline: Deadline) -> bool:
         """Wait for the moves, and return whether there were any.  Raises PreconditionError."""
-        if not self._services:
+        if not self._newly_mirrored:
             return False
-        verdict_deadline = Deadline(_VERDICT_TIMEOUT_S)
+        decision_deadline = Deadline(_DECISION_TIMEOUT_S)
         begin_deadline = Deadline(_BEGIN_TIMEOUT_S)
         show_once = functools.cache(messages.progress)
-        for listed in poll(self._fetch, interval_s=0.5, advice=_OUTAGE_ADVICE):
-            moves = self._read_moves(listed)
+        for response in poll(self._fetch_operations, interval_s=0.5, advice=_OUTAGE_ADVICE):
+            moves = self._read_moves(response)
             moving = [name for name, move in moves.items() if move["Phase"] != "done"]
-            mirrors = self._index_by_slot(listed.get("Mirrors", ()))
+            mirrors = self._index_by_slot(response.get("Mirrors", ()))
             unsynced = {
                 name: mirror
                 for name, mirror in mirrors.items()
                 if mirror["Node"] and not mirror["Time"] and name not in moves
             }
-            due = [name for name, mirror in unsynced.items() if mirror.get("NeedsMove")]
-            for name in due:
+            awaiting_move = [name for name, mirror in unsynced.items() if mirror.get("NeedsMove")]
+            for name in awaiting_move:
                 show_once(f"The data of {name} moves into the pool once it has run for a minute")
             for name in moving:
                 show_once(f"Moving the data of {name} into the pool, with one short stop")
                 begin_deadline = Deadline(_BEGIN_TIMEOUT_S)
-            undecided = unsynced or self._index_by_slot(listed["Homes"]).keys() - mirrors.keys()
-            if not (moving or due or (undecided and not verdict_deadline.has_passed)):
+            undecided = unsynced or self._index_by_slot(response["Homes"]).keys() - mirrors.keys()
+            may_need_move = undecided and not decision_deadline.has_passed
+            if not (moving or awaiting_move or may_need_move):
                 break
-            if (moving or due) and (deadline.has_passed or begin_deadline.has_passed):
+            if (moving or awaiting_move) and (deadline.has_passed or begin_deadline.has_passed):
                 raise PreconditionError(
-                    f"the services are deployed, but {', '.join(moving or due)} has yet to stop for "
+                    f"the services are deployed, but {', '.join(moving or awaiting_move)} has yet to stop for "
                     "the move into the pool: see `swarmd status`"
                 )
         return bool(moves)
@@ -71,12 +72,16 @@ class PoolMoves:
         return {
             entry["Slot"]: entry
             for entry in entries
-            if entry["Slot"].rpartition(".")[0] in self._services
+            if entry["Slot"].rpartition(".")[0] in self._newly_mirrored
         }
 
-    def _read_moves(self, listed: Json) -> dict[str, Json]:
-        new = (entry for entry in listed["Operations"] if entry["ID"] not in self._earlier_ids)
-        moves = self._index_by_slot([entry for entry in new if entry["Action"] == "move"])
+    def _read_moves(self, response: Json) -> dict[str, Json]:
+        new_operations = (
+            entry for entry in response["Operations"] if entry["ID"] not in self._earlier_ids
+        )
+        moves = self._index_by_slot(
+            [entry for entry in new_operations if entry["Action"] == "move"]
+        )
         for name, move in moves.items():
             if move["Phase"] == "failed":
                 raise PreconditionError(

@@ -125,23 +125,23 @@ class Project:
         The copy has another name and place, so a link that leaves the folder and returns breaks too.
         """
         pending = list(reversed(Path(path).relative_to(folder).parts))
-        reached: list[str] = []
-        links = 0
+        resolved_parts: list[str] = []
+        link_count = 0
         while pending:
             name = pending.pop()
-            step = Path(folder, *reached, name)
+            step = Path(folder, *resolved_parts, name)
             if name == "..":
-                if not reached:
+                if not resolved_parts:
                     return True
-                reached.pop()
-            elif os.path.islink(step):  # noqa: PTH114 - as above
+                resolved_parts.pop()
+            elif os.path.islink(step):  # noqa: PTH114 - as in `is_file`
                 target = step.readlink()
-                links += 1
-                if target.is_absolute() or links > _MAX_LINKS:
+                link_count += 1
+                if target.is_absolute() or link_count > _MAX_LINKS:
                     return True
                 pending += reversed(target.parts)
             else:
-                reached.append(name)
+                resolved_parts.append(name)
         return False
 
     def resolve_links(self, path: str, /) -> str:
@@ -160,7 +160,9 @@ class Project:
         if self.root is None:
             with contextlib.suppress(OSError):
                 info = Path(path).stat()
-                return info.st_mode & 0o755 | (0o555 if info.st_uid or info.st_gid else 0)
+                mode = info.st_mode & 0o755
+                is_owned_by_root = info.st_uid == 0 and info.st_gid == 0
+                return mode if is_owned_by_root else mode | 0o555
         return None
 
     def stat_file(self, path: str, /) -> LocalFile | None:
@@ -259,25 +261,24 @@ def find(
     """
     warnings: list[str] = []
     warn = record_warnings(SILENT._replace(warn=warn), warnings.append).warn
-    start = _project_directory(asked, asked.files)
-    variables = _load_variables(asked, start, own, warn, root)
-    named = _list_named_files(variables)
+    start_folder = _project_directory(asked, asked.files)
+    variables = _load_variables(asked, start_folder, own, warn, root)
+    files_from_variables = _list_named_files(variables)
     name = asked.name or variables.get(NAME_VARIABLE, "")
-    files = list(asked.files) or named or _find_compose_files(start)
+    files = list(asked.files) or files_from_variables or _find_compose_files(start_folder)
     if not files and (needs_files or not name):
         raise NoProjectError(
-            f"there is no {_DEFAULT_FILES[0]} in {start} or above it: name a file with --file"
+            f"there is no {_DEFAULT_FILES[0]} in {start_folder} or above it: name a file with --file"
         )
     for file in files:
         if is_remote(file) and not Path(file).exists():
             raise InvalidArgumentError(describe_remote_file(file))
     folder = _project_directory(asked, files)
-    if folder != start and not asked.env_files:
+    if folder != start_folder and not asked.env_files:
         variables = _load_variables(asked, folder, variables, warn, root)
     texts = {file: text(confine(root, file)) for file in files}
-    name = _validate_name(asked.name or variables.get(NAME_VARIABLE, "")) or _default_name(
-        texts, variables, folder
-    )
+    given_name = _validate_name(asked.name or variables.get(NAME_VARIABLE, ""))
+    name = given_name or _default_name(texts, variables, folder)
     return Project(
         name=name,
         folder=folder,
@@ -324,18 +325,18 @@ def _load_variables(
     root: Path | None,
 ) -> dict[str, str]:
     """Merge the env files and the environment.  The environment wins, then later files."""
-    named = options.env_files or [
+    named_files = options.env_files or [
         entry for entry in environ.get("COMPOSE_ENV_FILES", "").split(",") if entry
     ]
     is_disabled = environ.get("COMPOSE_DISABLE_ENV_FILE", "").lower() in ("1", "true")
     dotenv = folder / ".env"  # a password manager may keep a named pipe there
-    default = (
+    default_files = (
         [os.path.relpath(dotenv)]
         if dotenv.exists() and not (is_disabled or dotenv.is_dir())
         else []
     )
     variables: dict[str, str] = {}
-    for file in named or default:
+    for file in named_files or default_files:
         content = text(confine(root, file))
         variables |= parse_as_compose(content, {**variables, **environ}, name=file, warn=warn)
     return {**variables, **environ}
@@ -363,7 +364,8 @@ def _default_name(texts: Mapping[str, str], variables: Mapping[str, str], folder
         for document in parse(file, content, is_compose=True)
         if document.values.get("name")
     ]
-    if name := normalize_name("".join(names[-1:])) or normalize_name(folder.name):
+    last_name = names[-1] if names else ""
+    if name := normalize_name(last_name) or normalize_name(folder.name):
         return name
     raise InvalidArgumentError(f"{folder} gives the project no name: add --project-name")
 
@@ -381,13 +383,15 @@ def local_files(
     try:
         if not root.exists():
             return None
-        allowed = (folder.resolve(), root.resolve())
-        escapes_project = root.is_relative_to(folder) and not allowed[1].is_relative_to(allowed[0])
+        real_folder = folder.resolve()
+        real_root = root.resolve()
+        allowed = (real_folder, real_root)
+        escapes_project = root.is_relative_to(folder) and not real_root.is_relative_to(real_folder)
         for path, mask in _walk(root, allowed, {root / name for name in covered}):
             if escapes_project:  # the Compose file does not reveal the link
                 raise InvalidArgumentError(
                     "leads out of the project by a link: to upload what is there, mount "
-                    + os.path.relpath(allowed[1], folder)
+                    + os.path.relpath(real_root, folder)
                 )
             with path.open("rb") as file:
                 data = file.read(MOST_BYTES + 1)
@@ -425,7 +429,8 @@ def _walk(
             f"has the link {path.name}, which leads out of it: {_COPY_ADVICE}"
         )
     if path.is_dir():
-        mask |= 0 if path.stat().st_mode & stat.S_IXOTH else stat.S_IRWXO
+        if not path.stat().st_mode & stat.S_IXOTH:  # other users cannot reach the files in it
+            mask |= stat.S_IRWXO
         for entry in sorted(set(path.iterdir()) - hidden - {path / FINDER_FILE}):
             yield from _walk(entry, allowed, hidden, (*ancestors, real), mask)
     elif path.is_file():

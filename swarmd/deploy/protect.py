@@ -52,7 +52,7 @@ def await_deployment(client: Client, stack: str, progress: _Progress) -> None:
         interval_s=_POLL_INTERVAL_S,
         timeout_s=_DEPLOYMENT_WAIT_S,
     )
-    shown = ""
+    last_line = ""
     for status in statuses:
         if status.is_deploying and not status.is_protected:
             line = f"Waiting for the deployment of {stack}"
@@ -60,9 +60,9 @@ def await_deployment(client: Client, stack: str, progress: _Progress) -> None:
             line = "Waiting for the new managers to catch up"
         else:
             return
-        if line != shown:
+        if line != last_line:
             progress(line)
-            shown = line
+            last_line = line
     progress("That takes too long, so the plan is made now. `swarmd status` may tell why")
 
 
@@ -137,7 +137,7 @@ def _await_copies(
     Each operation is requested only once: its slot and action are added to `requested`.
     """
     deadline = Deadline(_STALL_TIMEOUT_S)
-    shown = set[str]()
+    shown_lines = set[str]()
     statuses = poll(
         lambda: fetch_status(client, stack),
         interval_s=_POLL_INTERVAL_S,
@@ -150,9 +150,9 @@ def _await_copies(
             return status
         for home in waiting:
             line = f"{home.title}: {home.waits_for}"
-            is_new = line not in shown
+            is_new = line not in shown_lines
             if is_new:
-                shown.add(line)
+                shown_lines.add(line)
                 progress(line)
             if home.next_action and (home.slot, home.next_action) not in requested:
                 requested.add((home.slot, home.next_action))
@@ -175,13 +175,13 @@ def _run_operation(client: Client, home: HomeStatus, **request: object) -> Json:
     A schedule or an interrupted run may already have begun one of the same kind.  Wait for that one
     first, and return it instead if it succeeds, unless it is a trial.
     """
-    earlier = [
+    under_way = [
         operation
         for operation in client.get(OPERATIONS)["Operations"]
         if (operation["Slot"], operation["Action"]) == (home.slot, request["Action"])
         if operation["Phase"] not in ("queued", "done", "failed")
     ]
-    for ended in followed(client, earlier, lambda _: None):
+    for ended in followed(client, under_way, lambda _: None):
         if ended["Phase"] == "done" and ended["Action"] != "trial":
             return ended
     begun = cast("Json", client.post(OPERATIONS, {"Slot": home.slot, **request}))

@@ -48,12 +48,14 @@ def pull_image(
 
 
 def _check_pulled(short_name: str, tag: str, nodes: Sequence[NodeImage]) -> None:
-    answers = [node for node in nodes if "IsSilent" not in node]
-    if answers and all("Error" in node or "ImageID" not in node for node in answers):
-        reason = answers[0].get("Error", "the pull policy is never")
+    responding_nodes = [node for node in nodes if "IsSilent" not in node]
+    if responding_nodes and all(
+        "Error" in node or "ImageID" not in node for node in responding_nodes
+    ):
+        reason = responding_nodes[0].get("Error", "the pull policy is never")
         raise MissingImageError(
             one_line(
-                f"{short_name} cannot get {tag} on {answers[0]['Hostname']}, so "
+                f"{short_name} cannot get {tag} on {responding_nodes[0]['Hostname']}, so "
                 f"nothing was changed ({reason}). {_advise_on_pull(reason)}"
             )
         )
@@ -72,7 +74,7 @@ class Puller:
         for name, image in self._images.lookups.items():
             if self._images.is_idle(name) or shares_image(self._images.specs[name]["Labels"]):
                 continue
-            if image.startswith("sha256:"):  # nodes are not asked by id
+            if image.startswith("sha256:"):  # nodes can only be queried by an image's name
                 continue
             nodes = self._images.inspect(name, image)
             answers = [node for node in nodes if "ImageID" in node]
@@ -93,7 +95,7 @@ class Puller:
                 continue
             image = self._images.lookups.get(name, tag)
             is_id = image.startswith("sha256:")
-            image = tag if is_id else image  # nodes are not asked by id
+            image = tag if is_id else image  # nodes can only be queried by an image's name
             nodes = [node for node in self._images.inspect(name, image) if "IsSilent" not in node]
             may_pull = self._images.policies[name] is not PullPolicy.NEVER and not is_id
             if nodes and may_pull and not any("ImageID" in node for node in nodes):

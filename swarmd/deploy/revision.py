@@ -153,9 +153,9 @@ def announce(stack: str, answer: object, messages: Messages) -> Deployment:
     messages.progress(
         one_line(f"Stack {stack} is at revision {revision['Number']} ({revision['Action']}).")
     )
-    ids = [
+    service_ids = [
         change["ID"]
         for change in revision["Changed"]
         if change["Kind"] == "service" and change["ID"]
     ]
-    return Deployment(stack=stack, service_ids=ids, revision=dict(revision))
+    return Deployment(stack=stack, service_ids=service_ids, revision=dict(revision))

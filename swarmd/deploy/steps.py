@@ -94,10 +94,10 @@ def send(
     operations = plan(existing)
     _check_fixed_options(specs, existing, messages)
     # If the caller waits, it shows the services that really change, so they are not named here.
-    is_shown = options.is_awaited and (
+    caller_shows_services = options.is_awaited and (
         options.is_manager_checked or has_progress(client, specs.stack)
     )
-    deployer = _Deployer(client, specs, options, messages, names_services=not is_shown)
+    deployer = _Deployer(client, specs, options, messages, names_services=not caller_shows_services)
     service_ids = []
     # A service's request needs the ids of the secrets and configs, so these are written first.
     for _, group in groupby(operations, _is_for_service):
@@ -206,10 +206,11 @@ def _fetch_existing(client: Client, specs: compose.StackSpecs) -> compose.Existi
     )
 
 
-def _fetch_payloads(client: Client, wanted: compose.StackPayloads) -> dict[str, api.Payload]:
+def _fetch_payloads(client: Client, payloads: compose.StackPayloads) -> dict[str, api.Payload]:
     """Fetch the current secrets or configs that the stack names, by name."""
     return cast(
-        "dict[str, api.Payload]", named(client, wanted.kind, [*wanted.specs, *wanted.external])
+        "dict[str, api.Payload]",
+        named(client, payloads.kind, [*payloads.specs, *payloads.external]),
     )
 
 
@@ -308,9 +309,9 @@ class _Deployer:
         write, warning = prepared or self._build_request(operation)
         response = self._client.post(write.path, write.body, write.query, write.headers)
         if isinstance(operation, compose.CreateService | compose.UpdateService):
-            noted = _list_noted_warnings(operation.spec)
+            already_shown = _list_noted_warnings(operation.spec)
             for text in warnings_of(response, warning, about=operation.name):
-                if not text.endswith(noted):
+                if not text.endswith(already_shown):
                     self._messages.warn(text)
         return response if isinstance(response, dict) else {}
 
@@ -347,9 +348,8 @@ class _Deployer:
         if isinstance(operation, compose.CreateService):
             return Write("POST", "/services/create", None, headers, spec), warning
         checks_image = operation.resolves_image or self._specs.is_compose
-        if operation.name in self._restarted or (
-            checks_image and self._was_rebuilt(operation.id, spec)
-        ):
+        is_restart_requested = operation.name in self._restarted
+        if is_restart_requested or (checks_image and self._was_rebuilt(operation.id, spec)):
             template = spec["TaskTemplate"]
             spec = {
                 **spec,
@@ -372,17 +372,21 @@ class _Deployer:
         is_named_by_content = "@" in image or image.startswith(BUILT)
         if is_named_by_content or is_scheduled(dict(spec)) or self._client.is_limited():
             return False
-        if not (local := self._find_image(image)):
+        if not (local_image := self._find_image(image)):
             return False
         target = path("swarmd", "services", service_id, "versions")
         versions = cast("answers.ServiceVersions | None", self._client.find(target))
         if not (versions and versions["Current"]["Image"] == image):
             return False
         node_id = self._client.get("/info")["Swarm"]["NodeID"]
-        ran_id = versions["Current"]["LocalImages"].get(node_id, local["Id"])
+        last_run_id = versions["Current"]["LocalImages"].get(node_id, local_image["Id"])
         # In the containerd store, each build has another id, even if it changes nothing.
-        ran = local if ran_id == local["Id"] else self._find_image(ran_id)
-        return ran is None or any(ran.get(part) != local.get(part) for part in ("RootFS", "Config"))
+        last_run_image = (
+            local_image if last_run_id == local_image["Id"] else self._find_image(last_run_id)
+        )
+        return last_run_image is None or any(
+            last_run_image.get(part) != local_image.get(part) for part in ("RootFS", "Config")
+        )
 
     def _find_image(self, name: str) -> answers.Image | None:
         return cast("answers.Image | None", self._client.find(path("images", name, "json")))
@@ -426,6 +430,9 @@ class _Deployer:
         They are fetched on first use, which is after all secrets and configs are written.
         """
         return {
-            f"{wanted.kind.capitalize()}s": (wanted.kind, _fetch_payloads(self._client, wanted))
-            for wanted in (self._specs.secrets, self._specs.configs)
+            f"{payloads.kind.capitalize()}s": (
+                payloads.kind,
+                _fetch_payloads(self._client, payloads),
+            )
+            for payloads in (self._specs.secrets, self._specs.configs)
         }

@@ -55,8 +55,12 @@ class _StoredProject(Project):
 
     def read_text(self, path: str) -> str:
         relative = os.path.relpath(path, self.folder)
-        shown = os.path.normpath(Path(self.inputs.main_files[0]).parent / relative)
-        for text in (self.inputs.env_files.get(relative), *map(self.files.get, (shown, path))):
+        display_name = os.path.normpath(Path(self.inputs.main_files[0]).parent / relative)
+        for text in (
+            self.inputs.env_files.get(relative),
+            self.files.get(display_name),
+            self.files.get(path),
+        ):
             if text is not None:
                 return text
         raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), relative)
@@ -117,15 +121,15 @@ def _open_project(
     assert inputs is not None
     if not inputs.main_files or not texts.keys() >= set(inputs.main_files):
         raise PreconditionError(f"the swarm lacks some files of {stack}: {_UP_ADVICE}")
-    own = {**inputs.variables, NAME_VARIABLE: stack}
+    stored_variables = {**inputs.variables, NAME_VARIABLE: stack}
     dotenv = parse_as_compose(
-        inputs.env_files.get(".env", ""), own, name=".env", warn=lambda _: None
+        inputs.env_files.get(".env", ""), stored_variables, name=".env", warn=lambda _: None
     )
     return _StoredProject(
         name=stack,
         folder=Path(inputs.folder),
         texts={name: texts[name] for name in inputs.main_files},
-        variables={**dict.fromkeys(inputs.withheld, _PLACEHOLDER), **dotenv, **own},
+        variables={**dict.fromkeys(inputs.withheld, _PLACEHOLDER), **dotenv, **stored_variables},
         edited=sorted({*inputs.edited, *edited}),
         inputs=inputs,
         files=texts,
@@ -136,7 +140,8 @@ def load_stored(stack: str, deployed: DeployedProject) -> compose.Loaded | None:
     """Load the deployed files, or return None if the swarm lacks their inputs.  Raises SwarmError."""
     if (inputs := deployed.inputs) is None:
         return None
-    return _open_project(stack, deployed.files).load(inputs.profiles)[0]
+    loaded, _ = _open_project(stack, deployed.files).load(inputs.profiles)
+    return loaded
 
 
 def _apply_edit(stack: str, files: Sequence[StackFile], edit: Edit) -> _StoredProject:
@@ -166,11 +171,11 @@ def _check_variables(project: _StoredProject, old: compose.Loaded, new: compose.
     An empty password must not go live, and a value that would not be stored must not seem to be
     accepted.
     """
-    known = {_LINE_NUMBER.sub("", note.text) for note in old.notes}
+    old_notes = {_LINE_NUMBER.sub("", note.text) for note in old.notes}
     for note in new.notes:
         if (
             note.text.endswith((UNSET_NOTE, EMPTIED_NOTE))
-            and _LINE_NUMBER.sub("", note.text) not in known
+            and _LINE_NUMBER.sub("", note.text) not in old_notes
         ):
             _refuse(note.text.replace(UNSET_NOTE, "is not set: add it to the variables"))
     used = find_used_variables(new, project.inputs.env_files.values())
@@ -184,6 +189,7 @@ def _check_variables(project: _StoredProject, old: compose.Loaded, new: compose.
 
 
 def _list_sources(stack: str, loaded: compose.Loaded) -> dict[tuple[str, str], str | None]:
+    """Return the file or variable that supplies each secret and config, by its kind and name."""
     return {
         (kind, entry.get("name") or f"{stack}_{key}"): entry.get("file") or entry.get("environment")
         for kind, section in SECTIONS.items()
@@ -200,17 +206,19 @@ def _keep_data(
     """
 
     def keep(payloads: StackPayloads) -> StackPayloads:
-        encoded = base64.b64encode(_PLACEHOLDER.encode()).decode()
-        kept = dict(payloads.specs)
-        names = [name for name, spec in kept.items() if spec.get("Data") == encoded]
-        existing = named(client, payloads.kind, names)
-        for name in names:
+        encoded_placeholder = base64.b64encode(_PLACEHOLDER.encode()).decode()
+        new_specs = dict(payloads.specs)
+        placeholder_names = [
+            name for name, spec in new_specs.items() if spec.get("Data") == encoded_placeholder
+        ]
+        existing = named(client, payloads.kind, placeholder_names)
+        for name in placeholder_names:
             if name not in existing or (payloads.kind, name) in changed:
                 raise PreconditionError(
                     f"the swarm lacks the data for {payloads.kind} {name}: {_UP_ADVICE}"
                 )
-            kept[name] = {**kept[name], "Data": ""}
-        return replace(payloads, specs=kept)
+            new_specs[name] = {**new_specs[name], "Data": ""}
+        return replace(payloads, specs=new_specs)
 
     return replace(specs, secrets=keep(specs.secrets), configs=keep(specs.configs))
 
@@ -226,7 +234,7 @@ def plan_stored(
     if (old := load_stored(stack, deployed)) is None:
         raise PreconditionError(f"the swarm lacks the variables of {stack}: {_UP_ADVICE} once")
     project = _apply_edit(stack, deployed.files, edit)
-    new = project.load(project.inputs.profiles)[0]
+    new, _ = project.load(project.inputs.profiles)
     _check_variables(project, old, new)
     request = replace(request, no_build=True, profiles=project.inputs.profiles)
     plan = plan_project(client, project, request, warn)
@@ -237,6 +245,6 @@ def plan_stored(
         for part in item.parts:
             if not deployed_mounts.has_part(item.folder.volume, part.subpath):
                 _refuse_mount(item.join([part.subpath]))
-    changed = dict(_list_sources(stack, new).items() - _list_sources(stack, old).items())
-    plan = plan.with_specs(functools.partial(_keep_data, client, changed))
+    changed_sources = dict(_list_sources(stack, new).items() - _list_sources(stack, old).items())
+    plan = plan.with_specs(functools.partial(_keep_data, client, changed_sources))
     return replace(plan, data=replace(plan.data, files=replace(plan.data.files, lines=())))

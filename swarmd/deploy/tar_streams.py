@@ -108,7 +108,7 @@ def open_source(name: str) -> Iterator[TarStream]:
             file = stack.enter_context(_DECOMPRESSORS[magic](raw)) if magic else raw
             head = file.read(_CHUNK_BYTES)
             with tarfile.open(fileobj=BytesIO(head), mode="r:") as archive:
-                first = archive.next()
+                first_entry = archive.next()
 
         def generate() -> Iterator[bytes]:
             yield head
@@ -116,7 +116,9 @@ def open_source(name: str) -> Iterator[TarStream]:
                 yield from iter(lambda: file.read(_CHUNK_BYTES), b"")
 
         yield TarStream(
-            _check_acls(generate()), os.fstat(raw.fileno()).st_size, first.name if first else "."
+            _check_acls(generate()),
+            os.fstat(raw.fileno()).st_size,
+            first_entry.name if first_entry else ".",
         )
 
 
@@ -126,35 +128,37 @@ def _check_acls(chunks: Iterator[bytes]) -> Iterator[bytes]:
     That form names users, whose ids are known only to the host that made the archive.
     """
     buffer = b""
-    offset = 0
-    extended = b""
+    offset = 0  # where the next header starts, relative to `buffer`; it may lie beyond its end
+    pax_header = b""  # the extended header that applies to the next entry
     for chunk in chunks:
         skipped = min(offset, len(buffer))
         buffer = buffer[skipped:] + chunk
         offset -= skipped
-        while (start := offset + tarfile.BLOCKSIZE) <= len(buffer):
+        while (data_start := offset + tarfile.BLOCKSIZE) <= len(buffer):
             try:
-                header = tarfile.TarInfo.frombuf(buffer[offset:start], "utf-8", "replace")
+                header = tarfile.TarInfo.frombuf(buffer[offset:data_start], "utf-8", "replace")
             except tarfile.TarError:  # padding, or damage that the node reports
-                offset = start
+                offset = data_start
                 continue
             size = max(header.size, 0)
             if header.type == tarfile.XHDTYPE and size <= _MAX_HEADER_BYTES:
-                if start + size > len(buffer):
+                if data_start + size > len(buffer):
                     break
-                extended = buffer[start : start + size]
+                pax_header = buffer[data_start : data_start + size]
             elif any(
-                text.search(extended) and key not in extended for key, text in _TEXT_ACLS.items()
+                pattern.search(pax_header) and key not in pax_header
+                for key, pattern in _TEXT_ACLS.items()
             ):
                 raise InvalidArgumentError(
                     f"the archive has the ACL of {header.name!r} only as text, which would be lost: "
                     "make it with `tar -C FOLDER --xattrs -cf FILE .`, or import the folder"
                 )
             else:
-                if match := _EXTENDED_SIZE.search(extended):
+                if match := _EXTENDED_SIZE.search(pax_header):
                     size = int(match[1])
-                extended = b""
-            offset = start + size + -size % tarfile.BLOCKSIZE
+                pax_header = b""
+            padding = -size % tarfile.BLOCKSIZE
+            offset = data_start + size + padding
         yield chunk
 
 
@@ -216,10 +220,10 @@ def _pack(folder: Path, owner: tuple[int, int] | None, *, with_files: bool) -> I
         if not (with_files or header.isdir()):
             continue
         if header.isreg() and info.st_nlink > 1:
-            first = first_names.setdefault((info.st_dev, info.st_ino), name)
-            if first != name:
+            first_name = first_names.setdefault((info.st_dev, info.st_ino), name)
+            if first_name != name:
                 header.type = tarfile.LNKTYPE
-                header.linkname = first
+                header.linkname = first_name
                 header.size = 0
         yield header.tobuf(tarfile.PAX_FORMAT, "utf-8", "surrogateescape")
         if header.size:

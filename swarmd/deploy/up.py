@@ -88,8 +88,8 @@ def check_builds(project: Project, plan: DataPlan) -> None:
 
 def unnamed_volumes(client: Client, specs: compose.StackSpecs) -> Iterator[str]:
     """Yield a warning for each service that runs with a volume which only its image declares."""
-    listed = cast("api.VolumeList", client.find("/swarmd/volumes") or {}).get("Volumes", ())
-    tasks = (name for volume in listed if volume["IsAnonymous"] for name in volume["UsedBy"])
+    all_volumes = cast("api.VolumeList", client.find("/swarmd/volumes") or {}).get("Volumes", ())
+    tasks = (name for volume in all_volumes if volume["IsAnonymous"] for name in volume["UsedBy"])
     for name in sorted({task.rpartition(".")[0] for task in tasks} & specs.services.keys()):
         yield (
             f"{name} has a volume without a name, and its next task gets an empty one. If it keeps "
@@ -111,13 +111,13 @@ def addresses(client: Client, stack: str) -> Iterator[tuple[str, str]]:
         requested = service["Spec"].get("EndpointSpec", {}).get("Ports", ())
         requested_keys = set(map(key_of, requested))
         for port in cast("list[api.Port]", from_label(requested, labels)):
-            chosen = (
+            assigned_ports = (
                 candidate.get("PublishedPort")
                 for candidate in allocated
                 if candidate["TargetPort"] == port["TargetPort"]
                 and key_of(candidate) not in requested_keys
             )
-            number = port.get("PublishedPort") or next(chosen, None)
+            number = port.get("PublishedPort") or next(assigned_ports, None)
             formatted = (_format_address(port, number, host) for host in find_hosts())
             for address in dict.fromkeys(formatted):
                 yield name, address
@@ -149,8 +149,8 @@ def _find_node_addresses(client: Client) -> list[str]:
     labels = (swarm.get("Cluster") or {}).get("Spec", {}).get("Labels") or {}
     advertised = labels.get(FLOATING_ADDRESS) or swarm.get("NodeAddr") or "NODE"
     host = resolve_host(client.host)
-    by_ssh = ssh.find_address(host) if host.startswith("ssh://") else ""
-    return [advertised, by_ssh] if by_ssh else [advertised]
+    ssh_address = ssh.find_address(host) if host.startswith("ssh://") else ""
+    return [advertised, ssh_address] if ssh_address else [advertised]
 
 
 def _format_address(port: api.Port, number: int | None, host: str) -> str:

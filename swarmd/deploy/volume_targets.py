@@ -39,33 +39,37 @@ def resolve_target(client: Client, project: Project, asked: Target, source: str 
             asked, slot=name_in(project.name, asked.slot.removeprefix(f"{project.name}_"))
         )
     services = project.load_all().model["services"]
-    name, _, number = asked.slot.rpartition(".")
-    if not (name and number.isdecimal()):
+    name, _, slot_number = asked.slot.rpartition(".")
+    if not (name and slot_number.isdecimal()):
         name = asked.slot
-        number = ""
-    wanted = asked.volume
+        slot_number = ""
+    volume_reference = asked.volume
     if name not in services:
         users = (key for key, service in services.items() if _match_mounts(service, name))
-        if wanted or (user := next(users, None)) is None:
+        if volume_reference or (user := next(users, None)) is None:
             return asked
-        wanted = name
+        volume_reference = name
         name = user
-    mounts = _select_mounts(services[name], wanted, source)
+    mounts = _select_mounts(services[name], volume_reference, source)
     swarm = look_at(client, project.name)
     full_name = name_in(project.name, name)
     if deployed := swarm.services.get(full_name):
-        path = mounts[0]["target"] if len(mounts) == 1 else wanted
+        path = mounts[0]["target"] if len(mounts) == 1 else volume_reference
         if len(mounts) != 1 or _find_volume(deployed, path):
             return replace(
-                asked, slot=f"{full_name}.{number}" if number else full_name, volume=path
+                asked, slot=f"{full_name}.{slot_number}" if slot_number else full_name, volume=path
             )
     if len(mounts) != 1:
         choices = (f"{name}:{mount['target']}" for mount in _select_mounts(services[name], "", ""))
         remedy = " or ".join(choices) or "one into the Compose file"
         raise InvalidArgumentError(f"name one volume of {name}: write {remedy}")
-    target = _plan_target(project, swarm, name, int(number or 1), mounts[0], is_import=bool(source))
-    if target.node and asked.node not in ("", target.node, home := swarm.names({target.node})):
-        raise InvalidArgumentError(f"{name} has data on {home} already: leave out --node")
+    target = _plan_target(
+        project, swarm, name, int(slot_number or 1), mounts[0], is_import=bool(source)
+    )
+    if target.node:
+        home = swarm.names({target.node})
+        if asked.node not in ("", target.node, home):
+            raise InvalidArgumentError(f"{name} has data on {home} already: leave out --node")
     return replace(target, node=target.node or asked.node)
 
 
@@ -133,15 +137,18 @@ def _plan_target(
         except InvalidArgumentError:
             return None
 
-    loaded = resolve_devices(project.name, project.load((), [name])[0], swarm)
+    loaded, _ = project.load((), [name])
+    loaded = resolve_devices(project.name, loaded, swarm)
     loaded = unbuilt(project, loaded, swarm)
     loaded = pin_services(loaded, swarm, choose_nodes(loaded, project.name, swarm, None))
     check_startable(loaded)
     path = posixpath.normpath(mount.get("source", ""))
     root = find_roots(loaded).get(path)
-    # A folder that is imported gets a volume of its own, unless a mounted one shows it.
-    is_own = is_import and root == path
-    own_volume = f"{project.name}_{name_data_directory(loaded.folder, path)}" if is_own else ""
+    # An imported folder gets a volume of its own, unless it shares that of a mounted parent folder.
+    gets_own_volume = is_import and root == path
+    own_volume = (
+        f"{project.name}_{name_data_directory(loaded.folder, path)}" if gets_own_volume else ""
+    )
 
     def has_volume(volume: str) -> bool:
         return volume == own_volume or swarm.has_volume(volume)
@@ -158,7 +165,7 @@ def _plan_target(
         _check_whole_volume(services[full_name], mount["target"])
     volume = _find_volume(services[full_name], mount["target"])
     group = next(
-        (found for found in groups(specs, swarm, services) if full_name in found.services), None
+        (group for group in groups(specs, swarm, services) if full_name in group.services), None
     )
     if not volume or not (group or is_sticky(labels)):
         raise InvalidArgumentError(
@@ -174,5 +181,7 @@ def _plan_target(
         volume=expand_slot(volume, slot),
         node=group.node_id if group else "",
         is_undeployed=True,
-        constraints=sorted({text for found in placements for text in found.get("Constraints", ())}),
+        constraints=sorted(
+            {text for placement in placements for text in placement.get("Constraints", ())}
+        ),
     )

@@ -27,13 +27,13 @@ if TYPE_CHECKING:
 
 
 _SUBPATH = re.compile(r'"Subpath": ("(?:[^"\\]|\\.)*")')
-#: `up` adds and removes these by itself.
-_OWN_LABELS = (
+#: The labels that `up` adds and removes by itself.
+_MANAGED_LABELS = (
     *(COMPOSE, START_DEADLINE, SHARED_HOME, settings.STICKY, settings.PRE_PULL),
     *(rollout.ANSWER_CHECK, rollout.AUTO_ROLLBACK, rollout.HEALTH_WAIT),
     *(rollout.PORT_WAIT, rollout.PULL_POLICY),
 )
-_OWN_PREFIX = "io.swarmd."
+_INTERNAL_PREFIX = "io.swarmd."
 _LABELS = "deploy.labels."
 _DEPENDENCY_FIELDS = {
     _LABELS + settings.DEPENDS_ON: "depends_on",
@@ -91,13 +91,15 @@ class FileNames:
 
     def name_object(self, kind: str, name: str) -> str:
         """Shorten a name, unless it is of a kind that the file may have named in full."""
-        is_own = kind == "service" or name == f"{self.stack}_default" or self.find_upload(name)
-        return name if self.explicit is None and not is_own else self.shorten(name)
+        has_derived_name = (
+            kind == "service" or name == f"{self.stack}_default" or self.find_upload(name)
+        )
+        return name if self.explicit is None and not has_derived_name else self.shorten(name)
 
     def find_upload(self, name: str) -> str:
         """Return the name of the mounted file that this secret or config holds, or "" if none."""
-        found = re.fullmatch(rf"{re.escape(self.stack)}_file\.(.+)\.[0-9a-f]{{8}}", name)
-        return found[1] if found else ""
+        match = re.fullmatch(rf"{re.escape(self.stack)}_file\.(.+)\.[0-9a-f]{{8}}", name)
+        return match[1] if match else ""
 
     def name_volume(self, name: str) -> str:
         """Return the source that the file gives the volume's mount.
@@ -105,11 +107,15 @@ class FileNames:
         Without the file, only a simple path can be recovered from the volume's name.
         """
         short = name.removeprefix(f"{self.stack}_")
-        is_own = short.startswith((DATA_DIRECTORY, UNNAMED))
-        if name in (self.explicit or ()) or (self.explicit is None and not is_own):
+        has_derived_name = short.startswith((DATA_DIRECTORY, UNNAMED))
+        if name in (self.explicit or ()) or (self.explicit is None and not has_derived_name):
             return name
-        plain = re.fullmatch(rf"{re.escape(DATA_DIRECTORY)}([\w-]+(\.[\w-]+)*)(\.\.file)?", short)
-        return self.paths.get(name) or (f"./{plain[1].replace('.', '/')}" if plain else short)
+        simple_path = re.fullmatch(
+            rf"{re.escape(DATA_DIRECTORY)}([\w-]+(\.[\w-]+)*)(\.\.file)?", short
+        )
+        return self.paths.get(name) or (
+            f"./{simple_path[1].replace('.', '/')}" if simple_path else short
+        )
 
     def reword(self, text: str) -> str:
         """Replace the full names of services in a message by their short names."""
@@ -181,13 +187,16 @@ def abridge(lines: Sequence[str]) -> Iterator[str]:
 
 def _merge_services(warnings: Iterable[str]) -> Iterator[str]:
     """Merge the copies of a warning that the leader repeats for each service concerned."""
-    subjects: dict[str, list[str]] = {}
+    services_by_text: dict[str, list[str]] = {}
     for warning in warnings:
         if about := _ABOUT_SERVICE.fullmatch(warning):
-            subjects.setdefault(about[2], []).append(about[1])
+            service, text = about.groups()
+            services_by_text.setdefault(text, []).append(service)
         else:
-            subjects.setdefault(warning, [])
-    return (f"{', '.join(names)}: {text}" if names else text for text, names in subjects.items())
+            services_by_text.setdefault(warning, [])
+    return (
+        f"{', '.join(names)}: {text}" if names else text for text, names in services_by_text.items()
+    )
 
 
 def _merge_images(warnings: Iterable[str]) -> Iterator[str]:
@@ -269,10 +278,10 @@ def _is_internal(change: Json, written: Collection[str]) -> bool:
     label = change["Field"].removeprefix(_LABELS).removeprefix("labels.")
     if label in written:
         return False
-    # Another value means that a file has set the label, or did so before.
+    # `up` only adds or removes its labels.  If a value changes, a file sets the label, or once did.
     is_automatic = None in (change["Before"], change["After"]) or label == SHARED_HOME
-    is_record = label.startswith(_OWN_PREFIX) or bool(settings.home_service(label))
-    return is_record or (label in _OWN_LABELS and is_automatic)
+    is_record = label.startswith(_INTERNAL_PREFIX) or bool(settings.home_service(label))
+    return is_record or (label in _MANAGED_LABELS and is_automatic)
 
 
 def _word_field(names: FileNames, change: Json) -> Json:

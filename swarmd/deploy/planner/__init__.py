@@ -8,14 +8,14 @@ queries, so no part can write.  `plan` runs the parts and their checks, and `_se
 steps from the finished plan.  Only the volumes of images that are built or pulled later are planned
 a second time, still before the stack changes.
 
-    facts           what it may ask of the swarm
-    plan            `plan_project`, which orders the others, and the plan
+    facts           the queries that the planner may make
+    plan            `plan_project`, which calls the other modules in order, and `Plan`
     _steps          the steps of a deployment, as data
     _sequence       lists the steps of a plan in their order
     _installations  finds a project under Docker Compose, and keeps a plain `up` from ignoring its data
     take_over       adds the images and the data of such an installation
-    _binds          asks where the paths are that stay bind mounts
-    _builds         which services with `build` are not built
+    _binds          finds the host paths of the mounts that remain bind mounts
+    _builds         decides which services with `build` run an existing image instead
     tasks           how tasks run, and which stopped servers start again
     data            what becomes of mounts, and which services stay with which data
     folders         the version of each mounted folder

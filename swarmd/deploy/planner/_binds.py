@@ -1,4 +1,4 @@
-"""Asks where the paths are that stay bind mounts."""
+"""Finds the host paths of the mounts that remain bind mounts."""
 
 import msgspec
 
@@ -21,18 +21,20 @@ def plan_binds(
     """
     check_bound_paths(loaded)
     is_take_over = origin is not None
-    remembered = binds.read_locations(swarm.services.values())
+    known_locations = binds.read_locations(swarm.services.values())
     candidates = binds.list_candidates(loaded)
-    if not (candidates or remembered):
+    if not (candidates or known_locations):
         return binds.note_copies(loaded, {}, {}), binds.Binds()
-    removed = {name_in(stack, name) for name in loaded.model["services"]} - swarm.services.keys()
-    if removed and candidates - remembered.keys():
-        former = binds.read_locations(facts.find_last_specs(stack, removed).values())
-        remembered = {**former, **remembered}
-    if not (origin or all(map(remembered.get, binds.choose_binds(loaded, remembered, ())))):
-        origin = _find_only_origin(facts, stack, swarm)
-    of_compose = binds.find_locations(loaded, origin) if origin else {}
-    return binds.keep_binds(loaded, remembered, of_compose, is_take_over=is_take_over)
+    undeployed = {name_in(stack, name) for name in loaded.model["services"]} - swarm.services.keys()
+    if undeployed and candidates - known_locations.keys():
+        former_locations = binds.read_locations(facts.find_last_specs(stack, undeployed).values())
+        known_locations = {**former_locations, **known_locations}
+    if not origin:
+        bound_paths = binds.choose_binds(loaded, known_locations, ())
+        if not all(known_locations.get(path) for path in bound_paths):
+            origin = _find_only_origin(facts, stack, swarm)
+    compose_locations = binds.find_locations(loaded, origin) if origin else {}
+    return binds.keep_binds(loaded, known_locations, compose_locations, is_take_over=is_take_over)
 
 
 def _find_only_origin(facts: Facts, stack: str, swarm: Swarm) -> Origin | None:
@@ -41,7 +43,10 @@ def _find_only_origin(facts: Facts, stack: str, swarm: Swarm) -> Origin | None:
     Its stopped containers still tell the paths after a take-over.
     """
     answer = facts.find_installations(stack)
-    if not answer or len(node_ids := answer["Installations"].keys() & swarm.nodes.keys()) != 1:
+    if not answer:
+        return None
+    node_ids = answer["Installations"].keys() & swarm.nodes.keys()
+    if len(node_ids) != 1:
         return None
     (node_id,) = node_ids
     installation = msgspec.convert(answer["Installations"][node_id], Installation)

@@ -22,8 +22,10 @@ def skip_builds(
     """Replace each `build` by the deployed build, or else by `image`.  Raises ComposeError."""
     images = {}
     for name, service in _find_builds(loaded).items():
-        running = _get_deployed_image(deployed, stack, name)
-        if image := running if running.startswith((BUILT, "sha256:")) else service.get("image"):
+        deployed_image = _get_deployed_image(deployed, stack, name)
+        is_built = deployed_image.startswith((BUILT, "sha256:"))
+        image = deployed_image if is_built else service.get("image")
+        if image:
             images[name] = image
         elif name in wanted or not wanted:
             raise loaded.place("services", name, "build").refusal(

@@ -122,6 +122,7 @@ def list_uploads(
     A folder without a home goes to the node on which the forecast starts its tasks.
     """
     for item in folders.items:
+        # The empty version stands for an import of the whole folder.
         versions = [""] if item.is_seeded else []
         if item.needs_sending:
             versions.append(item.version)
@@ -133,7 +134,11 @@ def list_uploads(
             node_id = find_ready_node(data.swarm, _find_host(forecast(), group))
         specs = (data.whole or data.specs(data.files.loaded)).services
         placements = (specs[name]["TaskTemplate"]["Placement"] for name in group.services)
-        constraints = {text for found in placements for text in found.get("Constraints", ())}
+        constraints = {
+            constraint
+            for placement in placements
+            for constraint in placement.get("Constraints", ())
+        }
         for version in versions:
             yield SendFolder(
                 volume=item.folder.volume,
@@ -151,9 +156,11 @@ def _find_host(forecast: answers.Outcome, group: Group) -> str:
 
 def find_ready_node(swarm: Swarm, hostname: str) -> str:
     """Return the id of the ready node with this hostname, or "" unless there is exactly one."""
-    named = swarm.find_named(hostname)
-    ready = [key for key in named if swarm.nodes[key]["Status"]["State"] == "ready"]
-    return ready[0] if len(ready) == 1 else ""
+    node_ids = swarm.find_named(hostname)
+    ready_ids = [
+        node_id for node_id in node_ids if swarm.nodes[node_id]["Status"]["State"] == "ready"
+    ]
+    return ready_ids[0] if len(ready_ids) == 1 else ""
 
 
 def list_migrations(deployed: Mapping[str, api.ServiceSpec]) -> list[AwaitMigration]:

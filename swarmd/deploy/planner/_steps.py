@@ -94,7 +94,7 @@ class SetHome(_Step, frozen=True, kw_only=True):
     hostname: str
     #: the nodes that are the slot's home now
     former_ids: tuple[str, ...]
-    #: the plan is outdated if the node's copy of one of these has become an old one
+    #: The slot's volumes.  The plan is outdated if the node's copy of one has since been marked old.
     volumes: tuple[str, ...]
 
 
@@ -112,7 +112,10 @@ class WriteSpecs(_Step, frozen=True, kw_only=True):
 
 
 class UpdateStores(_Step, frozen=True, kw_only=True):
-    """Give new versions of folders to a service that is left out, lest it restore the former ones."""
+    """Give the new versions of folders to a deployed service that this deployment leaves out.
+
+    Otherwise the service's next task would restore the former versions.
+    """
 
     service: str
     #: by the store's name
@@ -148,8 +151,8 @@ class CheckArrival(_Step, frozen=True, kw_only=True):
     node_id: str
 
 
-#: These come first, and end with the images on their nodes.
+#: The steps that come first.  When they are done, the images are on their nodes.
 Preparation: TypeAlias = CreateOverlay | AwaitOverlay | ReleaseCopies | BuildImages | PullImage
-#: These depend on what the images declare, and so are planned again once the images are there.
+#: The steps that depend on the images' volumes.  They are planned again once the images are there.
 Change: TypeAlias = AdoptVolume | SendFolder | AwaitMigration | CommitWrites | CheckArrival
 Step: TypeAlias = Preparation | Change

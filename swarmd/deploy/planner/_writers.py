@@ -43,31 +43,31 @@ def check_writers(
     Raises PreconditionError with all the commands that stop those writers.
     """
     _check_renamed(facts, plan, specs)
-    found = dict.fromkeys(
+    all_obstacles = dict.fromkeys(
         obstacle for spec in specs.services.values() for obstacle in _find_writers(plan, spec)
     )
-    obstacles = [obstacle for obstacle in found if obstacle.is_fatal]
-    for text, remedy, is_fatal in found:
+    fatal_obstacles = [obstacle for obstacle in all_obstacles if obstacle.is_fatal]
+    for text, remedy, is_fatal in all_obstacles:
         if not is_fatal:
             warn(one_line(str(Advice(text, [remedy]))))
-    if not obstacles:
+    if not fatal_obstacles:
         return
-    obstacles += _find_networks(facts, specs)
+    fatal_obstacles += _find_networks(facts, specs)
     lines = [
         "the project's data is in use, and a second writer would damage it:",
-        *(f"  {obstacle.text}" for obstacle in obstacles),
+        *(f"  {obstacle.text}" for obstacle in fatal_obstacles),
         f"A deliberate sidecar needs the label {SIDECAR_LABEL}=yes, or a read-only mount.",
         "These commands keep the named volumes:",
     ]
-    remedies = dict.fromkeys(obstacle.remedy for obstacle in obstacles)
-    way = chain_steps(*remedies, NextStep("deploy again"))
-    raise PreconditionError("\n".join(map(one_line, lines))).with_steps(way)
+    remedies = dict.fromkeys(obstacle.remedy for obstacle in fatal_obstacles)
+    next_steps = chain_steps(*remedies, NextStep("deploy again"))
+    raise PreconditionError("\n".join(map(one_line, lines))).with_steps(next_steps)
 
 
 def _check_renamed(facts: Facts, plan: DataPlan, specs: StackSpecs) -> None:
-    """Refuse a renamed service while its former self still writes to the same volume.
+    """Refuse a renamed service while the service of its former name writes to the same volume.
 
-    Even with --remove-orphans, the new service would start while the former one still stops.
+    Even with --remove-orphans, the new service would start while the former one is still stopping.
     """
     for former, name, volume in _find_renamed(plan, specs):
         tasks = facts.list_tasks(former)
@@ -77,14 +77,16 @@ def _check_renamed(facts: Facts, plan: DataPlan, specs: StackSpecs) -> None:
                 f"{name} takes the place of {former}, which still writes to volume {volume}, and "
                 "a second writer could damage it"
             )
-            lost = describe_unprotected({former: plan.swarm.services[former]}, specs.services)
-            raise PreconditionError("\n".join(map(one_line, (*lost, refusal)))).with_steps(
-                *_advise_stopping(plan, specs.stack, former, running[0])
+            lost_protection = describe_unprotected(
+                {former: plan.swarm.services[former]}, specs.services
             )
+            raise PreconditionError(
+                "\n".join(map(one_line, (*lost_protection, refusal)))
+            ).with_steps(*_advise_stopping(plan, specs.stack, former, running[0]))
 
 
 def _advise_stopping(plan: DataPlan, stack: str, service: str, task: api.Task) -> list[NextStep]:
-    """Return the steps that end a task.  Nothing can while its node is down."""
+    """Return the steps that end a task.  A task cannot be ended while its node is down."""
     node_id = task.get("NodeID", "")
     if plan.swarm.nodes.get(node_id, {}).get("Status", {}).get("State") == "down":
         host = plan.swarm.names({node_id})
@@ -144,7 +146,8 @@ def _describe_writer(writer: api.Writer, source: str, host: str) -> str:
 def _find_users(volume: str, users: list[str], host: str) -> Iterator[_Obstacle]:
     """Yield an obstacle for each foreign container that uses the volume on an older node.
 
-    An older swarmd does not tell readers from writers.  A user beside a task may be a sidecar.
+    An older swarmd does not tell readers from writers.  If a task uses the volume too, the
+    container may be a sidecar, so that obstacle is only a warning.
     """
     foreign = [user for user in users if not _TASK_NAME.fullmatch(user)]
     for name in foreign:
@@ -176,9 +179,11 @@ def _list_nodes(plan: DataPlan, spec: api.ServiceSpec) -> list[str]:
 
     def is_allowed(node_id: str) -> bool:
         labels = plan.swarm.nodes[node_id]["Spec"]["Labels"]
-        facts = {f"node.labels.{key}": value for key, value in labels.items()}
-        facts |= {"node.id": node_id, "node.hostname": plan.swarm.names({node_id})}
-        return pins(spec).keys() <= {(key.lower(), value.lower()) for key, value in facts.items()}
+        attributes = {f"node.labels.{key}": value for key, value in labels.items()}
+        attributes |= {"node.id": node_id, "node.hostname": plan.swarm.names({node_id})}
+        return pins(spec).keys() <= {
+            (key.lower(), value.lower()) for key, value in attributes.items()
+        }
 
     return list(filter(is_allowed, plan.swarm.nodes))
 

@@ -85,12 +85,11 @@ class DataPlan:
         """
 
         def read(file: str, kind: str) -> bytes:
-            own = (
-                self.project.read_payload
-                if self.project
-                else functools.partial(read_payload, self.root)
-            )
-            return self.files.data.get(file) or own(file, kind)
+            if data := self.files.data.get(file):
+                return data
+            if self.project:
+                return self.project.read_payload(file, kind)
+            return read_payload(self.root, file, kind)
 
         specs = add_mounts(compose.specs(loaded, self.stack, read_data=read), self.kept)
         specs = tied(label_adopted(specs, self.adopted), self.groups, self._list_required(loaded))
@@ -116,14 +115,15 @@ class DataPlan:
             if "build" in service:
                 yield f"{name} is built here, and changes too if its sources have changed"
         yield from self.files.lines
-        shown = self._name_data()
+        display_names = self._name_data()
         for group in self.groups:
             names = [name.removeprefix(f"{self.stack}_") for name in group.services]
-            verb = "stay together" if names[1:] else "stays"
+            verb = "stay together" if len(names) > 1 else "stays"
             node = self.swarm.names({group.node_id}) if group.node_id else "one node"
             line = f"{', '.join(names)} {verb} on {node}, with "
             mounted = dict.fromkeys(
-                shown.get(name) or name.removeprefix(f"{self.stack}_") for name in group.data
+                display_names.get(name) or name.removeprefix(f"{self.stack}_")
+                for name in group.data
             )
             yield Remark(line + ", ".join(group.data), line + ", ".join(mounted))
 
@@ -133,18 +133,22 @@ class DataPlan:
 
     def _name_data(self) -> dict[str, str]:
         """Map volumes to their names in the file.  An anonymous one goes by its path in the container."""
-        shown = {name: name for name in self.list_explicit_names()}
-        shown |= {folder.volume: folder.shown for folder in self.files.folders}
+        display_names = {name: name for name in self.list_explicit_names()}
+        display_names |= {folder.volume: folder.shown for folder in self.files.folders}
         for name, service in self.files.loaded.model["services"].items():
             targets = [mount.get("target", "") for mount in service.get("volumes", ())]
             for target in (*targets, *self.kept.get(name_in(self.stack, name), ())):
-                shown.setdefault(f"{self.stack}_{name_anonymous_volume(name, target)}", target)
-        return shown
+                display_names.setdefault(
+                    f"{self.stack}_{name_anonymous_volume(name, target)}", target
+                )
+        return display_names
 
     def warnings(self) -> Iterator[str]:
         """Yield warnings about nodes whose volumes are unknown, and about lost data."""
-        is_new = any(group.node_id not in self.swarm.homes(group.owner) for group in self.groups)
-        if is_new:
+        has_new_home = any(
+            group.node_id not in self.swarm.homes(group.owner) for group in self.groups
+        )
+        if has_new_home:
             for node in self.swarm.volumes()["Missing"]:
                 yield f"Volumes on {node['Hostname'] or node['NodeID']} are not considered: {node['Error']}"
         if homeless := [group for group in self.groups if not group.node_id]:
@@ -171,16 +175,18 @@ def unbuilt(project: Project, loaded: compose.Loaded, swarm: Swarm) -> compose.L
 
     Raises ComposeError for a `build` that cannot work.
     """
-    wanted = recipes(loaded, str(project.folder), node_platforms(swarm.nodes.values()))
-    names = {}
-    for recipe in wanted:
+    build_recipes = recipes(loaded, str(project.folder), node_platforms(swarm.nodes.values()))
+    images = {}
+    for recipe in build_recipes:
         labels = swarm.services.get(name_in(project.name, recipe.service), {}).get("Labels", {})
         placeholder = built_name(
             project.name, recipe.service, architecture_of(recipe.platform), NOT_BUILT
         )
         is_built = labels.get(IMAGE_LABEL, "").startswith(BUILT)
-        names[recipe.service] = labels[IMAGE_LABEL] if is_built else placeholder
-    return with_images(loaded, names, [name for recipe in wanted for name in recipe.secrets])
+        images[recipe.service] = labels[IMAGE_LABEL] if is_built else placeholder
+    return with_images(
+        loaded, images, [name for recipe in build_recipes for name in recipe.secrets]
+    )
 
 
 def plan_data(
@@ -208,7 +214,8 @@ def plan_data(
     )
     has_volume = functools.partial(_has_data_directory, project.name, swarm)
     layout = decide_layout(loaded, project.name, swarm, disk, has_volume)
-    # These are sent by a scan, which confines nothing, and no mount may have named them.
+    # Confine these paths too.  The scan that sends them checks nothing, and the loop above covers
+    # only the paths that a mount names directly.
     for path in (*layout.payloads, *(folder.path for folder in layout.folders)):
         confine(project.root, path)
     deployed = DeployedMounts(project.name, swarm)
@@ -216,12 +223,12 @@ def plan_data(
 
     def make_plan(source: compose.Loaded) -> DataPlan:
         files = carry_paths(source, project.name, layout, project.is_private, choose_mode)
-        kept = keep_finder_files(files.loaded, project.name, swarm.services)
-        kept = note_lost_modes(kept, deployed, project.stat_file)
-        kept = open_owned_tmpfs(kept, deployed)
-        kept = convert_private_configs(kept, project.is_private)
+        adapted = keep_finder_files(files.loaded, project.name, swarm.services)
+        adapted = note_lost_modes(adapted, deployed, project.stat_file)
+        adapted = open_owned_tmpfs(adapted, deployed)
+        adapted = convert_private_configs(adapted, project.is_private)
         return DataPlan(
-            project.name, swarm, replace(files, loaded=kept), root=project.root, project=project
+            project.name, swarm, replace(files, loaded=adapted), root=project.root, project=project
         )
 
     plan = make_plan(selected)
@@ -252,8 +259,8 @@ def _note_absolute_devices(stack: str, loaded: compose.Loaded, swarm: Swarm) -> 
         key = use.mount.get("source", "")
         volume = loaded.model["volumes"].get(key, {})
         device = get_bound_device(volume)
-        is_own = loaded.folder != "/" and device and is_within(device, loaded.folder)
-        if is_own and not swarm.has_volume(volume_name(stack, key, volume)):
+        is_in_project = loaded.folder != "/" and device and is_within(device, loaded.folder)
+        if is_in_project and not swarm.has_volume(volume_name(stack, key, volume)):
             why = (
                 f"{key} binds {device} on the task's node, and nothing copies it there. To send "
                 f"the project's folder, mount {show_path(loaded, device)} instead of {key}"
@@ -263,7 +270,10 @@ def _note_absolute_devices(stack: str, loaded: compose.Loaded, swarm: Swarm) -> 
 
 
 def _choose_mode(project: Project, deployed: DeployedMounts, path: str, use: Use) -> int | None:
-    """Return the mode of an uploaded folder.  One deployed without a mode gets none, or it restarts."""
+    """Return the mode of an uploaded folder.
+
+    A folder that was deployed without a mode gets none, because adding one would restart its tasks.
+    """
     mount = deployed.find_mount(use)
     if not mount or mount["Type"] != "tmpfs":
         return project.read_folder_mode(path) or _FOLDER_MODE

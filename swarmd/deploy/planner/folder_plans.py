@@ -64,12 +64,12 @@ class FolderPlan:
     def join(self, paths: Collection[str], most: int = _MAX_NAMED_PATHS) -> str:
         """Name the first of these paths in the folder, for a message."""
         folder = self.folder
-        more = len(paths) - most
+        unnamed_count = len(paths) - most
         shown = (
             folder.shown if folder.file_name or name == ROOT else f"{folder.shown}/{name}"
             for name in sorted(paths)[:most]
         )
-        return ", ".join(shown) + (f" and {more:,} more" if more > 0 else "")
+        return ", ".join(shown) + (f" and {unnamed_count:,} more" if unnamed_count > 0 else "")
 
     def make_flag(self, flag: str, paths: Collection[str]) -> str:
         """Format the flag once for each path, or with a placeholder if there are many."""
@@ -86,7 +86,11 @@ def _describe_replacement(item: FolderPlan) -> str:
 
 
 def check_not_stale(item: FolderPlan) -> None:
-    """Refuse a renamed folder's database: under Compose it is current, here it is an old copy."""
+    """Refuse to start a renamed folder's volume from the database in the project's folder.
+
+    Under Compose, that database would be current.  Here the service has written to its former
+    volume since, so the project's copy may be old.
+    """
     if item.former_volume and item.scan.databases:
         flag = item.make_flag("--overwrite-files", [ROOT])
         raise PreconditionError(
@@ -128,14 +132,16 @@ def describe_volume(item: FolderPlan, *, is_uncopied: bool = False) -> str:
     if not item.is_new:
         return Remark(line, f"{folder.shown} {label}" if has_changes else "")
     if item.scan.databases:
-        more = ", and starts as a copy"
+        initial_content = ", and starts as a copy"
     elif item.scan.has_files:
-        more = ""
+        initial_content = ""
     elif is_uncopied or item.scan.entries.keys() - {ROOT}:
-        more = ", and is new and empty"
+        initial_content = ", and is new and empty"
     else:
-        more = ", and starts with the image's files, if any"  # the engine fills an empty volume
-    return Remark(line + more, f"{folder.shown} {label}{more}")
+        initial_content = (
+            ", and starts with the image's files, if any"  # the engine fills an empty volume
+        )
+    return Remark(line + initial_content, f"{folder.shown} {label}{initial_content}")
 
 
 def advise_read_only(
@@ -151,14 +157,14 @@ def advise_read_only(
         if item.is_new and item.folder.volume in uploadable and not item.scan.databases
     }
     other_data = {name for group in groups for name in group.data} - candidates.keys()
-    freeing: set[str] = set()
+    freeing_volumes: set[str] = set()
     for spec in specs:
         mounts = spec["TaskTemplate"]["ContainerSpec"].get("Mounts", ())
         sources = {mount.get("Source", "") for mount in mounts}
         if sources.isdisjoint(other_data):
-            freeing |= sources
-    if shown := [path for volume, path in candidates.items() if volume in freeing]:
-        yield f"if a path is only read, add :ro, and it ties no service to a node: {', '.join(shown)}"
+            freeing_volumes |= sources
+    if paths := [path for volume, path in candidates.items() if volume in freeing_volumes]:
+        yield f"if a path is only read, add :ro, and it ties no service to a node: {', '.join(paths)}"
 
 
 def describe_parts(item: FolderPlan) -> Iterator[str]:
@@ -167,21 +173,22 @@ def describe_parts(item: FolderPlan) -> Iterator[str]:
         line = f"{item.folder.shown} shares its volume with {item.join([p.subpath for p in item.parts])}"
         yield line if item.is_new else Remark(line)
     generated = {part.subpath for part in item.parts if part.is_generated}
-    if names := generated if item.is_new else generated & set(item.absent):
+    awaited_paths = generated if item.is_new else generated & set(item.absent)
+    if awaited_paths:
         yield (
-            f"a service that starts earlier has to create {item.join(names)}, which this machine "
+            f"a service that starts earlier has to create {item.join(awaited_paths)}, which this machine "
             "lacks. If it is meant as an empty folder, create that here"
         )
-    guessed = {
+    possible_files = {
         part.subpath
         for part in item.parts
         if part.subpath in item.scan.mount_points.keys() - item.scan.entries.keys()
         and (item.is_new or part.subpath in item.absent)
         and has_extension(part.subpath)
     }
-    if guessed:
+    if possible_files:
         yield (
-            f"{item.join(guessed)}, which this machine lacks, becomes a folder. If it is meant as a "
+            f"{item.join(possible_files)}, which this machine lacks, becomes a folder. If it is meant as a "
             "file, create that here"
         )
 
@@ -236,27 +243,31 @@ def describe_exchange(folders: Collection[Folder], adopted: Collection[str] = ()
 def describe_changes(item: FolderPlan) -> Iterator[str]:
     """Yield the plan's lines on the folder's files."""
     update = item.update
-    found = item.update.found
+    volume_entries = item.update.found
     files = {
         name: entry
         for name, entry in update.merged.changes.items()
-        if not is_directory(entry or found.get(name))
+        if not is_directory(entry or volume_entries.get(name))
     }
     size = size_text(sum(entry.size for entry in files.values() if entry))
-    replaced = f"{make_store_target(item.folder.volume, item.version)}/{REPLACED}"
+    backup_location = f"{make_store_target(item.folder.volume, item.version)}/{REPLACED}"
     if item.parts:  # a task that mounts only parts does not see the store
-        replaced = f"the folder {REPLACED} of volume {item.folder.volume}{STORE_SUFFIX}"
-    databases = "copied once, and never updated" if item.is_seeded else "left as the volume has it"
+        backup_location = f"the folder {REPLACED} of volume {item.folder.volume}{STORE_SUFFIX}"
+    database_fate = (
+        "copied once, and never updated" if item.is_seeded else "left as the volume has it"
+    )
     if sent := [name for name, entry in files.items() if entry]:
         yield f"sent ({size}): {item.join(sent, _MAX_NAMED_SENT)}"
     for label, paths in (
         ("deleted", [name for name, entry in files.items() if not entry]),
         (
-            f"overwritten, with the application's copy in {replaced}",
-            files.keys() & found.keys() & set(update.version.forced if update.version else ()),
+            f"overwritten, with the application's copy in {backup_location}",
+            files.keys()
+            & volume_entries.keys()
+            & set(update.version.forced if update.version else ()),
         ),
         ("left as the volume has it, because of --keep-files", update.declined),
-        (f"a database, {databases}", item.scan.databases),
+        (f"a database, {database_fate}", item.scan.databases),
         (
             "missing here, but may be data, so deleted only with --overwrite-files",
             update.spared,

@@ -104,29 +104,32 @@ class FolderPlanner:
         paths: dict[str, list[str]] = {}
         for name in names:
             path = Path(name).expanduser() if name.startswith("~/") else self._project / name
-            full = os.path.normpath(path)
-            holders = [folder for folder in folders if is_within(full, folder.path)]
-            if not holders:
+            absolute_path = os.path.normpath(path)
+            containing_folders = [
+                folder for folder in folders if is_within(absolute_path, folder.path)
+            ]
+            if not containing_folders:
                 choices = (
                     ", ".join(folder.shown for folder in folders) or "this deployment has none"
                 )
                 raise InvalidArgumentError(
                     f"{name} is in no mounted folder that is a volume: name a path in one ({choices})"
                 )
-            folder = max(holders, key=lambda holder: len(holder.path))
-            paths.setdefault(folder.volume, []).append(os.path.relpath(full, folder.path))
+            folder = max(containing_folders, key=lambda holder: len(holder.path))
+            paths.setdefault(folder.volume, []).append(os.path.relpath(absolute_path, folder.path))
         return paths
 
     def _plan_folder(self, folder: Folder, plan: DataPlan) -> FolderPlan:
         owner = find_owner(plan.files.loaded, plan.stack, folder) if plan.root else None
-        read = plan.project.scan if plan.project else partial(scan_folder, self._project)
+        scan_files = plan.project.scan if plan.project else partial(scan_folder, self._project)
         swarm = self._swarm
         parts = plan.files.parts.get(folder.volume, ())
-        scan = read(folder, owner, [part.subpath for part in parts])
-        if scan and parts and folder.volume not in self._adopted:  # Compose has made its own
+        scan = scan_files(folder, owner, [part.subpath for part in parts])
+        # An adopted folder already has the mount points that Compose created.
+        if scan and parts and folder.volume not in self._adopted:
             scan = add_mount_points(scan, parts, owner)
         group = find_group(plan.groups, folder)
-        deployed = self._deployed_versions.get(folder.volume, {})
+        deployed_versions = self._deployed_versions.get(folder.volume, {})
         item = FolderPlan(
             folder=folder,
             scan=scan or Scan(),
@@ -138,7 +141,7 @@ class FolderPlanner:
             },
             is_new=not (folder.volume in self._adopted or swarm.has_volume(folder.volume)),
             node_id=group.node_id if group else "",
-            version=max(deployed.values(), default=""),
+            version=max(deployed_versions.values(), default=""),
             obstacle=self._explain_obstacle(group),
         )
         if scan is None:
@@ -146,10 +149,20 @@ class FolderPlanner:
         if item.is_new:
             check_complete(item)
             item.is_seeded = not item.obstacle and _needs_seed(scan)
-        has_store = item.version or (not deployed and swarm.copies(folder.volume + STORE_SUFFIX))
-        if not (scan.has_files or parts or has_store) or (item.obstacle and not item.is_new):
-            if group and item.obstacle and not deployed and (has_store or swarm.takes_folders()):
-                item.version = UNKNOWN_VERSION  # the node would mistake no version for a rollback
+        has_store = item.version or (
+            not deployed_versions and swarm.copies(folder.volume + STORE_SUFFIX)
+        )
+        needs_version = scan.has_files or parts or has_store
+        is_blocked = item.obstacle and not item.is_new
+        if not needs_version or is_blocked:
+            if (
+                group
+                and item.obstacle
+                and not deployed_versions
+                and (has_store or swarm.takes_folders())
+            ):
+                # If the spec named no version, the node would take the deployment for a rollback.
+                item.version = UNKNOWN_VERSION
             return item
         if item.node_id and not item.obstacle:
             item.state = self.facts.fetch_folder_state(folder.volume, item.node_id)
@@ -159,9 +172,11 @@ class FolderPlanner:
         self._check_parts(item)
         item.update = self._plan_update(item)
         if version := item.update.version:
-            version = msgspec.structs.replace(version, follows_unversioned="" in deployed.values())
+            version = msgspec.structs.replace(
+                version, follows_unversioned="" in deployed_versions.values()
+            )
             item.update = replace(item.update, version=version)
-            item.version = version.encode()[0]
+            item.version, _ = version.encode()
         elif item.state.version or item.version not in item.state.stored:
             item.version = item.state.version
         return item
@@ -176,12 +191,16 @@ class FolderPlanner:
 
     def _check_parts(self, item: FolderPlan) -> None:
         """Refuse a part that no version can bring, unless the volume has it."""
-        unsent = [*item.scan.databases, *item.scan.problems]
-        names = select_within([part.subpath for part in item.parts], unsent)
-        if names and item.node_id and not (item.is_new or item.folder.volume in self._adopted):
-            query = FolderQuery(paths=tuple(sorted(names)), is_read_only=True)
-            found = self.facts.inspect_folder(item.folder.volume, item.node_id, query)
-            if lacking := names - found.keys():
+        unsendable_paths = [*item.scan.databases, *item.scan.problems]
+        unsendable_parts = select_within([part.subpath for part in item.parts], unsendable_paths)
+        if (
+            unsendable_parts
+            and item.node_id
+            and not (item.is_new or item.folder.volume in self._adopted)
+        ):
+            query = FolderQuery(paths=tuple(sorted(unsendable_parts)), is_read_only=True)
+            volume_entries = self.facts.inspect_folder(item.folder.volume, item.node_id, query)
+            if lacking := unsendable_parts - volume_entries.keys():
                 raise PreconditionError(describe_lacking(item, lacking))
 
     def _plan_update(self, item: FolderPlan) -> Update:
@@ -207,9 +226,9 @@ class FolderPlanner:
     def _find_former_volume(self, item: FolderPlan, stack: str) -> str:
         """Return the volume that a deployed service writes to in the folder's place, or ""."""
         volume = item.folder.volume
-        targets = ((name_in(stack, u.name), get_target(u.mount)) for u in self._uses[volume])
-        formers = (self._former_volumes.get(target, volume) for target in targets)
-        return next((expand_slot(name, 1) for name in formers if name != volume), "")
+        targets = ((name_in(stack, use.name), get_target(use.mount)) for use in self._uses[volume])
+        former_volumes = (self._former_volumes.get(target, volume) for target in targets)
+        return next((expand_slot(name, 1) for name in former_volumes if name != volume), "")
 
     def _explain_obstacle(self, group: Group | None) -> str:
         if group is None:
@@ -238,7 +257,10 @@ class FolderPlanner:
 
     @property
     def restarted(self) -> frozenset[str]:
-        """The services that name their version already, but had to start without it."""
+        """The services that must restart although their specs already name the planned version.
+
+        The store lacks that version, so their tasks had to start without its files.
+        """
         return frozenset(
             name
             for item in self.items
@@ -280,20 +302,23 @@ class FolderPlanner:
         """Return, by volume, what the project's folder has now, or why that is not sent."""
         return {
             item.folder.volume: item.obstacle
-            or {name: (e.content, e.mode, e.uid) for name, e in item.scan.entries.items()}
+            or {
+                name: (entry.content, entry.mode, entry.uid)
+                for name, entry in item.scan.entries.items()
+            }
             for item in self.items
         }
 
     def find_outdated(self, specs: compose.StackSpecs) -> dict[str, dict[str, api.Mount]]:
         """Return the new store mounts of each deployed service that is left out, by the stores' names."""
         services = specs.services
-        planned = _index_mounts(services.values())
+        planned_mounts = _index_mounts(services.values())
         outdated: dict[str, dict[str, api.Mount]] = {}
-        for volume, wanted in self._versions.items():
+        for volume, planned_version in self._versions.items():
             store = volume + STORE_SUFFIX
-            mounts = planned.get(store)
+            mounts = planned_mounts.get(store)
             for name, version in self._deployed_versions.get(volume, {}).items():
-                if mounts and version != wanted and name not in services:
+                if mounts and version != planned_version and name not in services:
                     outdated.setdefault(name, {})[store] = mounts[0]
         return outdated
 
@@ -332,11 +357,14 @@ def _index_data_volumes(specs: Mapping[str, api.ServiceSpec]) -> dict[tuple[str,
 
 
 def _needs_seed(scan: Scan) -> bool:
-    """Whether a new volume needs an import, since no version holds a database or only directories.
+    """Return whether a new volume must be filled by an import of the whole folder.
 
-    An empty folder of root's needs none: a new volume is just that.
+    That is so if the folder has a database, or has only directories, because a version can carry
+    neither.  An empty folder that belongs to root and has mode 755 needs no import: a new volume
+    looks just like it.
     """
-    is_plain = all(
-        name == ROOT and (e.uid, e.mode) == (0, 0o755) for name, e in scan.entries.items()
+    is_default_empty_folder = all(
+        name == ROOT and (entry.uid, entry.mode) == (0, 0o755)
+        for name, entry in scan.entries.items()
     )
-    return bool(scan.databases) or not (scan.has_files or is_plain)
+    return bool(scan.databases) or not (scan.has_files or is_default_empty_folder)

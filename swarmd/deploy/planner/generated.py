@@ -30,17 +30,27 @@ def check_generated(
         return
     if facts.fetch_versions().get("FeatureLevel", 0) < GENERATED_SECRETS_LEVEL:
         raise PreconditionError("generated secrets need swarmd 0.4: upgrade all managers")
-    wanted = {name: text for name, text in generators.items() if not text.startswith(JWT_PREFIX)}
-    wanted = {name: text for name, text in wanted.items() if name not in supplied}
-    existing = facts.find_secrets(list(wanted))
+    needed_generators = {
+        name: generator
+        for name, generator in generators.items()
+        if not generator.startswith(JWT_PREFIX)
+    }
+    needed_generators = {
+        name: generator for name, generator in needed_generators.items() if name not in supplied
+    }
+    existing = facts.find_secrets(list(needed_generators))
     for name, secret in existing.items():
-        if secret["Spec"].get("Generator") != wanted[name]:
-            warn(f"Secret {name} keeps its value: {wanted[name]} applies only to a new secret")
-    new = {name: text for name, text in wanted.items() if name not in existing}
-    if new and is_take_over:
-        raise _make_refusal(specs.stack, "the data of the Compose project", new)
-    if new:
-        _check_volumes(facts.look_at(specs.stack, ()), specs, new, warn)
+        if secret["Spec"].get("Generator") != needed_generators[name]:
+            warn(
+                f"Secret {name} keeps its value: {needed_generators[name]} applies only to a new secret"
+            )
+    new_generators = {
+        name: generator for name, generator in needed_generators.items() if name not in existing
+    }
+    if new_generators and is_take_over:
+        raise _make_refusal(specs.stack, "the data of the Compose project", new_generators)
+    if new_generators:
+        _check_volumes(facts.look_at(specs.stack, ()), specs, new_generators, warn)
 
 
 def _check_volumes(
@@ -52,7 +62,7 @@ def _check_volumes(
     """
     services = specs.services
     in_use = {volume.name for spec in swarm.services.values() for volume in volumes(spec)}
-    lost: dict[str, str] = {}
+    data_by_secret: dict[str, str] = {}
     for spec in services.values():
         references = spec["TaskTemplate"]["ContainerSpec"].get("Secrets", ())
         for secret in sorted(new.keys() & {reference["SecretName"] for reference in references}):
@@ -60,10 +70,10 @@ def _check_volumes(
                 if source in in_use:
                     warn(f"Secret {secret} is new: a password in volume {volume} does not change")
                 else:
-                    lost[secret] = f"volume {volume}"
-    if lost:
-        data = " and ".join(sorted(set(lost.values())))
-        raise _make_refusal(specs.stack, data, {name: new[name] for name in lost})
+                    data_by_secret[secret] = f"volume {volume}"
+    if data_by_secret:
+        data = " and ".join(sorted(set(data_by_secret.values())))
+        raise _make_refusal(specs.stack, data, {name: new[name] for name in data_by_secret})
 
 
 def _find_existing_volumes(swarm: Swarm, spec: api.ServiceSpec) -> Iterator[tuple[str, str]]:
@@ -71,8 +81,8 @@ def _find_existing_volumes(swarm: Swarm, spec: api.ServiceSpec) -> Iterator[tupl
     for source in (volume.name for volume in volumes(spec) if volume.keeps_data):
         pattern = re.sub(r"\{\{.*?\}\}", "*", source.replace("{{.Service.Name}}", spec["Name"]))
         names = (copy["Name"] for copy in swarm.volumes()["Volumes"])
-        if found := next((name for name in names if fnmatchcase(name, pattern)), ""):
-            yield source, found
+        if existing_name := next((name for name in names if fnmatchcase(name, pattern)), ""):
+            yield source, existing_name
 
 
 def _make_refusal(stack: str, data: str, generators: Mapping[str, str]) -> PreconditionError:

@@ -1,7 +1,7 @@
 """Finds out which volumes a project's images declare, and keeps them as Compose does.
 
 An image may be built or pulled only after the plan is shown.  So `up` plans twice, both times before
-anything changes.  Where an image stays unknown, the deployed tasks tell its volumes.
+anything changes.  If an image stays unknown, the deployed tasks show which volumes it has.
 """
 
 import re
@@ -77,9 +77,10 @@ def read_built_volumes(loaded: compose.Loaded, built: Mapping[str, answers.Image
 def _has_undeclared_data(spec: api.ServiceSpec) -> bool:
     """Return whether a service keeps data at a path that its image does not declare, as Redis may."""
     container = spec["TaskTemplate"]["ContainerSpec"]
-    words = container.get("Command") or (), container.get("Args") or ()
+    command = container.get("Command") or ()
+    args = container.get("Args") or ()
     image = spec["Labels"].get(IMAGE_LABEL, "")
-    return not container.get("ReadOnly") and has_undeclared_data(image, *words)
+    return not container.get("ReadOnly") and has_undeclared_data(image, command, args)
 
 
 def _lacks_data_mount(spec: api.ServiceSpec) -> bool:
@@ -98,43 +99,53 @@ class VolumePlanner:
     def __init__(self, facts: Facts, plan: DataPlan, tasks: TaskPlan, declared: Paths) -> None:
         """Plan with the images' `declared` paths, by short service name.  Raises SwarmError."""
         self.facts = facts
-        self._base = plan
+        self._base_plan = plan
         self._tasks = tasks
         self._stack = plan.stack
         self._swarm = plan.swarm
-        self._chosen = {name_in(plan.stack, name) for name in plan.files.loaded.model["services"]}
-        self._anonymous = list(adoption.list_task_volumes(plan.swarm))
-        self._on_old_nodes = {
-            old.service for old in self._anonymous if self._is_node_too_old(old.node_id)
+        self._selected_services = {
+            name_in(plan.stack, name) for name in plan.files.loaded.model["services"]
         }
-        self._by_short_name = declared
+        self._anonymous_volumes = list(adoption.list_task_volumes(plan.swarm))
+        self._on_old_nodes = {
+            old.service for old in self._anonymous_volumes if self._is_node_too_old(old.node_id)
+        }
+        self._declared_by_short_name = declared
         self._declared = {name_in(self._stack, name): paths for name, paths in declared.items()}
         self._plan_volumes()
 
     def _plan_volumes(self) -> None:
-        whole = self._base.whole or self._base.specs(self._base.files.loaded)
-        self._undeclared = {
+        whole = self._base_plan.whole or self._base_plan.specs(self._base_plan.files.loaded)
+        self._with_undeclared_data = {
             name for name, spec in whole.services.items() if _has_undeclared_data(spec)
         }
         paths = {name: self._find_paths(name, spec) for name, spec in whole.services.items()}
         progress = self._tasks.progress
-        ended = {name for name in progress if progress[name]["Text"].startswith("completed")}
-        naming = plan_names(whole, paths, self._swarm.services, ended - set(self._tasks.stopped))
+        completed = {name for name in progress if progress[name]["Text"].startswith("completed")}
+        naming = plan_names(
+            whole, paths, self._swarm.services, completed - set(self._tasks.stopped)
+        )
         self._warnings = naming.warnings
         # Neither the anonymous volumes of older nodes nor those of other services can be adopted.
         kept = {}
-        for name, wanted in naming.kept.items():
-            can_adopt = name in self._chosen and name not in self._on_old_nodes
-            if kept_paths := [p for p in wanted if can_adopt or p in self._find_kept_mounts(name)]:
+        for name, wanted_paths in naming.kept.items():
+            can_adopt = name in self._selected_services and name not in self._on_old_nodes
+            if kept_paths := [
+                path for path in wanted_paths if can_adopt or path in self._find_kept_mounts(name)
+            ]:
                 kept[name] = kept_paths
         whole = add_mounts(whole, kept)
-        planned = adoption.plan_adoptions(whole, self._swarm, self._chosen)
-        self._adoptions = [item for item in planned if self._must_preserve(item.old.service, whole)]
-        self._adopted = adoption.assume_adopted(self._swarm, self._adoptions)
-        self.plan = replace(self._base, adopted=self._find_adopted(kept))
+        possible_adoptions = adoption.plan_adoptions(whole, self._swarm, self._selected_services)
+        self._adoptions = [
+            item for item in possible_adoptions if self._must_preserve(item.old.service, whole)
+        ]
+        self._swarm_after_adoptions = adoption.assume_adopted(self._swarm, self._adoptions)
+        self.plan = replace(self._base_plan, adopted=self._find_adopted(kept))
         if kept or self._adoptions:
             self.plan = replace(
-                self.plan, kept=kept, groups=groups(whole, self._adopted, self._chosen)
+                self.plan,
+                kept=kept,
+                groups=groups(whole, self._swarm_after_adoptions, self._selected_services),
             )
         self._specs = self.plan.specs(self.plan.files.loaded)
         self._services = self._specs.services
@@ -163,13 +174,16 @@ class VolumePlanner:
 
     def _find_paths(self, name: str, spec: api.ServiceSpec) -> Collection[str]:
         """Return the volume paths of the service's image or, if that is unknown, of its deployment."""
-        running = (old.path for old in self._anonymous if old.service == name and old.path)
+        running = (old.path for old in self._anonymous_volumes if old.service == name and old.path)
         former = {*self._find_kept_mounts(name), *running}
         paths = self._declared.get(name, former)
         deployed_image = self._swarm.services.get(name, {}).get("Labels", {}).get(IMAGE_LABEL)
-        # A new mount alone must not replace a task, whose container has the only copy.
+        # Adding the mount replaces the task, whose container has the only copy of the data.  So it
+        # is added only if the image changes anyway, or if the path is a volume already.
         may_mount = UNDECLARED_DATA in former or deployed_image != spec["Labels"].get(IMAGE_LABEL)
-        is_kept = (name in self._undeclared and may_mount) or self._has_data_volume(name, spec)
+        is_kept = (name in self._with_undeclared_data and may_mount) or self._has_data_volume(
+            name, spec
+        )
         return {*paths, UNDECLARED_DATA} if is_kept else paths
 
     def _has_data_volume(self, name: str, spec: api.ServiceSpec) -> bool:
@@ -204,7 +218,7 @@ class VolumePlanner:
 
     def _check_silent_nodes(self) -> None:
         """Raise PreconditionError if a node that did not answer may have volumes to adopt."""
-        for name in sorted(self._chosen & self._swarm.services.keys()):
+        for name in sorted(self._selected_services & self._swarm.services.keys()):
             is_new = COMPOSE not in self._swarm.services[name]["Labels"]
             new_paths = set(self.plan.kept.get(name, ())) - self._find_kept_mounts(name).keys()
             may_adopt = new_paths or (is_new and name not in self._declared)
@@ -240,7 +254,7 @@ class VolumePlanner:
     @property
     def unknown(self) -> set[str]:
         """The services whose images have not been seen."""
-        return self._chosen - self._declared.keys()
+        return self._selected_services - self._declared.keys()
 
     def lines(self, filled: Collection[str] = ()) -> list[str]:
         """Return the plan's lines.  The volumes in `filled` get data before tasks start."""
@@ -248,13 +262,14 @@ class VolumePlanner:
 
     def warnings(self) -> list[str]:
         """Return the plan's warnings."""
-        texts = [text for name, text in self._warnings.items() if name in self._chosen]
-        if names := self._format_names(self._on_old_nodes & self._chosen):
+        texts = [text for name, text in self._warnings.items() if name in self._selected_services]
+        if names := self._format_names(self._on_old_nodes & self._selected_services):
             texts.append(
                 f"A restart empties the anonymous volumes of {names}: upgrade swarmd on all nodes, "
                 "then run `swarmd up` again"
             )
-        emptied = self._list_emptied_services(self.plan.kept) & self._chosen - self.adopters
+        emptied = self._list_emptied_services(self.plan.kept) & self._selected_services
+        emptied -= self.adopters
         if names := self._format_names(emptied):
             texts.append(
                 f"This restart is the last to empty {UNDECLARED_DATA} of {names}, which had no volume"
@@ -278,23 +293,29 @@ class VolumePlanner:
                     yield f"{short_name} keeps {paths} in a volume of each node"
                 elif SHARED_HOME not in spec["Labels"]:
                     yield f"each replica of {short_name} stays on its node, with its own {paths}"
-            if name in self._undeclared and name not in self._warnings and _lacks_data_mount(spec):
+            if (
+                name in self._with_undeclared_data
+                and name not in self._warnings
+                and _lacks_data_mount(spec)
+            ):
                 yield Risk(
                     f"{short_name} has no volume, so each restart empties it: if its data counts, "
                     f"save that, and mount a named volume at {UNDECLARED_DATA}"
                 )
             for target in sorted(deployed.keys() - find_kept(self._stack, spec).keys()):
                 volume = expand_slot(deployed[target], 1)
-                # `describe_unmounted` has warned, unless only the pulled image shows it.
-                yield (Risk if is_late else Remark)(
+                # `describe_unmounted` has already warned of this, unless it came to light only
+                # after the image was pulled.
+                line_type = Risk if is_late else Remark
+                yield line_type(
                     f"{short_name} no longer mounts {volume} at {target}; the volume stays"
                 )
         for item in self._adoptions:
             yield adoption.describe_adoption(self._stack, self._swarm, item)
         if not filled:
-            yield from adoption.describe_former_name(self._specs, self._adopted)
+            yield from adoption.describe_former_name(self._specs, self._swarm_after_adoptions)
         yield from adoption.describe_empty_volumes(
-            self._specs, self._adopted, self.plan.groups, filled
+            self._specs, self._swarm_after_adoptions, self.plan.groups, filled
         )
 
     def _describe_unknown(self) -> Iterator[str]:
@@ -315,24 +336,24 @@ class VolumePlanner:
         self, declared: Paths, messages: Messages, filled: Collection[str] = ()
     ) -> "VolumePlanner":
         """Return a new plan that also knows these images, and show what it adds to this one."""
-        new = VolumePlanner(
-            self.facts, self._base, self._tasks, {**self._by_short_name, **declared}
+        new_planner = VolumePlanner(
+            self.facts, self._base_plan, self._tasks, {**self._declared_by_short_name, **declared}
         )
-        new._check_unknown_images()
-        shown = {*self.warnings(), *self.plan.lines(), *self.lines(filled)}
+        new_planner._check_unknown_images()
+        shown_lines = {*self.warnings(), *self.plan.lines(), *self.lines(filled)}
         lines = [
-            *map(Risk, new.warnings()),
-            *new.plan.lines(),
-            *new._describe(filled, is_late=True),
+            *map(Risk, new_planner.warnings()),
+            *new_planner.plan.lines(),
+            *new_planner._describe(filled, is_late=True),
         ]
         for line in lines:
-            if line in shown:
+            if line in shown_lines:
                 continue
             if isinstance(line, Risk):
                 messages.warn(one_line(str(line)))
             else:
                 messages.progress(indent(line))
-        return new
+        return new_planner
 
     def _check_unknown_images(self) -> None:
         """Raise PreconditionError if a service would lack a volume because its image is unknown.
@@ -348,11 +369,10 @@ class VolumePlanner:
             # The second form is that of a path with unusual characters.
             prefix = re.escape(f"{self._stack}_{UNNAMED}{short_name}")
             first_slot = re.compile(rf"{prefix}((\.[\w-]+)+|-.*\.\.[0-9a-f]{{6,}})")
-            own = set(
-                filter(first_slot.fullmatch, (v["Name"] for v in self._swarm.volumes()["Volumes"]))
-            )
-            copies = {v for v in own if KEPT_SUFFIX.search(v) or INCOMING_INFIX in v}
-            if unmounted := own - mounted - copies:
+            existing = (volume["Name"] for volume in self._swarm.volumes()["Volumes"])
+            service_volumes = {volume for volume in existing if first_slot.fullmatch(volume)}
+            copies = {v for v in service_volumes if KEPT_SUFFIX.search(v) or INCOMING_INFIX in v}
+            if unmounted := service_volumes - mounted - copies:
                 raise PreconditionError(
                     f"{short_name} would start without volume {min(unmounted)}, because no node could read "
                     "its image: run `swarmd up` again when its node can pull that, or list the "
@@ -361,8 +381,8 @@ class VolumePlanner:
 
     def check_replaced(self, forecast: Callable[[], answers.Outcome]) -> None:
         """Raises PreconditionError if a task is replaced whose anonymous volume nobody can keep."""
-        for old in self._anonymous:
-            must_preserve = old.service in self._chosen and self._must_preserve(
+        for old in self._anonymous_volumes:
+            must_preserve = old.service in self._selected_services and self._must_preserve(
                 old.service, self._specs
             )
             if (

@@ -25,15 +25,17 @@ from swarmd.model.settings import prune_threshold, shares_image, updates_image
 def read_policies(loaded: compose.Loaded, stack: str, flag: str) -> dict[str, PullPolicy]:
     """Return the pull policy of each service, by its full name.  The flag overrides the files."""
     if flag == PULL_IF_ALLOWED:
-        own = read_policies(loaded, stack, "")
+        file_policies = read_policies(loaded, stack, "")
         return {
             name: policy if policy is PullPolicy.NEVER else PullPolicy.ALWAYS
-            for name, policy in own.items()
+            for name, policy in file_policies.items()
         }
-    known = {policy.value: policy for policy in PullPolicy}
+    policies_by_value = {policy.value: policy for policy in PullPolicy}
     services = loaded.written["services"]
     return {
-        name_in(stack, name): known.get(flag or str(service.get("pull_policy")), PullPolicy.MISSING)
+        name_in(stack, name): policies_by_value.get(
+            flag or str(service.get("pull_policy")), PullPolicy.MISSING
+        )
         for name, service in services.items()
     }
 
@@ -66,7 +68,7 @@ class ImagePlanner:
         }
         self.lookups: dict[str, str] = {}
         #: the deployed services that keep an image which was set by hand
-        self._manual: set[str] = set()
+        self._with_manual_image: set[str] = set()
 
     def choose(self, pull: str = "") -> list[str]:
         """Decide which image each tag stands for, and return the lines of the plan.
@@ -94,7 +96,8 @@ class ImagePlanner:
                 answers = self.inspect(name, image) if is_mutable(image) else []
                 holders = [node for node in answers if "ImageID" in node]
                 line = choose(name, image, holders)
-                if line := self._avoid_undone_image(name, image, holders) or line:
+                line = self._avoid_undone_image(name, image, holders) or line
+                if line:
                     lines.append(f"{self.short_name(name)} {line}")
         return lines
 
@@ -105,26 +108,28 @@ class ImagePlanner:
         is still there.  Only a service without data follows a policy that always pulls.
         """
         deployed = self._plan.swarm.services.get(name)
-        last = deployed
-        if last is None and self._list_homes(name):
-            last = self.facts.find_last_specs(self.stack, {name}).get(name)
+        last_spec = deployed
+        if last_spec is None and self._list_homes(name):
+            last_spec = self.facts.find_last_specs(self.stack, {name}).get(name)
         labels = self.specs[name]["Labels"]
-        if last is None or last["Labels"].get(IMAGE_LABEL) != labels[IMAGE_LABEL]:
+        if last_spec is None or last_spec["Labels"].get(IMAGE_LABEL) != labels[IMAGE_LABEL]:
             return ""
-        running = tagged_image(_get_image(last))
+        last_image = tagged_image(_get_image(last_spec))
         # A take-over adds a digest to the name as the files have it, which may lack a tag.
-        names = {image, tag_of(image), labels[IMAGE_LABEL]}
-        is_from_files = not names.isdisjoint((running, running.partition("@")[0]))
-        if is_from_files or running.startswith("sha256:"):  # a take-over names images by their ids
+        file_references = {image, tag_of(image), labels[IMAGE_LABEL]}
+        is_from_files = not file_references.isdisjoint((last_image, last_image.partition("@")[0]))
+        if is_from_files or last_image.startswith(
+            "sha256:"
+        ):  # a take-over names images by their ids
             return ""
         if self.policies[name] is PullPolicy.ALWAYS and not may_write_data(self.specs[name]):
             return ""
         if deployed:
-            self._manual.add(name)
+            self._with_manual_image.add(name)
         else:
-            self.lookups[name] = running
+            self.lookups[name] = last_image
         return (
-            f"keeps {short_image(running)}, which was set by hand: write that into the files, "
+            f"keeps {short_image(last_image)}, which was set by hand: write that into the files, "
             f"which still have {short_image(image)}"
         )
 
@@ -139,16 +144,18 @@ class ImagePlanner:
             chosen = holders[0]["ImageID"]
         if chosen not in swarm.undone_images:
             return ""
-        last = swarm.services.get(name) or self.facts.find_last_specs(self.stack, {name}).get(name)
+        last_spec = swarm.services.get(name) or self.facts.find_last_specs(self.stack, {name}).get(
+            name
+        )
         if (
-            last is None
-            or last["Labels"].get(IMAGE_LABEL) != self.specs[name]["Labels"][IMAGE_LABEL]
+            last_spec is None
+            or last_spec["Labels"].get(IMAGE_LABEL) != self.specs[name]["Labels"][IMAGE_LABEL]
         ):
             return ""  # the files ask for it
         if name in swarm.services:
             del self.lookups[name]
-        elif "sha256:" in _get_image(last):
-            self.lookups[name] = _get_image(last)
+        elif "sha256:" in _get_image(last_spec):
+            self.lookups[name] = _get_image(last_spec)
         else:
             return f"runs the {image} that was undone, because its former one has no digest"
         return f"keeps its image, because the newer {image} was undone: see --pull always"
@@ -161,10 +168,10 @@ class ImagePlanner:
         labels = self.specs[name]["Labels"]
         if name in self._plan.swarm.services or not updates_image(labels):
             return ""
-        last = self.facts.find_last_specs(self.stack, {name}).get(name)
-        if last is None or last["Labels"].get(IMAGE_LABEL) != labels[IMAGE_LABEL]:
+        last_spec = self.facts.find_last_specs(self.stack, {name}).get(name)
+        if last_spec is None or last_spec["Labels"].get(IMAGE_LABEL) != labels[IMAGE_LABEL]:
             return ""
-        return _get_image(last) if "@" in _get_image(last) else ""
+        return _get_image(last_spec) if "@" in _get_image(last_spec) else ""
 
     def has_new_image(self, name: str) -> bool:
         """Whether the files name another image than at the last deployment."""
@@ -208,7 +215,7 @@ class ImagePlanner:
         adopted_id = _get_image(deployed) if _get_image(deployed).startswith("sha256:") else ""
         for node in holders:
             is_origin = node["Hostname"] == deployed["Labels"].get(TAKEN_FROM_LABEL)
-            # As Compose would on that host.
+            # Compose would run whatever its host now has under the tag, so we do too.
             if adopted_id and is_origin and node["ImageID"] != adopted_id:
                 self.lookups[name] = node["ImageID"]
                 return f"gets the other {image} that {node['Hostname']} has now"
@@ -217,15 +224,31 @@ class ImagePlanner:
             return ""
         current = self.facts.fetch_running_image(name)
         digest = adopted_id or current["Image"].partition("@")[2] or current["Digest"]
-        running = {digest} if digest else set(current["LocalImages"].values())
-        others = [n for n in holders if running.isdisjoint((n["ImageID"], *n["Digests"]))]
-        if not (running and others) or (newest := self.facts.look_up_digest(image)) in running:
+        running_ids = {digest} if digest else set(current["LocalImages"].values())
+        nodes_with_other_image = [
+            n for n in holders if running_ids.isdisjoint((n["ImageID"], *n["Digests"]))
+        ]
+        if not (running_ids and nodes_with_other_image):
             return ""
-        for node in others:
-            if newest in node["Digests"]:
-                self.lookups[name] = f"{image}@{newest}"
+        return self._choose_registry_image(name, image, running_ids, nodes_with_other_image)
+
+    def _choose_registry_image(
+        self, name: str, image: str, running_ids: set[str], nodes: Sequence[NodeImage]
+    ) -> str:
+        """Switch to the registry's current image if one of `nodes` has it; return the plan's line.
+
+        `running_ids` has the digest or the ids of the image that the service runs now.
+        """
+        registry_digest = self.facts.look_up_digest(image)
+        if registry_digest in running_ids:
+            return ""
+        for node in nodes:
+            if registry_digest in node["Digests"]:
+                self.lookups[name] = f"{image}@{registry_digest}"
                 return f"gets the other {image} that was pulled on {node['Hostname']}"
-        return f"keeps its image, though {others[0]['Hostname']} has another {image}: see --pull always"
+        return (
+            f"keeps its image, though {nodes[0]['Hostname']} has another {image}: see --pull always"
+        )
 
     def is_idle(self, name: str) -> bool:
         """Whether the service is to have no task."""
@@ -238,7 +261,7 @@ class ImagePlanner:
             policy = self.policies[name]
             if self.is_idle(name) or shares_image(labels) or prune_threshold(labels):
                 continue  # only the pre-pull copies an image, or records it for pruning
-            if name in self._manual:
+            if name in self._with_manual_image:
                 continue
             is_changed = name in self.lookups or (
                 policy is PullPolicy.NEVER and self.has_new_image(name)

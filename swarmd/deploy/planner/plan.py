@@ -1,4 +1,4 @@
-"""Orders the planner's parts, and returns all that they have decided for a request."""
+"""Runs the planner's modules in order, and returns all that they have decided for a request."""
 
 import copy
 import functools
@@ -114,9 +114,10 @@ class Plan:
         return self.take_over.filled if self.take_over else set()
 
     def list_kept_warnings(self) -> list[str]:
-        """Return the warnings that the revision keeps.  Those about images' volumes are only shown.
+        """Return the warnings to store with the revision.
 
-        It also keeps the notes without a remedy, since nobody may have seen the plan's lines.
+        Warnings about the images' volumes are only shown, not stored.  Notes without a remedy are
+        normally just lines of the plan, but are stored because nobody may have seen those lines.
         """
         only_shown = self.volumes.warnings() if self.volumes else ()
         warnings = (text for text in self.list_warnings() if text not in only_shown)
@@ -172,12 +173,14 @@ class Plan:
         if self.request.source is not Source.FILES:
             foreign = set()  # a branch or an app has no lasting folder
         for folder in sorted({folders[name] for name in foreign}):
-            deployed = sorted(name for name in folders if folders[name] == folder)
-            lacking = ", ".join(name for name in deployed if name in foreign)
+            folder_services = sorted(name for name in folders if folders[name] == folder)
+            lacking = ", ".join(name for name in folder_services if name in foreign)
             text = (
                 f"The files do not have {lacking}, which {folder} has deployed under the same name"
             )
-            if replaced := ", ".join(name for name in deployed if name in self.specs.services):
+            if replaced := ", ".join(
+                name for name in folder_services if name in self.specs.services
+            ):
                 text += f", and they replace its {replaced}"
             if self.request.remove_orphans:
                 yield f"{text}. With --remove-orphans, {lacking} is removed"
@@ -186,25 +189,30 @@ class Plan:
                     f"{text}. If that is another project, give this one its own `name`. Only if "
                     f"it is the same, add --remove-orphans to remove {lacking}"
                 )
-        own = ", ".join(sorted(orphans - foreign))
-        if own and not self.request.remove_orphans:
-            how = "follow the branch again with" if self.request.source is Source.BRANCH else "add"
-            yield f"The files no longer have {own}: {how} --remove-orphans to remove that"
+        own_orphans = ", ".join(sorted(orphans - foreign))
+        if own_orphans and not self.request.remove_orphans:
+            instruction = (
+                "follow the branch again with" if self.request.source is Source.BRANCH else "add"
+            )
+            yield f"The files no longer have {own_orphans}: {instruction} --remove-orphans to remove that"
 
     def list_risks(self) -> Iterator[str]:
         """Yield the warnings about data that is left behind, or unprotected.  The leader has more."""
         before = self.data.swarm.services
-        known = {*self.specs.services, *self.specs.left_out}
+        in_files = {*self.specs.services, *self.specs.left_out}
         is_pruned = self.request.remove_orphans
-        removed = {name: spec for name, spec in before.items() if is_pruned and name not in known}
+        removed = {
+            name: spec for name, spec in before.items() if is_pruned and name not in in_files
+        }
         after = {name: spec for name, spec in before.items() if name not in removed}
         after |= self.specs.services
         yield from self.binds.warnings
-        replaced = [item.former_volume for item in self.folders.items]
-        yield from describe_unmounted(before, after.values(), replaced)
+        former_volumes = [item.former_volume for item in self.folders.items]
+        yield from describe_unmounted(before, after.values(), former_volumes)
         yield from describe_unprotected({**self.former_specs, **removed}, after)
-        orphans = {name: spec for name, spec in after.items() if name not in known}
-        yield from describe_unprotected(orphans, {n: after[n] for n in after if n not in before})
+        orphans = {name: spec for name, spec in after.items() if name not in in_files}
+        added = {name: spec for name, spec in after.items() if name not in before}
+        yield from describe_unprotected(orphans, added)
         yield from describe_unguarded({**self.former_specs, **removed}, after)
 
     def describe(self) -> Iterator[str]:
@@ -235,8 +243,10 @@ class Plan:
         yield from describe_backup_stops(self.specs, self._list_untouched())
         yield from self._describe_kept_settings()
         yield from self.rollout.lines
-        private = filter(self.request.logins, self._list_images()) if self.request.logins else ()
-        for registry in sorted(set(map(registry_of, private))):
+        images_with_login = (
+            filter(self.request.logins, self._list_images()) if self.request.logins else ()
+        )
+        for registry in sorted(set(map(registry_of, images_with_login))):
             yield f"your login for {registry} is stored in the swarm, unless --with-registry-auth=false"
         yield from describe_departures(
             self.data.files.loaded, self.project.name, self.specs.services, self.data.swarm.services
@@ -246,7 +256,9 @@ class Plan:
         for name, labels in sorted(self.deployed.manual_settings.items()):
             if spec := self.specs.services.get(name):
                 kept = (label for label in labels if label not in spec["Labels"])
-                if shown := [k for k in kept if has_routes(spec) or not k.startswith(ROUTE)]:
+                # The options of a route are mentioned only if the service has a route.
+                shown = [label for label in kept if has_routes(spec) or not label.startswith(ROUTE)]
+                if shown:
                     yield describe_kept_settings(name, shown)
 
     def list_lookups(self) -> Mapping[str, str]:
@@ -301,8 +313,8 @@ def plan_project(
     """
     warnings: list[str] = []
     warn = record_warnings(SILENT._replace(warn=warn), warnings.append).warn
-    read, files = _load(project, request)
-    wanted = chosen(read, request.names, with_dependencies=request.with_dependencies)
+    as_read, files = _load(project, request)
+    selected_names = chosen(as_read, request.names, with_dependencies=request.with_dependencies)
     deployed = request.deployed or facts.fetch_project(project.name)  # before all other facts
     swarm = replace(
         facts.look_at(project.name, request.ignored_nodes),
@@ -311,19 +323,21 @@ def plan_project(
         fetch_places=lambda: deployed.places,
     )
     if request.is_one_off:
-        _drop_waits(read, wanted)
-    loaded, binds, take_over = _plan_take_over(facts, project.name, read, swarm, request, warn)
+        _drop_waits(as_read, selected_names)
+    loaded, binds, take_over = _plan_take_over(facts, project.name, as_read, swarm, request, warn)
     if take_over:
         loaded = take_over.loaded
         swarm = take_over.swarm
     if request.no_build:
-        loaded = skip_builds(loaded, project.name, swarm.services, wanted)
+        loaded = skip_builds(loaded, project.name, swarm.services, selected_names)
     else:
         loaded = _prefer_pulls(facts, project.name, loaded, swarm, request)
     shared = _plan_networks(facts, project.name, loaded, swarm, take_over)
     loaded = shared.loaded
     node = _choose_node(facts, shared, binds, request)
-    tasks = plan_tasks(facts, project.name, loaded, swarm, wanted, scales=request.scales, node=node)
+    tasks = plan_tasks(
+        facts, project.name, loaded, swarm, selected_names, scales=request.scales, node=node
+    )
     loaded = unbuilt(project, binds.pin_services(tasks.loaded), swarm)
     if not take_over:
         is_published = functools.partial(_is_published, facts, request)
@@ -331,7 +345,7 @@ def plan_project(
             swarm, former=find_former_specs(facts, project.name, loaded, swarm, is_published)
         )
     loaded = inherit(loaded, project.name, swarm, take_over.origin if take_over else None)
-    data = plan_data(project, loaded, swarm, wanted)
+    data = plan_data(project, loaded, swarm, selected_names)
     with explain_refusal(data):
         folders = FolderPlanner(
             facts,
@@ -345,12 +359,13 @@ def plan_project(
     data = folders.plan
     volumes = None
     if not request.is_one_off:
-        declared = look_up_volumes(facts, project.name, data.files.loaded, swarm)
-        declared |= take_over.anonymous_targets if take_over else {}
-        volumes = VolumePlanner(facts, data, tasks, declared)
-        started = dict.fromkeys(volumes.adopters & tasks.stopped.keys(), "")
+        declared_volumes = look_up_volumes(facts, project.name, data.files.loaded, swarm)
+        declared_volumes |= take_over.anonymous_targets if take_over else {}
+        volumes = VolumePlanner(facts, data, tasks, declared_volumes)
+        # An empty text means that nothing keeps the stopped server from being started again.
+        stopped_adopters = dict.fromkeys(volumes.adopters & tasks.stopped.keys(), "")
         data = volumes.plan
-        tasks = replace(tasks, stopped={**tasks.stopped, **started})
+        tasks = replace(tasks, stopped={**tasks.stopped, **stopped_adopters})
     data = _fit_reservations(data)
     specs = data.specs(data.files.loaded)
     _check_data(facts, data, binds, specs, warn)
@@ -375,7 +390,7 @@ def plan_project(
         shared=shared,
         warnings=warnings,
         binds=binds,
-        loaded=read,
+        loaded=as_read,
     )
 
 
@@ -395,6 +410,7 @@ def _fit_reservations(data: DataPlan) -> DataPlan:
 
 
 def _name_checkouts(take_over: TakeOver) -> dict[str, str]:
+    """Return, by volume, the name of the host's folder from which the take-over fills it."""
     origin = take_over.origin
     loaded = take_over.loaded
     roots = find_roots(loaded)
@@ -427,8 +443,8 @@ def _plan_take_over(
     """Plan a take-over if requested; else refuse services that would lack their Compose data."""
     if not request.take_over:
         loaded, binds = plan_binds(facts, stack, loaded, swarm)
-        wanted = chosen(loaded, request.names, with_dependencies=request.with_dependencies)
-        for warning in check_installations(facts, stack, loaded, swarm, wanted):
+        selected_names = chosen(loaded, request.names, with_dependencies=request.with_dependencies)
+        for warning in check_installations(facts, stack, loaded, swarm, selected_names):
             warn(warning)
         return loaded, binds, None
     if facts.is_limited():
@@ -480,9 +496,9 @@ def _is_published(facts: Facts, request: Request, image: str) -> bool:
 
 
 def plan_pull(facts: Facts, project: Project, request: Request) -> ImagePlanner:
-    """Find the images and their nodes.  What only forbids a start does not stop a pull."""
+    """Find the images and their nodes.  A problem that only prevents a start does not stop a pull."""
     loaded, _ = project.load(request.profiles, request.names)
-    wanted = chosen(loaded, request.names, with_dependencies=request.with_dependencies)
+    selected_names = chosen(loaded, request.names, with_dependencies=request.with_dependencies)
     swarm = facts.look_at(project.name, request.ignored_nodes)
     if not swarm.has_safeguards():
         raise PreconditionError("the managers are too old for this: use `swarmd up --pull always`")
@@ -490,7 +506,7 @@ def plan_pull(facts: Facts, project: Project, request: Request) -> ImagePlanner:
     loaded, binds = plan_binds(facts, project.name, loaded, swarm)
     loaded = binds.pin_services(plan_tasks(facts, project.name, loaded, swarm, ()).loaded)
     data = plan_data(project, unbuilt(project, loaded, swarm), swarm)
-    specs = data.specs(only(data.files.loaded, wanted))
+    specs = data.specs(only(data.files.loaded, selected_names))
     policies = read_policies(loaded, project.name, "")
     return ImagePlanner(facts, data, specs, policies)
 
@@ -524,12 +540,17 @@ def _check_home_owners(
 
     A service that is deployed like this gets only a warning, since its data may be elsewhere.
     """
-    known = {*specs.services, *specs.left_out}
+    service_names = {*specs.services, *specs.left_out}
     for name, spec in specs.services.items():
         owner = spec["Labels"].get(SHARED_HOME, "")
-        if not owner or owner in known or (full := name_in(specs.stack, owner)) not in known:
+        if not owner or owner in service_names:
             continue
-        text = f"{name} does not stay with {full}, because {SHARED_HOME} needs that full name"
+        full_name = name_in(specs.stack, owner)
+        if full_name not in service_names:
+            continue
+        text = f"{name} does not stay with {full_name}, because {SHARED_HOME} needs that full name"
         if name not in deployed or deployed[name]["Labels"].get(SHARED_HOME) != owner:
             raise PreconditionError(f"{text}: correct the label")
-        warn(f"{text} (`{full}`): see `swarmd volume ls`, and bring their data to one node first")
+        warn(
+            f"{text} (`{full_name}`): see `swarmd volume ls`, and bring their data to one node first"
+        )

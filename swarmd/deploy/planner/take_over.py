@@ -52,15 +52,20 @@ class TakeOver:
         self.is_resumed = origin.installation.phase.is_committed
         #: whether the leader carries out the take-over
         self.is_led = has_handovers(swarm)
-        self._names = [name for name in loaded.model["services"] if origin.list_replicas(name)]
+        #: the short names of the services that have containers under Compose
+        self._service_names = [
+            name for name in loaded.model["services"] if origin.list_replicas(name)
+        ]
         self._check_preconditions(loaded)
-        #: what the next `up` compares the files' image with
+        #: each service's image label, with which the next `up` compares the image in the files
         self._image_labels: dict[str, str] = {}
         self._lines: list[str] = []
         self._copies: list[tuple[Use, Copy]] = []
         self._homes: dict[tuple[str, int], str] = {}
         self.networks: list[str] = []
-        images = {name: self._choose_image(loaded, name, is_published) for name in self._names}
+        images = {
+            name: self._choose_image(loaded, name, is_published) for name in self._service_names
+        }
         self.loaded = replace_builds(loaded, images)
         #: the volumes whose files come from Compose, and not from the project
         self.adopted = set() if swarm.services else origin.name_volumes(loaded)
@@ -69,8 +74,8 @@ class TakeOver:
     def _check_preconditions(self, loaded: compose.Loaded) -> None:
         origin = self.origin
         services = self._current_swarm.services
-        deployed = [name for name in self._names if name_in(origin.stack, name) in services]
-        if origin.installation.phase is Phase.DEPLOYED and deployed != self._names:
+        deployed = [name for name in self._service_names if name_in(origin.stack, name) in services]
+        if origin.installation.phase is Phase.DEPLOYED and deployed != self._service_names:
             raise PreconditionError(f"{origin.stack} was taken over already: leave out --take-over")
         if self.is_resumed:
             return
@@ -90,7 +95,7 @@ class TakeOver:
                 NextStep(f"let {origin.host} take tasks again", args)
             )
         origin.check_containers(loaded)
-        if not self._names:
+        if not self._service_names:
             raise origin.refuse("the files have none of its services: give its own with --file")
         origin.check_uploads(loaded, _has_content)
 
@@ -129,9 +134,11 @@ class TakeOver:
         """The mount paths of the containers' anonymous volumes, by short service name."""
         return {
             name: tuple(
-                m.target for m in self.origin.list_replicas(name)[0].mounts if m.is_anonymous
+                mount.target
+                for mount in self.origin.list_replicas(name)[0].mounts
+                if mount.is_anonymous
             )
-            for name in self._names
+            for name in self._service_names
             if name_in(self.origin.stack, name) not in self._current_swarm.services
         }
 
@@ -162,23 +169,23 @@ class TakeOver:
         homes |= self.add_homes(data).homes
         return {home_label(*slot): node_id for slot, node_id in homes.items() if node_id}
 
-    def _find_rivals(self) -> dict[str, set[str]]:
+    def _find_diverged_copies(self) -> dict[str, set[str]]:
         """Return, by volume, the nodes with a copy that may have writes which Compose lacks."""
-        rivals = {
+        diverged = {
             copy.volume: self.origin.find_rivals(use, copy.volume, self._current_swarm)
             for use, copy in self._copies
         }
-        return {volume: nodes for volume, nodes in rivals.items() if nodes}
+        return {volume: nodes for volume, nodes in diverged.items() if nodes}
 
     def describe_conflict(self) -> str:
         """Return the question for the user if both sides may have written, or else ""."""
-        if not (rivals := self._find_rivals()):
+        if not (diverged := self._find_diverged_copies()):
             return ""
         lines = [
             f"both Compose on {self.origin.host} and the swarm have data of {self.origin.stack}, and each may have writes that the other lacks:",
             *(
                 f"  volume {name} on {self._current_swarm.names(nodes)}"
-                for name, nodes in rivals.items()
+                for name, nodes in diverged.items()
             ),
             "A take-over goes on with Compose's, and sets these aside",
         ]
@@ -187,13 +194,13 @@ class TakeOver:
     def describe_release(self) -> dict[str, object]:
         """Return the request that marks the swarm's copies as old, or {} if none is in the way."""
         swarm = self._current_swarm
-        rivals = self._find_rivals()
+        diverged = self._find_diverged_copies()
         homes = {node_id for slot in self._homes for node_id in swarm.places.find_homes(*slot)}
         is_lost = any(swarm.is_lost(owner) for owner, _ in self._homes)
-        if not (rivals or is_lost or homes - {self.origin.node_id}):
+        if not (diverged or is_lost or homes - {self.origin.node_id}):
             return {}
         return {
-            "Volumes": {name: sorted(nodes) for name, nodes in rivals.items()},
+            "Volumes": {name: sorted(nodes) for name, nodes in diverged.items()},
             "Shared": [
                 copy.volume for use, copy in self._copies if copy.volume == use.mount.source
             ],
@@ -211,7 +218,7 @@ class TakeOver:
             networks=tuple(self.networks),
             dependencies={
                 name: tuple(sorted(chosen(self.loaded, [name], with_dependencies=True) - {name}))
-                for name in self._names
+                for name in self._service_names
             },
         )
 
@@ -230,15 +237,15 @@ class TakeOver:
                 line = f"{use.title} is copied to volume {copy.volume}"
                 yield Remark(line, "copied to a volume", use.title)
         yield from (Remark(f"network {name} is replaced by the stack's") for name in self.networks)
-        for name in self._names:
-            if own_name := self.loaded.written["services"][name].get("container_name"):
-                yield f"scripts with `docker exec {own_name}` need `swarmd -p {self.origin.stack} exec {name}`"
+        for name in self._service_names:
+            if container_name := self.loaded.written["services"][name].get("container_name"):
+                yield f"scripts with `docker exec {container_name}` need `swarmd -p {self.origin.stack} exec {name}`"
 
     def list_warnings(self, specs: compose.StackSpecs) -> Iterator[str]:
         """Yield a warning for each way in which the stack will differ from the installation."""
         services = specs.services
         if not self.is_resumed:
-            for name in self._names:
+            for name in self._service_names:
                 count = len(self.origin.list_replicas(name))
                 mode = services[name_in(self.origin.stack, name)]["Mode"]
                 if mode.get("Replicated", {}).get("Replicas", count) < count:
@@ -251,7 +258,7 @@ class TakeOver:
                 if "pre_stop" in self.loaded.written["services"][name]:
                     yield f"Compose's {name} is stopped without its pre_stop hooks: if it needs them, run `docker compose stop` first"
         for container in self.origin.installation.containers:
-            if container.service not in self._names and not container.is_one_off:
+            if container.service not in self._service_names and not container.is_one_off:
                 yield f"The stopped container {container.name} is not taken over, and keeps its data"
 
 
@@ -284,11 +291,13 @@ def find_former_specs(
 def _has_default_traefik_names(labels: Collection[str]) -> bool:
     """Return whether Traefik derives a container's rule or service name by default.
 
-    It does so from Compose's labels, which tasks lack.
+    Traefik derives those defaults from the labels that Compose sets, and tasks lack these labels.
     """
-    own = [label for label in labels if label.startswith("traefik.")]
-    has_rule = any(label.endswith(".rule") for label in own)
-    return bool(own) and not (has_rule and any(".services." in label for label in own))
+    traefik_labels = [label for label in labels if label.startswith("traefik.")]
+    has_rule = any(label.endswith(".rule") for label in traefik_labels)
+    return bool(traefik_labels) and not (
+        has_rule and any(".services." in label for label in traefik_labels)
+    )
 
 
 def _advise_recreation(container: ComposeContainer) -> str:

@@ -39,7 +39,8 @@ class TaskPlan:
 
     def list_started(self) -> list[str]:
         """Return the ids of the services that are told to start after the updates."""
-        # The update has ended a user's stop, but the server may have exited before that.
+        # The update itself resumes a service that a user has stopped.  It is started all the same,
+        # because its server may have exited before the user stopped it.
         names = sorted({*self.restarted, *self._list_resumed()})
         return [self.progress[name]["ID"] for name in names]
 
@@ -53,7 +54,7 @@ class TaskPlan:
 
     def list_renamed(self, specs: compose.StackSpecs) -> set[str]:
         """Return the services whose tasks have a domain name that the files have changed or removed."""
-        return {name for name, had in self._compare_domains(specs).items() if had}
+        return {name for name, old_domain in self._compare_domains(specs).items() if old_domain}
 
     def _compare_domains(self, specs: compose.StackSpecs) -> dict[str, str]:
         """Return the current domain name of each deployed service that gets another."""
@@ -98,7 +99,9 @@ class TaskPlan:
                 "each node's own, write the port in the long form, with `mode: host`"
             )
         # An earlier version may have deployed the same files, and an upgrade restarts nothing.
-        if names := [name for name, had in self._compare_domains(specs).items() if not had]:
+        if names := [
+            name for name, old_domain in self._compare_domains(specs).items() if not old_domain
+        ]:
             yield (
                 f"only new tasks of {self._format_names(names)} get the `domainname`: "
                 "--force-recreate replaces those that run"
@@ -125,21 +128,27 @@ class TaskPlan:
         yield from project_tasks.warn_of_sockets(specs.services, self.swarm)
         yield from filter(None, self.stopped.values())
         nodes = self.versions.get("Nodes", {})
-        old = {key for key in nodes.keys() & self.swarm.nodes.keys() if _is_too_old(nodes[key])}
+        old_node_ids = {
+            key for key in nodes.keys() & self.swarm.nodes.keys() if _is_too_old(nodes[key])
+        }
         if _is_too_old(self.versions):
             yield (
                 "Tasks keep a swarm's names and health checks, and stopped servers stay so: "
                 "upgrade swarmd on all managers, then run `swarmd up` again"
             )
-        elif old:
+        elif old_node_ids:
             yield (
-                f"Tasks on {self.swarm.names(old)} keep a swarm's names and health checks: "
+                f"Tasks on {self.swarm.names(old_node_ids)} keep a swarm's names and health checks: "
                 "upgrade swarmd there"
             )
         if any(DOMAIN_NAME in spec["Labels"] for spec in specs.services.values()):
-            known = nodes.keys() & self.swarm.nodes.keys()
-            if old := {k for k in known if nodes[k].get("FeatureLevel", 0) < DOMAIN_NAME_LEVEL}:
-                yield f"Tasks on {self.swarm.names(old)} get no `domainname`: upgrade swarmd there"
+            node_ids = nodes.keys() & self.swarm.nodes.keys()
+            if old_node_ids := {
+                node_id
+                for node_id in node_ids
+                if nodes[node_id].get("FeatureLevel", 0) < DOMAIN_NAME_LEVEL
+            }:
+                yield f"Tasks on {self.swarm.names(old_node_ids)} get no `domainname`: upgrade swarmd there"
 
     def _format_names(self, names: Collection[str]) -> str:
         return ", ".join(sorted(name.removeprefix(f"{self.stack}_") for name in names))
@@ -165,9 +174,10 @@ def plan_tasks(  # noqa: PLR0913 - all that the outcome depends on
     node: str | None = None,
 ) -> TaskPlan:
     """Plan the tasks of the services `names`.  Raises InvalidArgumentError."""
-    # A deployed service has done without its address, and must stay open to updates.
-    new = [name for name in names if name_in(stack, name) not in swarm.services]
-    project_tasks.check_fixed_addresses(loaded, new)
+    # Only new services are refused for a fixed address.  A deployed service already runs without
+    # that address, and it must remain possible to update it.
+    new_services = [name for name in names if name_in(stack, name) not in swarm.services]
+    project_tasks.check_fixed_addresses(loaded, new_services)
     loaded = project_tasks.note_dead_addresses(loaded)
     hostnames = project_tasks.choose_nodes(loaded, stack, swarm, node)
     loaded = project_tasks.scale_services(loaded, stack, scales)
@@ -181,8 +191,8 @@ def plan_tasks(  # noqa: PLR0913 - all that the outcome depends on
     if not _is_too_old(versions):
         loaded = project_tasks.add_compose_labels(loaded)
         if deployed := {name_in(stack, name) for name in names} & swarm.services.keys():
-            listed = facts.list_verdicts(stack)
-            progress = {status["Name"]: status for status in listed if status["Name"] in deployed}
+            verdicts = facts.list_verdicts(stack)
+            progress = {status["Name"]: status for status in verdicts if status["Name"] in deployed}
     stopped = {
         name: _explain_obstacle(swarm, name)
         for name, status in progress.items()
@@ -194,8 +204,8 @@ def plan_tasks(  # noqa: PLR0913 - all that the outcome depends on
 def _explain_obstacle(swarm: Swarm, name: str) -> str:
     """Return what data a stopped server would lose by a restart, or "" if it loses none."""
     for volume in swarm.volumes()["Volumes"]:
-        is_own = any(task.partition(".")[0] == name for task in volume["UsedBy"])
-        if is_own and volume["IsAnonymous"] and not any(swarm.users(volume["Name"])):
+        is_used_by_service = any(task.partition(".")[0] == name for task in volume["UsedBy"])
+        if is_used_by_service and volume["IsAnonymous"] and not any(swarm.users(volume["Name"])):
             return (
                 f"{name} has stopped, and starts again only when it changes, because it has the "
                 f"anonymous volume {volume['Name']}: to keep that data, mount it as an external volume"

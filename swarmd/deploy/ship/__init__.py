@@ -11,7 +11,7 @@ are sent.
     docker     runs the client's `docker`
     tags       the temporary tags of builds
     archives   an image's content, and the archive of its missing layers
-    _streaming  that archive straight from `docker save`
+    _streaming  streams that archive from `docker save`, without a temporary file
     push       gets single layers out of the client's engine
     receiver   the registry on the loopback to which the engine pushes them
     copies     spare copies of an image, made once its tasks have started

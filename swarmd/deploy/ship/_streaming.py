@@ -48,19 +48,21 @@ def stream_archive(
 
 
 def _select_files(
-    config: bytes, saved: Iterator[bytes], known: int
+    config: bytes, saved: Iterator[bytes], known_count: int
 ) -> Iterator[tuple[bytes, bool]]:
     """Yield the parts of the new tar archive, each with whether it ends between two files.
 
     A skipped file yields empty parts, so that the caller can keep the upload alive.
     """
-    wanted = {f"blobs/{digest.replace(':', '/')}" for digest in layers_of(config)[known:]}
+    missing_blobs = {
+        f"blobs/{digest.replace(':', '/')}" for digest in layers_of(config)[known_count:]
+    }
     yield make_tar_header("config", len(config)) + config + _pad(len(config)), True
     with tarfile.open(fileobj=cast("IO[bytes]", _Reader(saved)), mode="r|") as archive:
         for member in filter(tarfile.TarInfo.isfile, archive):
             content = cast("IO[bytes]", archive.extractfile(member))
             chunks = iter(functools.partial(content.read, _CHUNK_BYTES), b"")
-            if member.name in wanted:
+            if member.name in missing_blobs:
                 yield make_tar_header(member.name, member.size), False
                 yield from ((chunk, False) for chunk in chunks)
                 yield _pad(member.size), True

@@ -39,13 +39,13 @@ def config_of(inspected: Json) -> bytes:
     It has no time, no history and no attestation, so equal content has an equal digest.  The id
     of the built image would not do: it depends on the image store, and may change with each build.
     """
-    given = inspected.get("Config") or {}
+    built_config = inspected.get("Config") or {}
     config = {
         "architecture": inspected["Architecture"],
         "variant": inspected.get("Variant"),
         "os": inspected["Os"],
         "created": "1970-01-01T00:00:00Z",
-        "config": {key: given[key] for key in _SETTINGS if given.get(key)},
+        "config": {key: built_config[key] for key in _SETTINGS if built_config.get(key)},
         "rootfs": {"type": "layers", "diff_ids": inspected["RootFS"].get("Layers") or []},
     }
     present = {key: value for key, value in config.items() if value not in (None, "")}
@@ -88,7 +88,8 @@ def make_zstd_compressor() -> zstd.ZstdCompressor:
 
 def _choose_zstd_options() -> dict[int, int]:
     parameter = zstd.CompressionParameter
-    threads = min(os.cpu_count() or 1, _MAX_ZSTD_THREADS, parameter.nb_workers.bounds()[1])
+    _, max_workers = parameter.nb_workers.bounds()
+    threads = min(os.cpu_count() or 1, _MAX_ZSTD_THREADS, max_workers)
     return {parameter.compression_level: _ZSTD_LEVEL, parameter.nb_workers: threads}
 
 
@@ -109,7 +110,7 @@ def decompress(layer: IO[bytes]) -> IO[bytes]:
     return cast("IO[bytes]", zstd.open(layer) if start == ZSTD_MAGIC else gzip.open(layer))
 
 
-def _read_saved(saved: Path, digests: tuple[str, ...], known: int) -> Iterator[IO[bytes]]:
+def _read_saved(saved: Path, digests: tuple[str, ...], known_count: int) -> Iterator[IO[bytes]]:
     """Yield each missing layer uncompressed."""
     with tarfile.open(saved) as archive:
         images = json.load(_open_member(archive, "manifest.json"))
@@ -120,7 +121,7 @@ def _read_saved(saved: Path, digests: tuple[str, ...], known: int) -> Iterator[I
         )
         if (image := next(matching, None)) is None:
             raise PreconditionError("`docker save` wrote another image than the one that was built")
-        for name in dict.fromkeys(image["Layers"][known:]):
+        for name in dict.fromkeys(image["Layers"][known_count:]):
             layer = _open_member(archive, name)
             if (unpacked := decompress(layer)) is layer:
                 yield layer
@@ -132,14 +133,14 @@ def _read_saved(saved: Path, digests: tuple[str, ...], known: int) -> Iterator[I
 
 def _open_member(archive: tarfile.TarFile, name: str) -> IO[bytes]:
     try:
-        found = archive.extractfile(name)
+        content = archive.extractfile(name)
     except KeyError:
-        found = None
-    if found is None:
+        content = None
+    if content is None:
         # The containerd store downloads no layer that it has unpacked before, so a pull cannot help.
         raise PreconditionError(
             f"`docker save` left out {name}, because this machine's engine has a layer only in "
             "unpacked form: remove the base image, and the images, containers and build cache that "
             "share its layers. Then build again"
         )
-    return found
+    return content

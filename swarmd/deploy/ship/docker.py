@@ -81,7 +81,7 @@ class Docker:
     def architecture(self) -> str:
         """The engine's architecture, as Go names it.
 
-        It is slow to fetch: the engine runs programs.
+        It is slow to fetch, because the engine runs other programs to report their versions too.
         """
         return self._call_engine(
             lambda engine: str(engine.get("/version")["Arch"]),
@@ -267,19 +267,21 @@ def _estimate_top_bytes(history: Sequence[Json], layer_count: int, top_count: in
     sizes = [step["Size"] for step in history if step["Size"] or "WORKDIR " in step["CreatedBy"]]
     if len(sizes) != layer_count:
         sizes = list(filter(None, sizes))
-    return sum(sizes[: max(0, top_count - (layer_count - len(sizes)))])
+    # The history lists the top layer first.  Assume that the empty layers are all at the top.
+    empty_count = layer_count - len(sizes)
+    return sum(sizes[: max(0, top_count - empty_count)])
 
 
 def _skip_cached_steps(lines: Iterable[str]) -> Iterator[str]:
     """Yield the classic builder's output without image ids, and without the steps that were cached."""
-    step = ""
+    pending_step = ""
     for line in lines:
-        if step and not line.startswith(_CACHED):
-            yield step
-        step = line if _STEP.match(line) else ""
-        if not (step or _NOISE.match(line)):
+        if pending_step and not line.startswith(_CACHED):
+            yield pending_step
+        pending_step = line if _STEP.match(line) else ""
+        if not (pending_step or _NOISE.match(line)):
             yield line
-    yield step
+    yield pending_step
 
 
 def check_sources(recipe: Recipe) -> None:
@@ -288,8 +290,8 @@ def check_sources(recipe: Recipe) -> None:
         return
     if not os.path.isdir(recipe.context):  # noqa: PTH112 - Path's raises for a closed folder
         raise recipe.at.refusal(f"the context {recipe.context} is no folder: correct the path")
-    usual = [f"{recipe.context}/{name}" for name in ("Dockerfile", "dockerfile")]
-    files = [recipe.file] if recipe.file else usual
+    default_files = [f"{recipe.context}/{name}" for name in ("Dockerfile", "dockerfile")]
+    files = [recipe.file] if recipe.file else default_files
     if not (recipe.dockerfile or any(map(os.path.exists, files))):
         raise recipe.at.refusal(f"there is no {files[0]}: name the file with `dockerfile`")
 

@@ -33,9 +33,9 @@ class KnownLayers:
         """Return how many of the lowest layers the manager has.  The caller must send the others."""
         if self._is_outdated or time.perf_counter() - self._fetched_at > _MAX_AGE_S:
             self._fetch()
-        known = count_known(layers, self._chains)
-        self._is_outdated = known < len(layers)
-        return known
+        known_count = count_known(layers, self._chains)
+        self._is_outdated = known_count < len(layers)
+        return known_count
 
     def _fetch(self) -> None:
         try:

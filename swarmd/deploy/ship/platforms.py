@@ -10,15 +10,15 @@ _MAX_NAMES_SHOWN = 3
 
 def node_platforms(nodes: Iterable[api.Node]) -> dict[str, list[str]]:
     """Return the host names of the nodes that may get tasks, by their platform."""
-    found: dict[str, list[str]] = {}
+    hostnames_by_platform: dict[str, list[str]] = {}
     described = [
         node for node in nodes if node["Description"].get("Platform", {}).get("Architecture")
     ]
     usable = [node for node in described if node["Spec"]["Availability"] != "drain"]
     for node in usable or described:
         platform = platform_of(node["Description"]["Platform"]["Architecture"])
-        found.setdefault(platform, []).append(node["Description"]["Hostname"])
-    return found
+        hostnames_by_platform.setdefault(platform, []).append(node["Description"]["Hostname"])
+    return hostnames_by_platform
 
 
 def architecture_of(platform: str) -> str:
@@ -27,7 +27,11 @@ def architecture_of(platform: str) -> str:
     For example, both `linux/arm64/v8` and `linux/aarch64` give `arm64`.
     """
     system, _, rest = platform.partition("/")
-    return platform_of(rest.partition("/")[0]).split("/")[1] if system == "linux" else ""
+    if system != "linux":
+        return ""
+    architecture, _, _variant = rest.partition("/")
+    normalized_platform = platform_of(architecture)
+    return normalized_platform.split("/")[1]
 
 
 def chosen(asked: str, nodes: dict[str, list[str]]) -> str:
@@ -36,17 +40,17 @@ def chosen(asked: str, nodes: dict[str, list[str]]) -> str:
     `asked` is the platform in the Compose file, if any, and `nodes` is the result of
     `node_platforms`.
     """
-    listed = " and ".join(
+    node_summary = " and ".join(
         f"{platform} ({_abbreviate_names(nodes[platform])})" for platform in sorted(nodes)
     )
     if not nodes:
         raise ValueError("no node has reported its architecture yet: try again in a moment")
     if asked and architecture_of(asked) not in map(architecture_of, nodes):
-        raise ValueError(f"no node runs {asked}, the nodes are {listed}: change the platform")
+        raise ValueError(f"no node runs {asked}, the nodes are {node_summary}: change the platform")
     if not asked and len(nodes) > 1:
         most_common = max(sorted(nodes), key=lambda platform: len(nodes[platform]))
         raise ValueError(
-            f"the nodes are {listed}, and a built image has one platform: give the service a key "
+            f"the nodes are {node_summary}, and a built image has one platform: give the service a key "
             f"such as `platform: {most_common}`, and it runs only on those nodes"
         )
     return asked or next(iter(nodes))

@@ -109,8 +109,9 @@ def _is_port_free(port: int) -> bool:
 def _push(engine: Client, receiver: Receiver) -> str:
     """Push until the receiver is complete, and return the error, if any.
 
-    The classic store sends layers that no registry has had without asking, from the top down.
-    Closing the connection cancels the rest.
+    If no registry has had a layer, the classic store sends it without asking whether it is needed.
+    It begins with the top layer, so closing the connection once the receiver is complete cancels
+    the lower ones.
     """
     response = engine.call("POST", f"/images/{receiver.repository}/push", {"tag": _TAG}, _NO_LOGIN)
     output = bytearray()

@@ -51,10 +51,10 @@ class Receiver(socketserver.ThreadingTCPServer):
     def __init__(self, layers: Sequence[str], known: int) -> None:
         super().__init__(("127.0.0.1", 0), _Handler)
         self._layer_count = len(layers)
-        self._known = known
-        self._wanted = frozenset(layers[known:])
+        self._known_count = known
+        self._missing_layers = frozenset(layers[known:])
         #: The digests of the blobs that need not be sent.  It is None until the manifest arrives.
-        self._present: set[str] | None = None
+        self._skippable_blobs: set[str] | None = None
         self.secret = secrets.token_hex(16)
         self.repository = f"127.0.0.1:{self.server_address[1]}/{self.secret}"
         #: The uncompressed layers that have arrived, by digest.
@@ -69,12 +69,12 @@ class Receiver(socketserver.ThreadingTCPServer):
     @property
     def is_complete(self) -> bool:
         """Whether all wanted layers have arrived."""
-        return len(self.files) == len(self._wanted)
+        return len(self.files) == len(self._missing_layers)
 
     @property
     def has_manifest(self) -> bool:
         """Whether the manifest has arrived, so that another push would send the missing layers."""
-        return self._present is not None
+        return self._skippable_blobs is not None
 
     @contextlib.contextmanager
     def serve(self) -> Iterator[None]:
@@ -98,12 +98,12 @@ class Receiver(socketserver.ThreadingTCPServer):
 
     def has_blob(self, digest: str) -> bool:
         """Whether the engine may skip this blob."""
-        return self._present is None or digest in self._present
+        return self._skippable_blobs is None or digest in self._skippable_blobs
 
     def commit_blob(self, digest: str) -> None:
         """Record an upload's end, which the classic store verifies with `has_blob`."""
-        if self._present is not None:
-            self._present.add(digest)
+        if self._skippable_blobs is not None:
+            self._skippable_blobs.add(digest)
 
     def add_blob(self, blob: IO[bytes]) -> None:
         """Keep the blob's content if it is a wanted layer."""
@@ -114,7 +114,7 @@ class Receiver(socketserver.ThreadingTCPServer):
                 hasher.update(chunk)
                 file.write(chunk)
             digest = f"sha256:{hasher.hexdigest()}"
-            if digest in self._wanted and self.files.setdefault(digest, file) is file:
+            if digest in self._missing_layers and self.files.setdefault(digest, file) is file:
                 cleanup.pop_all()
                 if self.is_complete:
                     self.on_complete()
@@ -131,7 +131,9 @@ class Receiver(socketserver.ThreadingTCPServer):
             return True
         if len(layers) == self._layer_count:
             digests = [layer.digest for layer in layers]
-            self._present = set(digests[: self._known]) - set(digests[self._known :])
+            self._skippable_blobs = set(digests[: self._known_count]) - set(
+                digests[self._known_count :]
+            )
         return False
 
 
@@ -212,7 +214,7 @@ class _Handler(BaseHTTPRequestHandler):
 
     def _read_exactly(self, size: int) -> Iterator[bytes]:
         while size > 0:
-            # Any further layer only keeps the engine busy with its compression.
+            # Abort once all missing layers are here, so that the engine stops compressing others.
             if self.server.is_complete or not (chunk := self.rfile.read(min(size, _CHUNK_BYTES))):
                 raise ConnectionAbortedError
             size -= len(chunk)

@@ -120,9 +120,9 @@ class _RecipeReader:
                     "swarmd does not build with this key: remove it, or build and push the image "
                     "yourself"
                 )
-        read = cast("dict[str, Any]", shapes.fields(_KEYS)(given, at))
+        parsed = cast("dict[str, Any]", shapes.fields(_KEYS)(given, at))
         # Compose's dialect keeps zeros, such as `no_cache: false`.
-        self._build = {key: value for key, value in read.items() if value}
+        self._build = {key: value for key, value in parsed.items() if value}
         self._variables: dict[str, str] = {}
 
     def recipe(self, nodes: dict[str, list[str]]) -> Recipe:
@@ -153,14 +153,14 @@ class _RecipeReader:
         )
 
     def _read_platform(self) -> str:
-        listed = self._build.get("platforms", [])
-        if asked := self._service.get("platform"):
-            return str(asked)
-        if len(listed) > 1:
+        build_platforms = self._build.get("platforms", [])
+        if service_platform := self._service.get("platform"):
+            return str(service_platform)
+        if len(build_platforms) > 1:
             raise ValueError(
                 "a built image has one platform: choose it with the service's `platform`"
             )
-        return str(listed[0]) if listed else ""
+        return str(build_platforms[0]) if build_platforms else ""
 
     def _resolve_path(self, text: str) -> str:
         if is_remote(text):

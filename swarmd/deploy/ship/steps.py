@@ -59,21 +59,21 @@ def build_and_ship(  # noqa: PLR0913 - the keywords are optional
     """
     if not any("build" in service for service in loaded.written["services"].values()):
         return loaded
-    known = KnownLayers(client, stack)
-    wanted = recipes(
+    known_layers = KnownLayers(client, stack)
+    build_recipes = recipes(
         loaded, str(folder), node_platforms(nodes or cast("list[api.Node]", client.list("/nodes")))
     )
-    shipper = _Shipper(client, stack, Docker(), say, known)
-    for recipe in wanted:
+    shipper = _Shipper(client, stack, Docker(), say, known_layers)
+    for recipe in build_recipes:
         shipper.docker.check(recipe)
     if loaded.is_compose:
         order = in_start_order(loaded.model["services"])
-        wanted.sort(key=lambda recipe: order.index(recipe.service))
+        build_recipes.sort(key=lambda recipe: order.index(recipe.service))
     built = {}
     with shipper.cleanup:
         # Import the slow `push` module now, because this process is idle while the builder works.
         shipper.cleanup.enter_context(run_in_background(_import_push))
-        for recipe in wanted:
+        for recipe in build_recipes:
             built[recipe.service] = shipper.build(recipe, is_quiet=is_quiet)
             if loaded.is_compose and (
                 local_name := _name_as_compose(loaded, stack, recipe.service)
@@ -89,7 +89,7 @@ def build_and_ship(  # noqa: PLR0913 - the keywords are optional
         copies.start()
     for service, name in names.items():
         on_built(name, built[service])
-    return with_images(loaded, names, [name for recipe in wanted for name in recipe.secrets])
+    return with_images(loaded, names, [name for recipe in build_recipes for name in recipe.secrets])
 
 
 def _import_push() -> None:
@@ -125,7 +125,7 @@ def with_images(loaded: Loaded, names: Mapping[str, str], build_secrets: Sequenc
         key: names.get(key) or by_tag.get(_normalize_tag(service))
         for key, service in services.items()
     }
-    used = {
+    used_secrets = {
         secret["source"] for service in services.values() for secret in service.get("secrets", ())
     }
     model = {
@@ -137,11 +137,11 @@ def with_images(loaded: Loaded, names: Mapping[str, str], build_secrets: Sequenc
         "secrets": {
             name: secret
             for name, secret in loaded.model["secrets"].items()
-            if name in used or name not in build_secrets
+            if name in used_secrets or name not in build_secrets
         },
     }
-    done = {(service, key) for service in names for key in ("build", "platform")}
-    notes = tuple(note for note in loaded.notes if (note.service, note.key) not in done)
+    handled_keys = {(service, key) for service in names for key in ("build", "platform")}
+    notes = tuple(note for note in loaded.notes if (note.service, note.key) not in handled_keys)
     return replace(loaded, model=cast("Model", model), notes=notes)
 
 
@@ -159,10 +159,10 @@ class _Shipper:
         self._stack = stack
         self.docker = docker
         self._progress, self._warn = say
-        self._known = known
+        self._known_layers = known
         self._has_new_image = False
         #: the ids of the services' former builds
-        self._replaced: list[str] = []
+        self._replaced_ids: list[str] = []
         #: removes the builds' temporary tags
         self.cleanup = contextlib.ExitStack()
 
@@ -175,11 +175,12 @@ class _Shipper:
         self._progress(f"Building {recipe.service}{platform_note}")
         repository = built_name(self._stack, recipe.service, "", "").partition(":")[0]
         tag = tags.PREFIX + repository.removeprefix(BUILT)
-        # Another command may build the same service on this engine meanwhile, and take that tag.
-        own_tag = tags.make_temporary_tag(tag, _now())
-        self.cleanup.callback(tags.remove_temporary_tag, self.docker, own_tag, self._warn)
+        # Build under a unique tag first.  Another command may build the same service on this
+        # engine meanwhile, and would then move `tag` to its own image.
+        temporary_tag = tags.make_temporary_tag(tag, _now())
+        self.cleanup.callback(tags.remove_temporary_tag, self.docker, temporary_tag, self._warn)
         former_id = self.docker.find_id(tag)
-        image = self.docker.build(recipe, own_tag, is_quiet=is_quiet)
+        image = self.docker.build(recipe, temporary_tag, is_quiet=is_quiet)
         if image is None:
             advice = (
                 f". A build for {recipe.platform} may need buildx and QEMU" if platform_note else ""
@@ -188,7 +189,7 @@ class _Shipper:
                 f"it failed, so nothing was deployed: see the lines above{advice}"
             )
         if former_id and former_id != image["Id"]:
-            self._replaced.append(former_id)
+            self._replaced_ids.append(former_id)
         self.tag(image, tag)  # keeps the cache of the builder without buildx
         if (image["Os"], image["Architecture"]) != ("linux", architecture):
             raise recipe.at.refusal(
@@ -207,7 +208,7 @@ class _Shipper:
         """Remove former builds and the tags of killed commands, unless nothing has changed."""
         if self._has_new_image:
             tags.remove_stale_tags(self.docker, _now(), self._warn)
-        for image_id in self._replaced:
+        for image_id in self._replaced_ids:
             self.docker.remove_if_dangling(image_id)
 
     def ship(self, service: str, image: Json, copies: PendingCopies | None) -> str:
@@ -217,42 +218,45 @@ class _Shipper:
         layers = layers_of(config)
         query = {"name": name}
         try:
-            known = self._known.count(layers)
-            if layers[known:]:
-                self._progress(f"Shipping {service}: {len(layers) - known} of {len(layers)} layers")
+            known_count = self._known_layers.count(layers)
+            has_new_layers = known_count < len(layers)
+            if has_new_layers:
+                self._progress(
+                    f"Shipping {service}: {len(layers) - known_count} of {len(layers)} layers"
+                )
             if copies:
                 query["only"] = "load"
-            size, answer = self._upload(query, config, image, known)
+            size, answer = self._upload(query, config, image, known_count)
         except (SwarmError, OSError) as error:
             raise PreconditionError(
                 f"failed to ship the image of {service}, so nothing was deployed: {error}"
             ) from error
-        sent = f"{len(layers) - known} of {len(layers)} layers, {_format_size(size)}"
+        sent = f"{len(layers) - known_count} of {len(layers)} layers, {_format_size(size)}"
         where = f"kept on {', '.join(answer['Nodes'])}" if answer["Nodes"] else "not copied yet"
         if copies and answer.get("NeedsCopies"):  # a manager before 0.4 has made them
             copies.add(service, name)
-            where = "copies follow" if layers[known:] else ""
-        details = filter(None, (sent if layers[known:] else "no new layer", where))
+            where = "copies follow" if has_new_layers else ""
+        details = filter(None, (sent if has_new_layers else "no new layer", where))
         self._progress(one_line(f"Shipped {service}: {', '.join(details)}"))
         warn_of_missing_copies(service, answer, self._warn)
         return name
 
     def _fetch_layers(
-        self, image: Json, layers: Sequence[str], known: int, cleanup: contextlib.ExitStack
+        self, image: Json, layers: Sequence[str], known_count: int, cleanup: contextlib.ExitStack
     ) -> list[IO[bytes]] | None:
         """Return the missing layers; or say why the whole image must be saved, and return None."""
-        if not layers[known:]:
+        if not layers[known_count:]:
             return []
         reason = "this stack has shipped none of its layers"  # a push would only add a compression
-        if known:
+        if known_count:
             from swarmd.deploy.ship.push import fetch_layers  # noqa: PLC0415 - slow to import
 
             try:
-                if not self.docker.is_save_faster(image, len(layers) - known):
+                if not self.docker.is_save_faster(image, len(layers) - known_count):
                     files = fetch_layers(
-                        self.docker.host, image["Id"], layers, known, cleanup, warn=self._warn
+                        self.docker.host, image["Id"], layers, known_count, cleanup, warn=self._warn
                     )
-                    return [files[digest] for digest in dict.fromkeys(layers[known:])]
+                    return [files[digest] for digest in dict.fromkeys(layers[known_count:])]
                 reason = "much of it is new"
             except (SwarmError, OSError) as error:
                 reason = str(error)
@@ -260,10 +264,10 @@ class _Shipper:
         return None
 
     def _upload(
-        self, query: Mapping[str, str], config: bytes, image: Json, known: int
+        self, query: Mapping[str, str], config: bytes, image: Json, known_count: int
     ) -> tuple[int, Json]:
         """Upload the image, and return the number of bytes sent and the manager's answer."""
-        is_zstd = self._known.reads_zstd
+        is_zstd = self._known_layers.reads_zstd
         with (
             tempfile.TemporaryDirectory(prefix="swarmd-", dir=choose_large_temp_dir()) as folder,
             contextlib.ExitStack() as cleanup,
@@ -272,11 +276,11 @@ class _Shipper:
             saved = Path(folder, "saved")
             stream = None
             with report_progress(self._progress, "reading the image from your engine"):
-                layers = self._fetch_layers(image, layers_of(config), known, cleanup)
+                layers = self._fetch_layers(image, layers_of(config), known_count, cleanup)
                 if layers is None:
                     stream = self._save(image, saved, cleanup)
             if stream:
-                return self._send_stream(query, stream_archive(config, stream, known))
+                return self._send_stream(query, stream_archive(config, stream, known_count))
             with (
                 file.open("wb") as target,
                 report_progress(
@@ -285,7 +289,7 @@ class _Shipper:
                 ),
             ):
                 if layers is None:
-                    write_archive(target, config, saved, known, is_zstd=is_zstd)
+                    write_archive(target, config, saved, known_count, is_zstd=is_zstd)
                 else:
                     write_layers(target, config, layers, is_zstd=is_zstd)
             size = file.stat().st_size
@@ -302,7 +306,7 @@ class _Shipper:
         chunks = cleanup.enter_context(contextlib.closing(self.docker.read_saved(image["Id"])))
         start = next(chunks, b"")
         whole = itertools.chain([start], chunks)
-        if self._known.reads_zstd and has_classic_store(image) and has_digest_names(start):
+        if self._known_layers.reads_zstd and has_classic_store(image) and has_digest_names(start):
             return whole
         with file.open("wb") as target:
             target.writelines(whole)

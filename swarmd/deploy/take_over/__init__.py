@@ -1,8 +1,8 @@
 """The client's part in `swarmd up --take-over` and `down --hand-back` (docs/design/take-over.md).
 
 switch     has an installation copied and stopped, and brings it back after a failure
-hand_back  shows the leader's plan for the way back, and asks for it
-_watch     follows the leader's work on either
+hand_back  shows the leader's plan for returning to Compose, and requests it
+_watch     follows the leader's work on a take-over or a hand-back
 
 `planner` finds the installation, and plans its take-over.
 

@@ -58,8 +58,8 @@ class Watch:
 
         Return an answer to pass to `wait`, or None if no handover is under way.
         """
-        found = self._client.find(self.path)
-        if found is None or Stage(found["Stage"]).has_ended:
+        handover = self._client.find(self.path)
+        if handover is None or Stage(handover["Stage"]).has_ended:
             return None
         return self._client.post(f"{self.path}/cancel")
 

@@ -43,10 +43,13 @@ def hand_back(
         raise PreconditionError("a hand-back needs swarmd 0.5: upgrade all managers")
     target = path("swarmd", "stacks", stack, "hand-back")
     watch = Watch(client, stack, messages, _STAGE_TEXTS)
-    last = fetch_project(client, stack).handover
+    last_handover = fetch_project(client, stack).handover
     questions = []
-    is_under_way = last and not (last.stage.has_ended or last.is_take_over)
-    if not (is_under_way or (last and last.lacks_start)):
+    is_under_way = last_handover and not (
+        last_handover.stage.has_ended or last_handover.is_take_over
+    )
+    lacks_only_start = last_handover and last_handover.lacks_start
+    if not (is_under_way or lacks_only_start):
         plan = client.get(target)
         messages.progress(
             one_line(f"Project {stack} goes back to Docker Compose on {plan['Host']}")

@@ -173,7 +173,7 @@ class Switch:
             return
         self._report(self._texts[Stage.COPYING])
         self._advance_to(Phase.COPIED)
-        # Nothing stops unless the leader answers.
+        # Check that the leader answers, so that Compose is not stopped for a deployment that fails.
         self._client.list("/services", self._stack_filter)
         self._report(self._texts[Stage.STOPPING])
         self._advance_to(Phase.STOPPED)
@@ -216,7 +216,8 @@ class Switch:
         try:
             if self._may_leader_be_working:
                 self._answer = self._watch.cancel() or self._answer
-                if self._answer is None:  # an order to revert could meet a completed take-over
+                if self._answer is None:
+                    # The leader may have completed the take-over, so a revert would not be safe.
                     return "No data is lost. `swarmd stack ls` shows whether the swarm has the project."
                 self._await_leader()
         except SwarmError as error:
@@ -234,9 +235,11 @@ class Switch:
                 self._report(self._texts[Stage.REVERTING])
                 self._revert(was_committed=phase.is_committed)
         except SwarmError as error:
-            is_late = phase.is_committed or phase is Phase.STOPPED
+            has_stopped_compose = phase.is_committed or phase is Phase.STOPPED
             state = (
-                "Compose may stay stopped" if is_late else f"{host} goes back to Compose by itself"
+                "Compose may stay stopped"
+                if has_stopped_compose
+                else f"{host} goes back to Compose by itself"
             )
             return f"No data is lost, and {state} ({error}). Run `swarmd up --take-over` again."
         if reason := self._status.revert_error:
@@ -262,7 +265,8 @@ class Switch:
             return False
         if self._send_order(self._status.phase).has_started:  # the leader may not know yet
             return False
-        # A task may start at any moment, and its removal would leave no trace of that.
+        # A task may start at any moment, and once it is removed we could not tell that it had.  So
+        # stop the tasks first, and ask the node again.
         if not self._stop_tasks() or self._send_order(self._status.phase).has_started:
             self._post_to_services("start")
             return False
@@ -277,12 +281,12 @@ class Switch:
     def _stop_tasks(self) -> bool:
         """Stop the stack's tasks, keeping their containers; return whether all ended in time."""
         self._post_to_services("stop")
-        answers = poll(
+        polled_tasks = poll(
             self._list_tasks,
             interval_s=_POLL_INTERVAL_S,
             timeout_s=_STEP_TIMEOUT_S,
         )
-        return any(not any(map(_may_still_run, tasks)) for tasks in answers)
+        return any(not any(map(_may_still_run, tasks)) for tasks in polled_tasks)
 
     def _list_tasks(self) -> list[api.Task]:
         return cast("list[api.Task]", self._client.list("/tasks", self._stack_filter))
