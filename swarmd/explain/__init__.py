@@ -6,14 +6,14 @@ applies its changes to a copy of the state.
 `cli.commands.explain` lays out the text of `service explain` and `task explain`.
 
 service       why a service has not converged
-_ports        what has the host port that a task could not get
+_ports        names what occupies the host port that a task could not get
 task          why a task is on its node, and the history of its slot
 forecast      predicts the effect of changes
 fast_forward  shortens long updates in a forecast
 differences   compares the states before and after, object by object
 fields        shows specs as Compose keys
 history       searches the history, and rebuilds past states
-event_text    describes its events and reasons
-runs          reads the runs of a job from it
-timeline      reads a service's deployments and past tasks from it
+event_text    describes the history's events and reasons
+runs          reads the runs of a job from the history
+timeline      reads a service's deployments and past tasks from the history
 """

@@ -1,4 +1,4 @@
-"""Names what has the host port that a task could not get."""
+"""Names what occupies the host port that a task could not get."""
 
 import re
 
@@ -27,7 +27,7 @@ def describe_port_holder(view: View, task: Task) -> str:
     port = int(match[1])
     published = (config for config in view.spec_of(task).ports if not config.is_ingress)
     protocols = {config.protocol for config in published if config.published_port == port}
-    if not protocols:  # the task's own process has printed that
+    if not protocols:  # the port is not published, so the error came from the task's own process
         return ""
     if "udp" in protocols and port == find_tunnel_port(node) and has_tunnel(view, node):
         return (

@@ -44,7 +44,7 @@ class TaskChange(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     task: str
     #: The hostname of the task's node before the change, or None if no task runs.
     before: str | None = None
-    #: The same after the change.
+    #: The hostname of the task's node after the change, or None if no task runs.
     after: str | None = None
 
 
@@ -95,17 +95,17 @@ class Difference(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
 
 def beyond(found: Sequence[Difference], usual: Sequence[Difference]) -> list[Difference]:
     """Return `found` without the task moves in `usual`, which would happen anyway."""
-    known = {difference.name: difference.tasks for difference in usual}
-    left = []
+    usual_tasks = {difference.name: difference.tasks for difference in usual}
+    remaining = []
     for difference in found:
         tasks = tuple(
-            task for task in difference.tasks if task not in known.get(difference.name, ())
+            task for task in difference.tasks if task not in usual_tasks.get(difference.name, ())
         )
         if difference.action or tasks == difference.tasks:
-            left.append(difference)
+            remaining.append(difference)
         elif tasks:
-            left.append(msgspec.structs.replace(difference, tasks=tasks))
-    return left
+            remaining.append(msgspec.structs.replace(difference, tasks=tasks))
+    return remaining
 
 
 class _Kind(msgspec.Struct, frozen=True, kw_only=True):
@@ -165,22 +165,24 @@ def differences(
     lowest number of running tasks of each affected service.
     """
     for kind in _KINDS:
-        former = kind.records(before)
-        other = kind.records(asked)
-        for key in {**former, **other}:
-            old = former.get(key)
-            new = other.get(key)
+        old_records = kind.records(before)
+        new_records = kind.records(asked)
+        for key in {**old_records, **new_records}:
+            old = old_records.get(key)
+            new = new_records.get(key)
             if old is not new:
                 yield _compare_object(kind, old, new)
-    names = {found.name: found.id for view in (before, asked) for found in view.services().values()}
-    for name in sorted(names):
-        identity = names[name]
-        is_same = before.service(identity) is asked.service(identity)
-        if is_same and before.tasks_of(identity) is after.tasks_of(identity):
+    ids_by_name = {
+        record.name: record.id for view in (before, asked) for record in view.services().values()
+    }
+    for name in sorted(ids_by_name):
+        service_id = ids_by_name[name]
+        is_same = before.service(service_id) is asked.service(service_id)
+        if is_same and before.tasks_of(service_id) is after.tasks_of(service_id):
             yield None
         else:
-            service = _ServiceComparison(before, asked, after, identity)
-            yield service.difference(name, least.get(identity, 1))
+            service = _ServiceComparison(before, asked, after, service_id)
+            yield service.difference(name, least.get(service_id, 1))
 
 
 def _compare_object(kind: _Kind, old: Any, new: Any) -> Difference | None:
@@ -226,33 +228,33 @@ def _sort_key(key: tuple[str, str]) -> tuple[bool, bool, tuple[str, str]]:
 class _ServiceComparison:
     """Compares one service across the three states."""
 
-    def __init__(self, before: View, asked: View, after: View, identity: ServiceID) -> None:
+    def __init__(self, before: View, asked: View, after: View, service_id: ServiceID) -> None:
         self._before = before
-        self._asked = asked
+        self._requested = asked
         self._after = after
-        self._id = identity
-        self._old_tasks = _wanted_tasks_by_slot(before, identity)
+        self._id = service_id
+        self._old_tasks = _wanted_tasks_by_slot(before, service_id)
         self._new_tasks = {
-            **_newly_completed(before, after, identity),
-            **_wanted_tasks_by_slot(after, identity),
+            **_newly_completed(before, after, service_id),
+            **_wanted_tasks_by_slot(after, service_id),
         }
 
     def difference(self, name: str, least: int) -> Difference | None:
         """Return the difference, or None if the service and all its tasks stay as they are."""
         old = self._before.service(self._id)
-        new = self._asked.service(self._id)
+        new = self._requested.service(self._id)
         changes = self._compare_specs(old, new) or _new_run(old, new)
         is_changed = not (old and new) or bool(changes)
         tasks = self._compare_tasks(name)
         if not is_changed and not tasks:
             return None
-        found = self._after.service(self._id)
-        spec = self._after.spec(found) if found else None
-        named = spec or (old and self._before.spec(old))
+        converged = self._after.service(self._id)
+        new_spec = self._after.spec(converged) if converged else None
+        any_spec = new_spec or (old and self._before.spec(old))
         all_after = self._after.tasks_of(self._id).values()
         waiting = [task for task in all_after if task.is_wanted and _is_pending(task)]
-        has_run = any(task.is_running for task in self._old_tasks.values())
-        runs = any(task.is_running for task in self._new_tasks.values())
+        was_running = any(task.is_running for task in self._old_tasks.values())
+        will_run = any(task.is_running for task in self._new_tasks.values())
         return Difference(
             kind="service",
             name=name,
@@ -263,36 +265,46 @@ class _ServiceComparison:
             reason=waiting[0].status.err if waiting else "",
             # If the tasks wait only as a side effect, the remedy would often undo the requested
             # change.
-            remedy=explain(self._after, found).remedy if waiting and found and is_changed else "",
-            outdated=self._count_outdated(found) if found and changes else 0,
-            has_gap=has_run and runs and not least,
-            has_data=spec is not None and any(volume.keeps_data for volume in volumes_of(spec)),
-            is_sticky=spec is not None and is_sticky(spec.labels),
+            remedy=explain(self._after, converged).remedy
+            if waiting and converged and is_changed
+            else "",
+            outdated=self._count_outdated(converged) if converged and changes else 0,
+            has_gap=was_running and will_run and not least,
+            has_data=new_spec is not None
+            and any(volume.keeps_data for volume in volumes_of(new_spec)),
+            is_sticky=new_spec is not None and is_sticky(new_spec.labels),
             left_volumes=self._list_left_volumes(tasks),
-            capacity=self._capacity(found, tasks) if found else (),
-            quota=summary(self._after, stack_of(named)) if named else "",
-            canary_share=canary_share(self._after, found) if found else None,
-            goes_down=has_run and not runs and spec is not None and not spec.runs_to_completion,
+            capacity=self._capacity(converged, tasks) if converged else (),
+            quota=summary(self._after, stack_of(any_spec)) if any_spec else "",
+            canary_share=canary_share(self._after, converged) if converged else None,
+            goes_down=was_running
+            and not will_run
+            and new_spec is not None
+            and not new_spec.runs_to_completion,
         )
 
     def _capacity(self, service: Service, tasks: Sequence[TaskChange]) -> tuple[Capacity, ...]:
         reserved = reservations(self._after.spec(service))
         if not (reserved.nano_cpus or reserved.memory_bytes):
             return ()
-        chosen = {task.after for task in tasks}
+        target_hostnames = {task.after for task in tasks}
         capacities = []
         for node_id in {task.node_id for task in self._new_tasks.values()}:
             node = self._after.node(node_id)
             used = self._after.usage(node_id)
-            if node is not None and node.description is not None and node.hostname in chosen:
+            if (
+                node is not None
+                and node.description is not None
+                and node.hostname in target_hostnames
+            ):
                 total = node.description.resources
                 cpus = total.nano_cpus - used.nano_cpus
                 memory = total.memory_bytes - used.memory_bytes
                 capacities.append(
                     Capacity(hostname=node.hostname, nano_cpus=cpus, memory_bytes=memory)
                 )
-        scarce = "memory_bytes" if reserved.memory_bytes else "nano_cpus"
-        return tuple(sorted(capacities, key=attrgetter(scarce, "hostname")))
+        sort_field = "memory_bytes" if reserved.memory_bytes else "nano_cpus"
+        return tuple(sorted(capacities, key=attrgetter(sort_field, "hostname")))
 
     def _list_left_volumes(self, tasks: Sequence[TaskChange]) -> tuple[str, ...]:
         service = self._before.service(self._id)
@@ -304,14 +316,18 @@ class _ServiceComparison:
         return tuple(volume.name for volume in mounted if volume.name and volume.is_local)
 
     def _count_outdated(self, service: Service) -> int:
-        clean = Cleanliness(self._after, service)
-        return sum(not clean.is_clean(task) for task in self._new_tasks.values() if task.is_running)
+        cleanliness = Cleanliness(self._after, service)
+        return sum(
+            not cleanliness.is_clean(task) for task in self._new_tasks.values() if task.is_running
+        )
 
     def _compare_specs(self, old: Service | None, new: Service | None) -> tuple[FieldChange, ...]:
         if new is None or (old is not None and old.spec_version == new.spec_version):
             return ()
         was = fields.of_spec(self._before, self._before.spec(old)) if old else None
-        return field_changes("service", was, fields.of_spec(self._asked, self._asked.spec(new)))
+        return field_changes(
+            "service", was, fields.of_spec(self._requested, self._requested.spec(new))
+        )
 
     def _compare_tasks(self, name: str) -> tuple[TaskChange, ...]:
         old_tasks = self._old_tasks
@@ -329,7 +345,7 @@ class _ServiceComparison:
             )
             for key in keys
             # A task that was pending may have got a node.
-            if _identity(old_tasks.get(key)) != _identity(new_tasks.get(key))
+            if _get_placement(old_tasks.get(key)) != _get_placement(new_tasks.get(key))
         )
         return tuple(change for change in changes if change.before or change.after)
 
@@ -345,19 +361,19 @@ def _new_run(old: Service | None, new: Service | None) -> tuple[FieldChange, ...
     return (FieldChange(field="run", before=str(old.job.iteration), after=str(new.job.iteration)),)
 
 
-def _wanted_tasks_by_slot(view: View, identity: ServiceID) -> Mapping[SlotKey, Task]:
+def _wanted_tasks_by_slot(view: View, service_id: ServiceID) -> Mapping[SlotKey, Task]:
     """Return each slot's wanted task: the running one, or else the newest.
 
     A second task may be waiting to replace the running one.
     """
-    tasks = [task for task in view.tasks_of(identity).values() if task.is_wanted]
+    tasks = [task for task in view.tasks_of(service_id).values() if task.is_wanted]
     tasks.sort(key=lambda task: (task.is_running, task.created_at))
     return {key_of(task): task for task in tasks}
 
 
-def _newly_completed(before: View, after: View, identity: ServiceID) -> Mapping[SlotKey, Task]:
-    ended = {task.id for task in before.tasks_of(identity).values() if task.is_terminal}
-    tasks = after.tasks_of(identity).values()
+def _newly_completed(before: View, after: View, service_id: ServiceID) -> Mapping[SlotKey, Task]:
+    ended = {task.id for task in before.tasks_of(service_id).values() if task.is_terminal}
+    tasks = after.tasks_of(service_id).values()
     return {
         key_of(task): task
         for task in tasks
@@ -369,7 +385,7 @@ def _is_pending(task: Task) -> bool:
     return task.status.state is TaskState.PENDING
 
 
-def _identity(task: Task | None) -> tuple[str, str] | None:
+def _get_placement(task: Task | None) -> tuple[str, str] | None:
     """Return the task's id and node, or None while it is pending.
 
     A global service's task has its node even while it is pending.

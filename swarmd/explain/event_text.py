@@ -161,8 +161,8 @@ def shown(view: View, event: Event, hostnames: Mapping[str, str] | None = None) 
     """
     hostnames = hostnames or {}
     if not event.subject.hostname and (hostname := hostnames.get(event.subject.node_id)):
-        named = msgspec.structs.replace(event.subject, hostname=hostname)
-        event = msgspec.structs.replace(event, subject=named)
+        named_subject = msgspec.structs.replace(event.subject, hostname=hostname)
+        event = msgspec.structs.replace(event, subject=named_subject)
     subject = event.subject
     before = event.before
     after = event.after
@@ -172,8 +172,8 @@ def shown(view: View, event: Event, hostnames: Mapping[str, str] | None = None) 
         subject = msgspec.structs.replace(subject, name=node.hostname, hostname=node.hostname)
     changes: tuple[FieldChange, ...] = ()
     if after and getattr(before, "spec", None) != getattr(after, "spec", None):
-        was = fields_of(view, before) if before else None
-        changes = field_changes(subject.kind, was, fields_of(view, after))
+        old_fields = fields_of(view, before) if before else None
+        changes = field_changes(subject.kind, old_fields, fields_of(view, after))
     if after is None:
         action = "remove"
     elif before:
@@ -337,11 +337,11 @@ def _describe_cluster(before: ClusterSummary, after: ClusterSummary) -> Iterator
 
 def _describe_accounts(before: ClusterSummary, after: ClusterSummary) -> Iterator[str]:
     yield from (f"user {name} removed" for name in before.users if name not in after.users)
-    for name, (role, mark) in after.users.items():
-        old_role, old_mark = before.users.get(name, ("", mark))
+    for name, (role, password_mark) in after.users.items():
+        old_role, old_password_mark = before.users.get(name, ("", password_mark))
         if role != old_role:
             yield f"user {name} {'given' if old_role else 'created with'} the role {role}"
-        if mark != old_mark:
+        if password_mark != old_password_mark:
             yield f"password of user {name} changed"
     yield from (f"token {name} revoked" for name in before.tokens if name not in after.tokens)
     for name, rights in after.tokens.items():

@@ -50,34 +50,38 @@ class _Update(msgspec.Struct, frozen=True, kw_only=True):
 def fast_forwarded(view: View, horizon: Timestamp) -> tuple[Sequence[PutSpec], bool]:
     """Return specs changed to update faster, and whether the forecast's placement stays exact."""
     updates = [
-        found
+        pending_update
         for service in view.services().values()
-        if (found := _find_pending_update(view, service))
+        if (pending_update := _find_pending_update(view, service))
     ]
     node_checks = sum(update.steps for update in updates) * len(view.nodes())
-    factor = math.ceil(node_checks / _MAX_NODE_CHECKS)
-    shorter = [
-        _shorten(update, factor, has_delay=update.duration < horizon)
+    speedup = math.ceil(node_checks / _MAX_NODE_CHECKS)
+    shortened = [
+        _shorten(update, speedup, has_delay=update.duration < horizon)
         for update in updates
-        if factor > 1 or update.duration >= horizon
+        if speedup > 1 or update.duration >= horizon
     ]
     specs = {service.id: view.current(service) for service in view.services().values()}
-    changed = {put.record.service_id: put.record for put in shorter}
-    # A forecast has no traffic, so no verdict on answers would come.
-    return [
+    changed = {put.record.service_id: put.record for put in shortened}
+    # A forecast has no traffic, so a check of the new tasks' answers would never end.  Drop it.
+    changes = [
         PutSpec(record=msgspec.structs.replace(stored, answers=None))
         for stored in (specs | changed).values()
         if stored.answers or stored.service_id in changed
-    ], factor <= 1
+    ]
+    is_exact = speedup <= 1
+    return changes, is_exact
 
 
 def _find_pending_update(view: View, service: Service) -> _Update | None:
     status = service.update_status
     if status is not None and status.state.is_paused:
         return None
-    clean = Cleanliness(view, service)
+    cleanliness = Cleanliness(view, service)
     count = sum(
-        task.is_wanted and task.spec_version != service.spec_version and not clean.is_clean(task)
+        task.is_wanted
+        and task.spec_version != service.spec_version
+        and not cleanliness.is_clean(task)
         for task in view.tasks_of(service.id).values()
     )
     stored = view.stored_spec(service.id, service.spec_version)
@@ -88,7 +92,7 @@ def _find_pending_update(view: View, service: Service) -> _Update | None:
     return _Update(stored=stored, config=config, count=count)
 
 
-def _shorten(update: _Update, factor: int, *, has_delay: bool) -> PutSpec:
+def _shorten(update: _Update, speedup: int, *, has_delay: bool) -> PutSpec:
     """Return the spec with a faster update.
 
     If the real update would keep a task running throughout, this one does too.
@@ -96,7 +100,7 @@ def _shorten(update: _Update, factor: int, *, has_delay: bool) -> PutSpec:
     max_parallelism = max(update.at_once, update.count - 1)
     config = msgspec.structs.replace(
         update.config,
-        parallelism=min(update.at_once * factor, max_parallelism),
+        parallelism=min(update.at_once * speedup, max_parallelism),
         delay=update.config.delay if has_delay else 0,
     )
     spec = msgspec.structs.replace(update.stored.spec, update_config=config, rollback_config=config)

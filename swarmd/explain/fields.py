@@ -117,9 +117,9 @@ def _hide_url_password(word: str) -> str:
     end = word.rfind("@")
     if end < 0:
         return word
-    found = _BEFORE_PASSWORD.search(word, 0, end + 1)
-    if found:
-        start = found.end()
+    prefix = _BEFORE_PASSWORD.search(word, 0, end + 1)
+    if prefix:
+        start = prefix.end()
     elif _MYSQL.search(word):
         start = word.find(":", 0, end) + 1
     else:
@@ -159,8 +159,8 @@ def _walk(view: View, value: Any, path: str, key: str) -> _FieldEntries:
         yield from _networks(view, value)
     elif isinstance(value, dict):
         for name, part in value.items():
-            below = f"{path}.{name}" if path else name
-            yield from _walk(view, part, below, _KEYS.get(below, _child_key(key, name)))
+            child_path = f"{path}.{name}" if path else name
+            yield from _walk(view, part, child_path, _KEYS.get(child_path, _child_key(key, name)))
     elif isinstance(value, list | tuple):
         for item in value:
             yield (key, _format_value(item)), ""
@@ -216,10 +216,10 @@ def _format_command(value: list[str]) -> str:
 
 
 def _quote_word(word: str) -> str:
-    marks = [mark for mark in "'\"" if mark not in word]
+    unused_quotes = [mark for mark in "'\"" if mark not in word]
     if shlex.quote(word) == word:
         return word
-    return f"{marks[0]}{word}{marks[0]}" if marks else shlex.quote(word)
+    return f"{unused_quotes[0]}{word}{unused_quotes[0]}" if unused_quotes else shlex.quote(word)
 
 
 def _if_true(key: str, value: bool) -> _FieldEntries:
@@ -239,21 +239,23 @@ def _mode(_key: str, value: Mapping[str, Any]) -> _FieldEntries:
 
 def _ports(key: str, value: list[dict[str, Any]]) -> _FieldEntries:
     """One item for each port, or for a wide range of them."""
-    kinds: dict[tuple[str, str, int | None], set[int]] = {}
+    targets_by_group: dict[tuple[str, str, int | None], set[int]] = {}
     for port in value:
         published = port.get("PublishedPort", 0)
         target = port.get("TargetPort", 0)
         mode = " (mode: host)" if port.get("PublishMode") == "host" else ""
         suffix = f"/{port.get('Protocol') or 'tcp'}{mode}"
-        kind = port.get(HOST_IP, ""), suffix, published - target if published else None
-        kinds.setdefault(kind, set()).add(target)
-    for (address, suffix, shift), targets in kinds.items():
+        # Ports can form a range only if their published numbers differ equally from their targets.
+        offset = published - target if published else None
+        group = port.get(HOST_IP, ""), suffix, offset
+        targets_by_group.setdefault(group, set()).add(target)
+    for (address, suffix, offset), targets in targets_by_group.items():
         for first, last in _ranges(targets):
             text = _format_range(first, last)
-            if shift is not None:
-                text = f"{_format_range(first + shift, last + shift)}:{text}"
+            if offset is not None:
+                text = f"{_format_range(first + offset, last + offset)}:{text}"
             if address:
-                text = f"{bracketed(address)}:{':' if shift is None else ''}{text}"
+                text = f"{bracketed(address)}:{':' if offset is None else ''}{text}"
             yield (key, text + suffix), ""
 
 
@@ -289,8 +291,8 @@ def _mounts(key: str, value: list[dict[str, Any]]) -> _FieldEntries:
         if is_version and options == {"VolumeOptions": {"NoCopy": True}}:
             yield (f"files.{volume}", ""), f"version {version}"
         else:
-            more = f" {_format_value(options)}" if options else ""
-            yield (f"{key}.{target}", ""), ":".join(parts) + more
+            options_text = f" {_format_value(options)}" if options else ""
+            yield (f"{key}.{target}", ""), ":".join(parts) + options_text
 
 
 def _omit_stack_labels(options: Any) -> Any:
@@ -330,17 +332,17 @@ def _networks(view: View, value: list[dict[str, Any]]) -> _FieldEntries:
             key: part for key, part in attachment.items() if key not in ("Target", "Aliases")
         }
         aliases = ", ".join(attachment.get("Aliases") or ())
-        more = f" {_format_value(options)}" if options else ""
-        yield (f"networks.{name}", ""), (f"aliases: {aliases}" if aliases else "") + more
+        options_text = f" {_format_value(options)}" if options else ""
+        yield (f"networks.{name}", ""), (f"aliases: {aliases}" if aliases else "") + options_text
 
 
 def _files(view: View, value: list[dict[str, Any]], key: str) -> _FieldEntries:
     """Yield each secret or config with its target, owner, mode and revision."""
     for reference in value:
         noun = "Secret" if "SecretID" in reference or "SecretName" in reference else "Config"
-        identity = reference.get(f"{noun}ID", "")
+        payload_id = reference.get(f"{noun}ID", "")
         name = reference.get(f"{noun}Name", "")
-        payload = view.secret(identity) if noun == "Secret" else view.config(identity)
+        payload = view.secret(payload_id) if noun == "Secret" else view.config(payload_id)
         file = reference.get("File") or {}
         owner = f"{file.get('UID', '0')}:{file.get('GID', '0')}"
         parts = [

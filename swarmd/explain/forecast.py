@@ -42,8 +42,8 @@ def next_state(task: Task) -> TaskState | None:
         return None
     if task.desired_state.rank >= TaskState.SHUTDOWN.rank:
         return TaskState.SHUTDOWN
-    wanted = TaskState.READY if task.desired_state is TaskState.READY else TaskState.RUNNING
-    return None if task.state is wanted else wanted
+    goal = TaskState.READY if task.desired_state is TaskState.READY else TaskState.RUNNING
+    return None if task.state is goal else goal
 
 
 class Forecast:
@@ -56,14 +56,14 @@ class Forecast:
         self._work_queue = WorkQueue()
         self._work_queue.everything(view)
         #: The tasks that their agents may have to act on.
-        self._touched: dict[TaskID, None] = dict.fromkeys(task.id for task in view.tasks())
+        self._touched_task_ids: dict[TaskID, None] = dict.fromkeys(task.id for task in view.tasks())
         #: the lowest number of running tasks, for each service whose tasks changed
         self.least: dict[ServiceID, int] = {}
-        self._uncounted: set[ServiceID] = set()
+        self._services_to_recount: set[ServiceID] = set()
         #: The services whose completion others wait for, or None if a spec has changed since they
         #: were listed.
         self._awaited_services: set[str | None] | None = None
-        self._completed: set[tuple[ServiceID, Version, str, int | None]] = set()
+        self._completed_work: set[tuple[ServiceID, Version, str, int | None]] = set()
 
     @property
     def now(self) -> Timestamp:
@@ -79,9 +79,9 @@ class Forecast:
     def _detach(self) -> None:
         self._tables = Tables.of(self.view())
         self._work_queue = copy.deepcopy(self._work_queue)
-        self._touched = {}
-        self._uncounted = set()
-        self._completed = set(self._completed)
+        self._touched_task_ids = {}
+        self._services_to_recount = set()
+        self._completed_work = set(self._completed_work)
         self.least = {}
         self.skip_to(self._now)
 
@@ -92,7 +92,7 @@ class Forecast:
 
     def change(self, *changes: Change) -> None:
         """Apply changes to the copy, as a log entry would."""
-        self._now += 1  # no two entries have one time
+        self._now += 1  # each entry needs a time of its own
         entry = Entry(
             feature_level=0, time=self._now, proposer="", request_id=RequestID(""), changes=changes
         )
@@ -100,17 +100,19 @@ class Forecast:
         self._work_queue.touched(self._tables, touched)
         if any(change.kind is Kind.SPEC for change in touched):
             self._awaited_services = None
-        self._touched.update(dict.fromkeys(TaskID(change.id) for change in touched))
-        self._uncounted.update(change.service_id for change in touched if change.kind is Kind.TASK)
+        self._touched_task_ids.update(dict.fromkeys(TaskID(change.id) for change in touched))
+        self._services_to_recount.update(
+            change.service_id for change in touched if change.kind is Kind.TASK
+        )
 
-    def _update_least(self) -> None:
+    def _update_fewest_running(self) -> None:
         """Update `least`.  Call this only when all changes of one moment are applied."""
-        for service_id in self._uncounted:
+        for service_id in self._services_to_recount:
             service = self._tables.service(service_id)
             if service is not None:
                 running = running_count(roster(self._tables, service))
                 self.least[service_id] = min(running, self.least.get(service_id, running))
-        self._uncounted.clear()
+        self._services_to_recount.clear()
 
     def decide(self) -> Iterator[None]:
         """Run the control rounds that are due before any agent acts; yields after each."""
@@ -130,31 +132,31 @@ class Forecast:
             yield
 
     def _run_control_round(self) -> None:
-        taken = self._work_queue.take(self._tables, self._now)
-        taken = msgspec.structs.replace(taken, starts_runs=False)
-        plan = control(self._tables.view(), taken, self._now)
+        due_work = self._work_queue.take(self._tables, self._now)
+        due_work = msgspec.structs.replace(due_work, starts_runs=False)
+        plan = control(self._tables.view(), due_work, self._now)
         if plan.changes:
             self.change(*plan.changes)
         self._work_queue.planned(plan)
         for put in plan.changes:
             if isinstance(put, PutService) and (ended := pre_pull_ended(self._tables, put.record)):
                 self.change(*ended)  # simulated nodes pull at once
-        self._update_least()
+        self._update_fewest_running()
 
     def _run_agents(self) -> Generator[None, None, bool]:
         """Let each agent report on its tasks, and return whether any had something to report."""
         reports = self._make_reports()
-        has_moved = False
+        has_reported = False
         while batch := tuple(itertools.islice(reports, _REPORTS_PER_STEP)):
             self.change(*batch)
-            has_moved = True
+            has_reported = True
             yield
-        self._update_least()
-        return has_moved
+        self._update_fewest_running()
+        return has_reported
 
     def _make_reports(self) -> Iterator[Change]:
-        touched = self._touched
-        self._touched = {}
+        touched = self._touched_task_ids
+        self._touched_task_ids = {}
         for task_id in touched:
             task = self._tables.task(task_id)
             node = self._tables.node(task.node_id) if task else None
@@ -182,8 +184,8 @@ class Forecast:
         if not (task.service_id in self._awaited_services or is_one_shot) or not task.is_running:
             return None
         work = (task.service_id, task.spec_version, task.slot_key, task.job_iteration)
-        is_first = work not in self._completed
-        self._completed.add(work)
+        is_first = work not in self._completed_work
+        self._completed_work.add(work)
         return TaskState.COMPLETE if is_first else None
 
     def view(self) -> View:
@@ -208,23 +210,23 @@ class Move(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
 
 def compared(before: View, after: View) -> list[Move]:
     """List the services whose tasks would move or find no node, sorted by name."""
-    found = []
+    changed_placements = []
     for service in {**before.services(), **after.services()}.values():
         tasks = [task for task in after.tasks_of(service.id).values() if task.is_wanted]
         waiting = [task for task in tasks if task.status.state is TaskState.PENDING]
-        was = _nodes_by_slot(before, service)
-        will_be = _nodes_by_slot(after, service)
+        nodes_before = _nodes_by_slot(before, service)
+        nodes_after = _nodes_by_slot(after, service)
         move = Move(
             service=service.name,
             before=_count_by_hostname(before, service),
             after=_count_by_hostname(after, service),
             waiting=len(waiting),
             reason=waiting[0].status.err if waiting else "",
-            moves=sum(was.get(slot, node) != node for slot, node in will_be.items()),
+            moves=sum(nodes_before.get(slot, node) != node for slot, node in nodes_after.items()),
         )
         if waiting or move.moves or move.before != move.after:
-            found.append(move)
-    return sorted(found, key=lambda move: move.service)
+            changed_placements.append(move)
+    return sorted(changed_placements, key=lambda move: move.service)
 
 
 def _nodes_by_slot(view: View, service: Service) -> dict[str, str]:

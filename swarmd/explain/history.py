@@ -82,9 +82,9 @@ def _is_named(subject: Subject, reference: str) -> bool:
     )
 
 
-def _has_id(identity: str, reference: str) -> bool:
+def _has_id(object_id: str, reference: str) -> bool:
     return (
-        identity.startswith(reference) if len(reference) >= _MIN_PREFIX else identity == reference
+        object_id.startswith(reference) if len(reference) >= _MIN_PREFIX else object_id == reference
     )
 
 
@@ -92,8 +92,10 @@ def search(view: View, query: EventQuery, limit: int) -> Iterator[list[Event]]:
     """Yield selected events in batches, in no order.  The newest `limit` are among them."""
     if query.kinds != {Kind.TASK}:
         yield from _search(view.object_history, query, limit)
-    routine = () if query.skips_routine else (Kind.SERVICE, Kind.CLUSTER)
-    if kinds := frozenset(query.kinds or SUMMARIES).intersection((Kind.TASK, Kind.NODE, *routine)):
+    routine_kinds = () if query.skips_routine else (Kind.SERVICE, Kind.CLUSTER)
+    if kinds := frozenset(query.kinds or SUMMARIES).intersection(
+        (Kind.TASK, Kind.NODE, *routine_kinds)
+    ):
         yield from _search(view.task_history, msgspec.structs.replace(query, kinds=kinds), limit)
 
 
@@ -103,9 +105,9 @@ def _search(log: History, query: EventQuery, limit: int) -> Iterator[list[Event]
         if limit <= 0 or chunk.last_time < query.since:
             return
         if not query.is_too_new(chunk.first_time, chunk.first_number):
-            found = list(filter(query.matches, chunk.events(terms)))
-            limit -= len(found)
-            yield found
+            matching = list(filter(query.matches, chunk.events(terms)))
+            limit -= len(matching)
+            yield matching
 
 
 def rewind(view: View, at: Timestamp, objects: Objects) -> Iterator[None]:
@@ -145,10 +147,11 @@ def _undo(
         for event in chunk.events():
             if event.time <= at:
                 return
-            is_overflow = of_tasks and event.subject.kind != Kind.TASK
-            if is_overflow:
+            # The tasks' log also holds the frequent events of other objects, such as autoscaling.
+            is_routine = of_tasks and event.subject.kind != Kind.TASK
+            if is_routine:
                 _undo_scaling(event, objects)
-            if event.is_access or is_overflow:
+            if event.is_access or is_routine:
                 continue
             subject = event.subject
             before = event.before

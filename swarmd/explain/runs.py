@@ -51,24 +51,25 @@ def runs(begun: Sequence[Event], of_tasks: Sequence[Event], known_from: int) -> 
     `of_tasks` has all task events from the number `known_from` on.  Earlier runs get the state
     "unknown".
     """
-    numbers = [event.number for event in begun]
-    tasks: list[dict[str, Event]] = [{} for _ in begun]
+    start_numbers = [event.number for event in begun]
+    # For each run, the last event of each of its tasks, by the task's id.
+    last_events_by_run: list[dict[str, Event]] = [{} for _ in begun]
     run_of_task: dict[str, dict[str, Event]] = {}
     for event in of_tasks:
         task_id = event.subject.id
-        if event.before is None and (place := bisect.bisect(numbers, event.number)):
-            run_of_task[task_id] = tasks[place - 1]
+        if event.before is None and (begun_count := bisect.bisect(start_numbers, event.number)):
+            run_of_task[task_id] = last_events_by_run[begun_count - 1]
         has_ended = isinstance(event.before, TaskSummary) and event.before.state.is_terminal
         if task_id in run_of_task and not has_ended:
             run_of_task[task_id][task_id] = event
-    found = (
-        _summarize_run(began, list(own.values()))
+    all_runs = (
+        _summarize_run(began, list(last_events.values()))
         if began.number >= known_from
         else _make_empty_run(began, "unknown")
-        for began, own in zip(begun, tasks, strict=True)
+        for began, last_events in zip(begun, last_events_by_run, strict=True)
     )
     # A scheduled job starts with a run 0 that does no work.
-    return [run for run in found if run.number or run.task_id]
+    return [run for run in all_runs if run.number or run.task_id]
 
 
 def _make_empty_run(began: Event, state: str) -> Run:
@@ -82,15 +83,15 @@ def _summarize_run(began: Event, tasks: Sequence[Event]) -> Run:
     """Summarize a run.  `tasks` has the last event of each task, in the order of creation."""
     if not tasks:
         return _make_empty_run(began, "no tasks")
-    slots = {event.subject.name: _task_state(event) for event in tasks}
-    state = min(slots.values(), key=_STATES.index)
+    state_by_slot = {event.subject.name: _task_state(event) for event in tasks}
+    state = min(state_by_slot.values(), key=_STATES.index)
     failed = [event for event in tasks if _task_state(event) == "failed"]
     shown_event = (failed or tasks)[-1]
     has_ended = state not in ("running", "waiting")
     return msgspec.structs.replace(
         _make_empty_run(began, state),
         ended_at=rfc3339(max(event.time for event in tasks)) if has_ended else None,
-        completed=list(slots.values()).count("complete"),
+        completed=list(state_by_slot.values()).count("complete"),
         failures=len(failed),
         task_id=shown_event.subject.id,
         hostname=shown_event.subject.hostname,

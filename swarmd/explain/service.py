@@ -84,7 +84,8 @@ class NodeSays(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
         if not all(refusal.remedy for refusal in self.refusals):
             return []
         words = shlex.split(" && ".join(refusal.remedy for refusal in self.refusals))
-        return [tuple(part) for is_joint, part in groupby(words, "&&".__eq__) if not is_joint]
+        word_groups = groupby(words, lambda word: word == "&&")
+        return [tuple(command) for is_separator, command in word_groups if not is_separator]
 
 
 class Failure(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
@@ -163,18 +164,18 @@ class Explanation(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
 def explain(view: View, service: Service, now: Timestamp = 0) -> Explanation:
     """Explain the state of a service `now`; by default, at the view's last change."""
     tasks = [task for task in view.tasks_of(service.id).values() if task.status.err != UNREACHABLE]
-    wanted = [task for task in tasks if task.is_wanted]
-    waiting = [task for task in wanted if task.status.state is TaskState.PENDING]
+    wanted_tasks = [task for task in tasks if task.is_wanted]
+    waiting = [task for task in wanted_tasks if task.status.state is TaskState.PENDING]
     nodes = refusing_nodes(view, service, waiting)
     status = service.update_status
     state = status.state if status is not None else None
-    blocked = _describe_blocker(view, service, waiting)
-    troubled = [task for task in tasks if not task.is_running and task.status.err != blocked]
+    blocker = _describe_blocker(view, service, waiting)
+    troubled_tasks = [task for task in tasks if not task.is_running and task.status.err != blocker]
     is_stopped = status and status.shown_state.is_paused and status.awaits is not Awaited.PROMOTION
     return Explanation(
         service=service.name,
-        wanted=len({task.id for task in wanted} - {task.replaces for task in waiting}),
-        running=sum(task.is_running for task in wanted),
+        wanted=len({task.id for task in wanted_tasks} - {task.replaces for task in waiting}),
+        running=sum(task.is_running for task in wanted_tasks),
         waiting=len(waiting),
         update=status.message if status is not None and is_stopped else "",
         canary=_describe_canary(service),
@@ -189,13 +190,13 @@ def explain(view: View, service: Service, now: Timestamp = 0) -> Explanation:
         if status and status.failure and service.was_rolled_back
         else "",
         cause=_describe_stop(service)
-        or blocked
+        or blocker
         or _describe_answers(view, service)
         or _find_cause(view, service, now or view.time)
-        or _describe_unready(view, wanted)
+        or _describe_unready(view, wanted_tasks)
         or _describe_missing_run(view, service),
-        failures=_list_failures(view, service, troubled),
-        warnings=_list_warnings(view, wanted),
+        failures=_list_failures(view, service, troubled_tasks),
+        warnings=_list_warnings(view, wanted_tasks),
         remedy=shortest_remedy(nodes)
         or (_suggest_rollback(view, service) if state is UpdateState.PAUSED else ""),
     )
@@ -222,20 +223,24 @@ def _describe_answers(view: View, service: Service) -> str:
 
 def _suggest_rollback(view: View, service: Service) -> str:
     """The command that takes a paused update back; empty if there is no safe one."""
-    to = judge_rollback(view, service, is_guarded=bool(view.current(service).answers_failed_at)).to
-    if to is None:
+    rollback_target = judge_rollback(
+        view, service, is_guarded=bool(view.current(service).answers_failed_at)
+    ).to
+    if rollback_target is None:
         return ""
-    flag = "" if to.version == service.previous_spec_version else " --last-good"
+    flag = "" if rollback_target.version == service.previous_spec_version else " --last-good"
     return f"swarmd service rollback{flag} {service.name}"
 
 
 def with_next_run(found: Explanation, labels: Mapping[str, str], now: Timestamp) -> Explanation:
     """Add when a scheduled job runs next."""
-    plan = schedule_of(labels)
-    if plan is None or (due := plan.next_after(now)) is None:
+    schedule = schedule_of(labels)
+    if schedule is None or (due := schedule.next_after(now)) is None:
         return found
     is_blocked = found.wanted > 0 and skips_runs(labels)
-    return msgspec.structs.replace(found, next_run=plan.told(due), is_next_run_blocked=is_blocked)
+    return msgspec.structs.replace(
+        found, next_run=schedule.told(due), is_next_run_blocked=is_blocked
+    )
 
 
 def _describe_missing_run(view: View, service: Service) -> str:
@@ -257,30 +262,31 @@ def _find_cause(view: View, service: Service, now: Timestamp) -> str:
     settled_slots = {
         key_of(task) for task in tasks if task.is_wanted and task.is_running
     } | _completed_slots(view, service)
-    latest = {
+    latest_error_by_slot = {
         key_of(task): task
         for task in sorted(tasks, key=lambda task: task.created_at)
         if key_of(task) not in settled_slots
         and task.status.err
         and (task.is_wanted or task.state in FAILED_STATES)
     }
-    slow = [
+    slow_tasks = [
         task
         for task in tasks
-        if key_of(task) not in settled_slots and _is_slow(task, latest.get(key_of(task)), now)
+        if key_of(task) not in settled_slots
+        and _is_slow(task, latest_error_by_slot.get(key_of(task)), now)
     ]
-    for task in slow:
-        latest.pop(key_of(task), None)
-    if failures := _list_failures(view, service, list(latest.values())):
-        return _failure_text(view, service, failures[0], list(latest.values()))
-    if slow:
-        return _describe_slow_start(view, slow, now)
-    if not latest and service.job is None and _restarts_after_success(tasks):
+    for task in slow_tasks:
+        latest_error_by_slot.pop(key_of(task), None)
+    if failures := _list_failures(view, service, list(latest_error_by_slot.values())):
+        return _failure_text(view, service, failures[0], list(latest_error_by_slot.values()))
+    if slow_tasks:
+        return _describe_slow_start(view, slow_tasks, now)
+    if not latest_error_by_slot and service.job is None and _restarts_after_success(tasks):
         return (
             "its command exits with status 0 and is restarted. "
             "Keep it in the foreground, or run it once with --mode replicated-job"
         )
-    return next((task.status.err for task in latest.values()), "")
+    return next((task.status.err for task in latest_error_by_slot.values()), "")
 
 
 def _failure_text(view: View, service: Service, failure: Failure, tasks: Sequence[Task]) -> str:
@@ -289,7 +295,8 @@ def _failure_text(view: View, service: Service, failure: Failure, tasks: Sequenc
     for task in tasks:
         if task.status.err == failure.text and (holder := describe_port_holder(view, task)):
             return f"{text}. {holder}"
-    # What a process or its check prints may speak of logins too.
+    # Advise a login only if the task got no container.  Otherwise the text is the output of a
+    # process or a health check, which may mention logins for other reasons.
     is_refused = any(
         task.status.err == failure.text and not task.status.container for task in tasks
     )
@@ -308,12 +315,16 @@ def name_image_id(spec: ServiceSpec, text: str) -> str:
     return text.replace(spec.image, f"{written} ({short_image(spec.image)})")
 
 
-def _is_slow(task: Task, before: Task | None, now: Timestamp) -> bool:
+def _is_slow(task: Task, failed_predecessor: Task | None, now: Timestamp) -> bool:
     """Whether a task stays in STARTING, and has got further than the one that failed before it."""
     if not task.is_wanted or task.state is not TaskState.STARTING:
         return False
-    lasted = before.observed_at - before.created_at if before and before.status.container else 0
-    return now - task.observed_at >= max(_SLOW_START, lasted)
+    predecessor_lifetime = (
+        failed_predecessor.observed_at - failed_predecessor.created_at
+        if failed_predecessor and failed_predecessor.status.container
+        else 0
+    )
+    return now - task.observed_at >= max(_SLOW_START, predecessor_lifetime)
 
 
 def _describe_slow_start(view: View, tasks: Sequence[Task], now: Timestamp) -> str:
@@ -367,13 +378,18 @@ def _describe_unready(view: View, wanted: Sequence[Task]) -> str:
 
 def _restarts_after_success(tasks: Sequence[Task]) -> bool:
     """Whether a task is about to replace one that exited with status 0."""
-    ended = {key_of(t): t for t in sorted(tasks, key=lambda task: task.created_at) if t.is_terminal}
-    starting = {
+    oldest_first = sorted(tasks, key=lambda task: task.created_at)
+    last_ended_by_slot = {key_of(task): task for task in oldest_first if task.is_terminal}
+    starting_slots = {
         key_of(task)
         for task in tasks
         if task.is_wanted and not (task.is_running or task.is_terminal)
     }
-    return any(task.state is TaskState.COMPLETE for key, task in ended.items() if key in starting)
+    return any(
+        task.state is TaskState.COMPLETE
+        for key, task in last_ended_by_slot.items()
+        if key in starting_slots
+    )
 
 
 def _list_warnings(view: View, tasks: Sequence[Task]) -> tuple[str, ...]:
@@ -402,11 +418,11 @@ def _describe_blocker(view: View, service: Service, waiting: Sequence[Task]) -> 
         status = service.update_status
         is_open = status is not None and (status.state.is_under_way or status.is_held)
         return unmet(view, service, status.started_at) if status and is_open else ""
-    holders = {
+    nominating_hosts = {
         task_id: node.hostname for node in view.nodes().values() for task_id in node.nominees
     }
-    if priority_of(view, service.id) and all(task.id in holders for task in waiting):
-        names = ", ".join(sorted({holders[task.id] for task in waiting}))
+    if priority_of(view, service.id) and all(task.id in nominating_hosts for task in waiting):
+        names = ", ".join(sorted({nominating_hosts[task.id] for task in waiting}))
         return f"waiting for tasks to stop on {names}, where room is held for this service"
     sharing = (task for task in waiting if options_of(view.spec_of(task)).shared)
     since = min(task.created_at for task in waiting)
@@ -448,48 +464,54 @@ def refusing_nodes(view: View, service: Service, waiting: Sequence[Task]) -> tup
     needs = Needs.of(spec)
     task_counts = own_counts(view, service.id)
     data_nodes = _find_data_nodes(view, service, task)
-    found = []
+    node_reports = []
     for node in view.nodes().values():
         if task.node_id in ("", node.id):
             placed_task = task if task.node_id else None
-            count = task_counts.get(node.id, 0) - (placed_task is not None)
-            place = candidate(view, node, needs, own=count, excluding=placed_task)
+            count = task_counts.get(node.id, 0)
+            if placed_task is not None:  # the task must not count against itself
+                count -= 1
+            candidate_node = candidate(view, node, needs, own=count, excluding=placed_task)
             refusals = tuple(
-                node_filter.tell(place) for node_filter in filters if not node_filter.passes(place)
+                node_filter.tell(candidate_node)
+                for node_filter in filters
+                if not node_filter.passes(candidate_node)
             )
             name = node.hostname or node.id
-            found.append(NodeSays(hostname=name, refusals=refusals, has_data=node.id in data_nodes))
-    return tuple(sorted(found, key=lambda says: (says.cost, says.hostname)))
+            node_reports.append(
+                NodeSays(hostname=name, refusals=refusals, has_data=node.id in data_nodes)
+            )
+    return tuple(sorted(node_reports, key=lambda says: (says.cost, says.hostname)))
 
 
 def _find_data_nodes(view: View, service: Service, task: Task) -> set[str]:
     """Return the slot's homes, or else the node on which it has last written to its volumes."""
-    if bound := homes(view, task):
-        return {node.id for node in bound}
+    if home_nodes := homes(view, task):
+        return {node.id for node in home_nodes}
     has_volumes = follows_volumes(view.spec(service))
     record = find_record(view, service, task.slot) if has_volumes else None
     return {record.node_id} if record and record.names and not record.is_remote else set()
 
 
 def _list_failures(view: View, service: Service, tasks: Sequence[Task]) -> tuple[Failure, ...]:
-    clean = Cleanliness(view, service)
-    found: dict[tuple[str, bool], Failure] = {}
+    cleanliness = Cleanliness(view, service)
+    failures: dict[tuple[str, bool], Failure] = {}
     for task in sorted(tasks, key=lambda task: task.observed_at):
         is_stuck = task.is_wanted and task.node_id and task.state is not TaskState.PENDING
         text = task.status.err
         if text and (task.status.state in FAILED_STATES or is_stuck):
             node = view.node(task.node_id)
-            is_replaced = not clean.is_clean(task)
+            is_replaced = not cleanliness.is_clean(task)
             kind = _CONTAINER_SPECIFIC.sub("…", text), is_replaced
-            found[kind] = Failure(
+            failures[kind] = Failure(
                 text=task.status.full_error,
-                count=found[kind].count + 1 if kind in found else 1,
+                count=failures[kind].count + 1 if kind in failures else 1,
                 hostname=node.hostname if node else "",
                 time=rfc3339(task.observed_at),
                 is_replaced=is_replaced,
                 task=task.id if task.state is TaskState.FAILED and task.status.container else "",
             )
-    ranked = sorted(found.values(), key=lambda failure: (failure.is_replaced, -failure.count))
+    ranked = sorted(failures.values(), key=lambda failure: (failure.is_replaced, -failure.count))
     return tuple(ranked[:_MAX_FAILURES])
 
 
@@ -498,27 +520,27 @@ def cheapest_changes(nodes: Sequence[NodeSays]) -> tuple[str, ...]:
 
     A node that lacks the slot's data is left out.  A change that affects the data says so.
     """
-    found: dict[frozenset[str], str] = {}
-    for says in nodes:
-        if not says.refusals:
+    changes_by_filters: dict[frozenset[str], str] = {}
+    for node in nodes:
+        if not node.refusals:
             return ()
-        gaps = [gap for refusal in says.refusals for gap in refusal.gaps]
+        gaps = [gap for refusal in node.refusals for gap in refusal.gaps]
         if any(gap.is_away_from_home for gap in gaps):
             continue
         filters = frozenset(gap.filter for gap in gaps)
-        if all(refusal.gaps for refusal in says.refusals) and not any(
-            seen <= filters for seen in found
-        ):
-            found[filters] = _describe_change(says, gaps)
-    return tuple(found.values())[:_MAX_CHANGES]
+        has_change_for_each_refusal = all(refusal.gaps for refusal in node.refusals)
+        is_covered_by_cheaper_node = any(seen <= filters for seen in changes_by_filters)
+        if has_change_for_each_refusal and not is_covered_by_cheaper_node:
+            changes_by_filters[filters] = _describe_change(node, gaps)
+    return tuple(changes_by_filters.values())[:_MAX_CHANGES]
 
 
-def _describe_change(says: NodeSays, gaps: Sequence[Gap]) -> str:
+def _describe_change(node: NodeSays, gaps: Sequence[Gap]) -> str:
     change = " and ".join(gap.change for gap in gaps)
     if all(gap.constraint for gap in gaps):
         return f"in the service's placement, {change}"
     caution = ", with care for the data" if any(gap.risks_data for gap in gaps) else ""
-    return f"{says.hostname}{caution}: {change}"
+    return f"{node.hostname}{caution}: {change}"
 
 
 def choose_nodes_to_change(nodes: Sequence[NodeSays]) -> list[NodeSays]:
@@ -527,22 +549,22 @@ def choose_nodes_to_change(nodes: Sequence[NodeSays]) -> list[NodeSays]:
     Only the node with the slot's data counts, if there is one.  Otherwise it is the one that lacks
     least.  Several are returned if they lack the same labels: only the user knows which deserves them.
     """
-    preferred = [says for says in nodes if says.has_data] or nodes
-    mendable = [says for says in preferred if says.commands]
+    preferred = [node for node in nodes if node.has_data] or nodes
+    mendable = [node for node in preferred if node.commands]
     if not (mendable and mendable[0].unmet_constraints):
         return mendable[:1]
-    first = mendable[0]
+    cheapest = mendable[0]
     return [
-        says
-        for says in mendable
-        if says.cost == first.cost and says.unmet_constraints == first.unmet_constraints
+        node
+        for node in mendable
+        if node.cost == cheapest.cost and node.unmet_constraints == cheapest.unmet_constraints
     ]
 
 
 def format_choice(nodes: Sequence[NodeSays]) -> str:
     """Name the nodes of which the user has to choose one."""
-    more = ", …" if nodes[_MAX_CHOICES:] else ""
-    return ", ".join(quote_word(says.hostname) for says in nodes[:_MAX_CHOICES]) + more
+    more = ", …" if len(nodes) > _MAX_CHOICES else ""
+    return ", ".join(quote_word(node.hostname) for node in nodes[:_MAX_CHOICES]) + more
 
 
 def shortest_remedy(nodes: Sequence[NodeSays]) -> str:

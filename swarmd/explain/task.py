@@ -65,21 +65,21 @@ def explain_task(view: View, task: Task, history: Sequence[Event] = ()) -> TaskE
     service = view.service(task.service_id)
     is_waiting = task.is_wanted and task.state is TaskState.PENDING
     nodes = refusing_nodes(view, service, [task]) if service and is_waiting else ()
-    slot = [
+    slot_tasks = [
         other
         for other in view.tasks_of(task.service_id).values()
         if other.slot_key == task.slot_key
     ]
-    slot.sort(key=lambda member: member.created_at)
-    recorded = {event.subject.id for event in history}
+    slot_tasks.sort(key=lambda member: member.created_at)
+    recorded_ids = {event.subject.id for event in history}
     hostnames = {
         event.subject.node_id: event.subject.hostname for event in history if event.subject.hostname
     }
     events = [
         (at, SlotEvent(time=rfc3339(at), task=member.id, text=text))
-        for before, member in zip([None, *slot], slot, strict=False)
-        for at, text in _derive_events(view, member, before, hostnames)
-        if member.id not in recorded or at < history[0].time
+        for predecessor, member in zip([None, *slot_tasks], slot_tasks, strict=False)
+        for at, text in _derive_events(view, member, predecessor, hostnames)
+        if member.id not in recorded_ids or at < history[0].time
     ]
     events += [(event.time, _to_slot_event(view, event, hostnames)) for event in history]
     return TaskExplanation(
@@ -156,25 +156,27 @@ def _explain_ranking(view: View, task: Task, placement: Placement) -> Iterator[s
         yield f"No other node{among} could run the task."
 
 
-def _compare_with_runner_up(choice: Choice, other: str) -> str:
-    (faults, own, active) = choice.rank
-    (their_faults, their_own, their_active) = choice.runner_up_rank
+def _compare_with_runner_up(choice: Choice, runner_up: str) -> str:
+    (faults, service_tasks, all_tasks) = choice.rank
+    (their_faults, their_service_tasks, their_all_tasks) = choice.runner_up_rank
     if faults != their_faults:
-        return f"The service had just failed {their_faults} times on {other}, the next best node."
+        return (
+            f"The service had just failed {their_faults} times on {runner_up}, the next best node."
+        )
     if choice.setting in _BY_SETTING:
-        return f"{_BY_SETTING[choice.setting]} than {other}, the next best."
-    if own != their_own:
-        return f"It had fewer tasks of this service than {other}, the next best: {own} against {their_own}."
-    if active != their_active:
-        return f"It had fewer tasks in all than {other}, the next best: {active} against {their_active}."
-    return f"It was as good as {other}, and joined the swarm earlier."
+        return f"{_BY_SETTING[choice.setting]} than {runner_up}, the next best."
+    if service_tasks != their_service_tasks:
+        return f"It had fewer tasks of this service than {runner_up}, the next best: {service_tasks} against {their_service_tasks}."
+    if all_tasks != their_all_tasks:
+        return f"It had fewer tasks in all than {runner_up}, the next best: {all_tasks} against {their_all_tasks}."
+    return f"It was as good as {runner_up}, and joined the swarm earlier."
 
 
 def _derive_events(
-    view: View, task: Task, before: Task | None, hostnames: Mapping[str, str]
+    view: View, task: Task, predecessor: Task | None, hostnames: Mapping[str, str]
 ) -> Iterator[tuple[Timestamp, str]]:
-    is_updated = before is not None and (
-        view.spec_of(before).task_template != view.spec_of(task).task_template
+    is_updated = predecessor is not None and (
+        view.spec_of(predecessor).task_template != view.spec_of(task).task_template
     )
     yield task.created_at, "created with a changed spec" if is_updated else "created"
     where = f" on {_hostname(view, task.node_id, hostnames)}" if task.node_id else ""

@@ -53,20 +53,20 @@ def find_deployments(events: Iterable[Event]) -> Iterator[Deployment]:
 
 def find_past_tasks(events: Iterable[Event], stored_ids: Container[str]) -> list[PastTask]:
     """Find the tasks that end in these events, which come oldest first, and are not stored."""
-    created: dict[str, str] = {}
+    created_at_by_id: dict[str, str] = {}
     tasks: dict[str, PastTask] = {}
     for event in events:
         subject = event.subject
         if subject.id in stored_ids or subject.id in tasks:
             continue
         if event.before is None:
-            created[subject.id] = rfc3339(event.time)
+            created_at_by_id[subject.id] = rfc3339(event.time)
         if subject.node_id and (state := _find_final_state(event)):
             tasks[subject.id] = PastTask(
                 id=subject.id,
                 name=subject.name,
                 node_id=subject.node_id,
-                created_at=created.get(subject.id),
+                created_at=created_at_by_id.get(subject.id),
                 ended_at=rfc3339(event.time),
                 state=state,
                 error=event.after.error if isinstance(event.after, TaskSummary) else "",
