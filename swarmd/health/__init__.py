@@ -6,7 +6,7 @@ combines their results into one list. A problem keeps its key while it lasts, an
 that it follows from. A finder that cannot tell yet yields `Undecided`, so that missing facts are
 not taken for a recovery.
 
-problem      what a problem is
+problem      defines `Problem` and the grace times
 find         the whole list, and which problem follows from which
 hosts        nodes, managers and disks
 quorum       what a manager without a leader knows to be wrong
@@ -17,7 +17,7 @@ paths        blocked paths of the overlay networks
 services     missing replicas and crash loops
 slow_starts  tasks that take too long to get ready
 answers      routes whose clients get errors, and ejected tasks
-guards       pages that clients reach without their guard
+guards       routes whose access restriction clients can bypass
 losses       slots that have lost their data, or may have old data
 left_data    data that slots without a home have left on other nodes
 earlier_data  services on new volumes, beside a backup or a renamed project with their earlier data
@@ -26,16 +26,16 @@ host_failure  what the failure of one host would stop and lose
 protection   how well each service's data is protected
 floating     a floating address without a holder, or with several
 mirrors      mirrors without a recent copy, and pools that fill
-pools        the advice for such a pool, and the services that a full one harms
+pools        advice for a pool that fills, and the services that a full pool harms
 deployments  failed updates and deployments
 branches     followed git branches that are suspended, unreachable or have a failed commit
 images       followed tags that cannot be checked, and new images that wait
 jobs         failed and missed runs
 upkeep       backups, certificates, logins and receivers
-tokens       tokens in use that expire
+tokens       tokens that are in use and about to expire
 expiries     stacks that do not expire as their TTL says
 writers      containers outside the swarm that write to a task's data
-writer_faults  what a node reports about them
+writer_faults  what a node reports about such containers
 _handovers   projects that are down between Docker Compose and the swarm
 _image_copies  images that no registry and no second node has
 _docker_socket  services that do not find the swarm on Docker's socket

@@ -116,16 +116,16 @@ def _find_backends(
     view: View, service: Service, servers: Mapping[_StackNetwork, Sequence[Service]]
 ) -> list[Service]:
     """Return the service, and the servers of its stack that it reaches, directly or not."""
-    found = {service.id: service}
+    backends = {service.id: service}
     visited = set[_StackNetwork]()
     pending = _list_networks(view, service)
     while pending:
         if (network := pending.pop()) not in visited:
             visited.add(network)
             for server in servers.get(network, ()):
-                found[server.id] = server
+                backends[server.id] = server
                 pending += _list_networks(view, server)
-    return list(found.values())
+    return list(backends.values())
 
 
 def _describe_outage(
@@ -134,7 +134,7 @@ def _describe_outage(
     tasks = _list_tasks(view, service, outage.task_ids)
     names = called(view, tasks[0]) if len(tasks) == 1 else f"the tasks of {service.name}"
     if is_canary := _are_canaries(view, service, tasks):
-        names = f"the canaries of {service.name}" if tasks[1:] else f"the canary {names}"
+        names = f"the canaries of {service.name}" if len(tasks) > 1 else f"the canary {names}"
     title = f"{address} fails {outage.errors} of {outage.requests} requests"
     cause = ""
     command = f"swarmd route logs {shlex.quote(address.partition('/')[0])}"
@@ -152,9 +152,9 @@ def _describe_outage(
     if is_canary:
         cause = cause or f"the failures come from {names}"
         command = f"swarmd service abort {service.name}"
-    if (quiet := now - outage.failed_at) >= _NOTABLE_PAUSE:
-        last = f"last such request was {quiet // SECOND} seconds ago"
-        cause = f"{cause}. The {last}" if cause else f"the {last}"
+    if (since_last_failure := now - outage.failed_at) >= _NOTABLE_PAUSE:
+        last_failure = f"last such request was {since_last_failure // SECOND} seconds ago"
+        cause = f"{cause}. The {last_failure}" if cause else f"the {last_failure}"
     is_bad_release = view.current(service).check_state is CheckState.FAILED
     return Problem(
         key=f"answers/{service.id}/{address}",
@@ -193,10 +193,10 @@ def _relate_to_backends(
     for service in backends:
         tasks = view.tasks_of(service.id).values()
         finding = findings.get(service_key(service.id))
-        ready = [task.running_at for task in tasks if task.is_wanted and task.is_ready]
-        if ready and not isinstance(finding, Problem):
-            returned_at = max(returned_at, min(ready))
-        elif finding and not ready:
+        ready_times = [task.running_at for task in tasks if task.is_wanted and task.is_ready]
+        if ready_times and not isinstance(finding, Problem):
+            returned_at = max(returned_at, min(ready_times))
+        elif finding and not ready_times:
             # An older problem does not explain the outage, and its receivers would get no new
             # message.
             changed = [task for task in tasks if abs(task.observed_at - outage.since) < MINUTE]
@@ -206,7 +206,8 @@ def _relate_to_backends(
                 follows = finding.key
     if outage.failed_at <= returned_at + _READING_DELAY:
         return Undecided(problem.key)
-    is_due = not is_planned and outage.failed_at - max(outage.since, returned_at) >= _NOTIFY_AFTER
+    failing_for = outage.failed_at - max(outage.since, returned_at)
+    is_due = not is_planned and failing_for >= _NOTIFY_AFTER
     return replace(problem, follows=follows, grace=IMMEDIATE if is_due else SLOW)
 
 
@@ -265,19 +266,21 @@ def _describe_ejections(
 ) -> Finding:
     """Describe ejected tasks.  Receivers are notified only if one fails again after its return."""
     key = f"ejected/{service.id}"
-    task_ids = [task_id for task_id, ejection in ejections.items() if ejection.ends_at > now]
+    ejected_ids = [task_id for task_id, ejection in ejections.items() if ejection.ends_at > now]
     # A task that is tried again has not recovered yet, least of all for clients that bypass the
     # proxies.
-    on_trial = [task_id for task_id, ejection in ejections.items() if not ejection.has_recovered]
-    if not (tasks := _list_tasks(view, service, task_ids or on_trial)):
+    unrecovered_ids = [
+        task_id for task_id, ejection in ejections.items() if not ejection.has_recovered
+    ]
+    if not (tasks := _list_tasks(view, service, ejected_ids or unrecovered_ids)):
         return Undecided(key)
     ejection = ejections[tasks[0].id]
     name = called(view, tasks[0])
-    verb = f"and {len(tasks) - 1} more get" if tasks[1:] else "gets"
+    verb = f"and {len(tasks) - 1} more get" if len(tasks) > 1 else "gets"
     problem = Problem(
         key=key,
         topic=Topic.ROUTE,
-        title=f"{name} {verb} {'no requests for now' if task_ids else 'requests again, on trial'}",
+        title=f"{name} {verb} {'no requests for now' if ejected_ids else 'requests again, on trial'}",
         cause=f"{name} failed {ejection.errors} of {ejection.requests} requests while other tasks "
         f"succeeded. It is tried again after {(ejection.ends_at - ejection.began_at) // SECOND} s",
         command=logs_command(tasks[0]),

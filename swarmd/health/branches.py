@@ -49,11 +49,13 @@ def _describe_warnings(view: View, template: Problem, now: Timestamp) -> Iterato
     deployments = list_deployments(view, template.stack)
     if len(deployments) < 2:  # the command that starts following has printed them
         return
-    before, last = deployments[-2:]
-    known = {_LINE_NUMBER.sub("", text) for text in before.warnings}
-    new = [text for text in last.warnings if _LINE_NUMBER.sub("", text) not in known]
-    if new and last.source == Source.BRANCH and now - last.created_at < DAY:
-        cause = ". ".join(text.rstrip(".") for text in new[:_MAX_WARNINGS])
+    previous, last = deployments[-2:]
+    previous_warnings = {_LINE_NUMBER.sub("", text) for text in previous.warnings}
+    new_warnings = [
+        text for text in last.warnings if _LINE_NUMBER.sub("", text) not in previous_warnings
+    ]
+    if new_warnings and last.source == Source.BRANCH and now - last.created_at < DAY:
+        cause = ". ".join(text.rstrip(".") for text in new_warnings[:_MAX_WARNINGS])
         yield replace(
             template,
             key=f"warnings/{stack}",
@@ -72,9 +74,9 @@ def _describe_failure(
     """Report a failed commit.  If it has made a revision, both failures are one incident."""
     stack = template.stack
     name = describe_commit(commit.id)
-    known = next(of_stack(view, stack, now), None) if commit.revision else None
+    stack_finding = next(of_stack(view, stack, now), None) if commit.revision else None
     cause = " ".join(commit.failure.split())
-    if known is None:
+    if stack_finding is None:
         yield replace(
             template,
             key=stack_key(stack) if commit.revision else f"commit/{stack}",
@@ -83,5 +85,5 @@ def _describe_failure(
             grace=CERTAIN,
             occasion=commit.revision or int(commit.id[:7], 16),
         )
-    elif isinstance(known, Problem) and known.occasion == commit.revision:
-        yield replace(known, title=f"{known.title} ({name})", cause=cause)
+    elif isinstance(stack_finding, Problem) and stack_finding.occasion == commit.revision:
+        yield replace(stack_finding, title=f"{stack_finding.title} ({name})", cause=cause)

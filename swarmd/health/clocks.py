@@ -26,8 +26,9 @@ def find_wrong_clocks(view: View, facts: Facts) -> Iterator[Finding]:
     """Yield findings about the swarm's time, which only managers judge, and each node's clock."""
     offsets = {node_id: report.clock_offset for node_id, report in facts.reports.items()}
     managers = [manager.node_id for manager in managers_of(view)]
-    votes = [offsets[node_id] for node_id in managers if node_id in offsets]
-    median = find_median_offset(votes, len(managers)) if votes else 0
+    manager_offsets = [offsets[node_id] for node_id in managers if node_id in offsets]
+    median = find_median_offset(manager_offsets, len(managers)) if manager_offsets else 0
+    has_majority = 2 * len(manager_offsets) > len(managers)
     if abs(median) > _MAX_OFFSET:
         yield Problem(
             key=_SWARM_KEY,
@@ -38,7 +39,7 @@ def find_wrong_clocks(view: View, facts: Facts) -> Iterator[Finding]:
             command="swarmd swarm reset-time --dry-run",
             grace=_GRACE,
         )
-    elif abs(median) > _MAX_OFFSET // 2 or 2 * len(votes) <= len(managers):
+    elif abs(median) > _MAX_OFFSET // 2 or not has_majority:
         yield Undecided(_SWARM_KEY)
     for node in view.nodes().values():
         key = clock_key(node.id)

@@ -139,12 +139,12 @@ def of_stack(view: View, stack: str, now: Timestamp) -> Iterator[Finding]:
     if open_deployment(view, stack):
         yield Undecided(stack_key(stack))
         return
-    requested = (
+    user_revisions = (
         revision
         for revision in revisions(view, stack)
         if not revision.action.startswith(AUTOMATIC_ROLLBACK)
     )
-    last = max(requested, key=lambda revision: revision.number, default=None)
+    last = max(user_revisions, key=lambda revision: revision.number, default=None)
     if last is None or last.atomic is None:
         return
     is_stuck = last.atomic.state is AtomicState.STUCK

@@ -104,43 +104,51 @@ def find_earlier_backups(view: View) -> Iterator[Problem]:
 def find_renamed_projects(view: View, now: Timestamp) -> Iterator[Problem]:
     """Yield a problem for each new project with the services and volumes of one that is down."""
     oldest = (next(iter(history.values())) for history in view.stacks().values() if history)
-    began = {
+    first_deployed_at = {
         revision.stack: revision.created_at
         for revision in oldest
         if revision.number == 1 and now - revision.created_at < _RENAME_DOUBT
     }
-    if not began:
+    if not first_deployed_at:
         return
     records: dict[str, list[VolumeRecord]] = {}
     for record in view.volumes().values():
         if record.stack and record.name.startswith(f"{record.stack}_"):
             records.setdefault(record.stack, []).append(record)
     removed = sorted(stack for stack in records if not view.services_in(stack))
-    for stack in sorted(began.keys() & records.keys()):
+    for stack in sorted(first_deployed_at.keys() & records.keys()):
         is_project = any(is_compose(view.spec(service)) for service in view.services_in(stack))
         if not is_project or stack in view.expiries():
             continue
         for former in removed:
-            was_down = all(past.created_at <= began[stack] for past in revisions(view, former))
-            if was_down and (left := _match_volumes(view, records[stack], records[former])):
-                yield _describe_rename(stack, former, left, began[stack])
+            was_down = all(
+                past.created_at <= first_deployed_at[stack] for past in revisions(view, former)
+            )
+            if was_down and (
+                unused_volumes := _match_volumes(view, records[stack], records[former])
+            ):
+                yield _describe_rename(stack, former, unused_volumes, first_deployed_at[stack])
 
 
 def _match_volumes(
-    view: View, own: Sequence[VolumeRecord], others: Sequence[VolumeRecord]
+    view: View, new_records: Sequence[VolumeRecord], others: Sequence[VolumeRecord]
 ) -> list[str]:
-    """Return the names of the other stack's unused volumes, if each own volume has an older twin."""
-    kept = {
+    """Return the names of the other stack's volumes that the new stack may have replaced.
+
+    The result is empty unless each new volume has an older counterpart with the same short name,
+    and no service mounts any of those.
+    """
+    other_records = {
         _identify(record): record
         for record in others
         if record.condition is Condition.STAMPED and find_current_node(view, record)
     }
     names = set()
-    for record in own:
-        twin = kept.get(_identify(record))
-        if twin is None or twin.generation > record.generation:
+    for record in new_records:
+        counterpart = other_records.get(_identify(record))
+        if counterpart is None or counterpart.generation > record.generation:
             return []
-        names.add(twin.name)
+        names.add(counterpart.name)
     specs = map(view.spec, view.services().values())
     is_mounted = any(not names.isdisjoint(list_kept_names(view, spec, 1, None)) for spec in specs)
     return [] if is_mounted else sorted(names)
@@ -154,7 +162,11 @@ def _identify(record: VolumeRecord) -> tuple[str, str]:
 
 
 def _describe_rename(stack: str, former: str, volumes: Sequence[str], since: Timestamp) -> Problem:
-    """The problem has no stack, because a caller who is limited to one must not learn of the other."""
+    """Describe a project that may have been renamed.
+
+    The problem has no stack, because a caller who is limited to one of the two stacks must not
+    learn of the other.
+    """
     go_back = NextStep(
         f"return to that data, if {stack} is {former} in a renamed folder",
         ("swarmd", "-p", stack, "down"),

@@ -79,15 +79,18 @@ def relate_findings(
     findings = [finding for finding in examined if finding is not None]
     findings += list(find_failed_answers(view, facts, findings, now))
     unresolved = frozenset(finding.key for finding in findings)
-    known = {finding.key: finding for finding in findings if isinstance(finding, Problem)}
-    causes = {key: _find_direct_cause(view, problem, known) for key, problem in known.items()}
+    found_problems = {finding.key: finding for finding in findings if isinstance(finding, Problem)}
+    causes = {
+        key: _find_direct_cause(view, problem, found_problems)
+        for key, problem in found_problems.items()
+    }
     problems = {}
-    undecided = unresolved - known.keys()
-    for key, problem in known.items():
+    undecided = unresolved - found_problems.keys()
+    for key, problem in found_problems.items():
         root = _find_root_cause(key, causes)
         grace = problem.grace
         if grace and problem.service_id and deployments.stack_key(problem.stack) in undecided:
-            grace = max(grace, SLOW)  # the deployment's verdict comes first
+            grace = max(grace, SLOW)  # wait for the deployment's outcome before notifying
         cause = problem.cause[:_MAX_CAUSE_CHARS]
         problems[key] = replace(
             problem, cause=cause, grace=grace, follows="" if root == key else root
@@ -106,18 +109,21 @@ def relate_findings(
             problem.title,
         )
 
-    at_zero = (
+    scaled_to_zero = (
         key for key, service in view.services().items() if view.scaled_spec(service).slots == 0
     )
     return Found(
         {problem.key: problem for problem in sorted(problems.values(), key=order)},
         unresolved,
-        frozenset(at_zero),
+        frozenset(scaled_to_zero),
     )
 
 
 def examine(view: View, facts: Facts, crypto: Crypto, now: Timestamp) -> Iterator[Finding | None]:
-    """Yield the findings.  A None marks a point at which the caller may pause in a large swarm."""
+    """Yield the findings.  A None marks a point at which the caller may pause in a large swarm.
+
+    The order matters: a problem replaces an earlier one with the same key.
+    """
     yield from hosts.findings(view, facts, now)
     yield from find_losses(view, now)
     yield from find_left_data(view)
@@ -183,21 +189,27 @@ def _find_image_problems(view: View, service: Service) -> Iterator[Problem]:
         yield from images.find_image_problems(view, service, service.following)
 
 
-def _find_direct_cause(view: View, problem: Problem, known: Mapping[str, Problem]) -> str:
+def _find_direct_cause(view: View, problem: Problem, problems: Mapping[str, Problem]) -> str:
     """Return the key of the problem that directly causes this one, or an empty string."""
     service = view.service(problem.service_id)
-    keys = [problem.follows]
+    candidate_keys = [problem.follows]
     if service and problem.topic is Topic.DEPLOYMENT:
-        keys.append(deployments.stack_key(problem.stack))
+        candidate_keys.append(deployments.stack_key(problem.stack))
     elif service and problem.key == service_key(service.id):
         status = service.update_status
         if status and (status.state.is_paused or status.state.is_under_way):
-            keys.append(deployments.update_key(service.id))
-        needed = filter(None, map(view.service_named, awaited_names(view.spec(service))))
-        troubles = filter(None, (known.get(service_key(other.id)) for other in needed))
+            candidate_keys.append(deployments.update_key(service.id))
+        dependencies = filter(None, map(view.service_named, awaited_names(view.spec(service))))
+        dependency_problems = filter(
+            None, (problems.get(service_key(other.id)) for other in dependencies)
+        )
         if problem.topic in _TASK_TOPICS:
-            keys += (trouble.key for trouble in troubles if trouble.severity is Severity.CRITICAL)
-    return next((key for key in keys if key in known), "")
+            candidate_keys += (
+                trouble.key
+                for trouble in dependency_problems
+                if trouble.severity is Severity.CRITICAL
+            )
+    return next((key for key in candidate_keys if key in problems), "")
 
 
 def _find_root_cause(key: str, causes: Mapping[str, str]) -> str:

@@ -1,4 +1,4 @@
-"""Pages that strangers reach although a guard is meant to keep them out.  Pure."""
+"""Finds routes whose guard (an access restriction, such as a login) clients can bypass.  Pure."""
 
 from collections.abc import Iterator
 

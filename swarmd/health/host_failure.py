@@ -161,9 +161,9 @@ def predict_failure(
 
     Like the forecast, this yields between steps so that the caller can pause.
     """
-    found = HostFailure(node_id=node.id, hostname=node.hostname or node.id)
+    result = HostFailure(node_id=node.id, hostname=node.hostname or node.id)
     if node.status.state is NodeState.DOWN:
-        return replace(found, is_down=True)
+        return replace(result, is_down=True)
     failure = _Failure(settled, node, now)
     yield from failure.run()
     effects: Counter[Effect] = Counter()
@@ -172,7 +172,7 @@ def predict_failure(
         yield
     counted = [replace(effect, tasks=effect.tasks * count) for effect, count in effects.items()]
     return replace(
-        found,
+        result,
         loses_quorum=failure.loses_quorum,
         effects=counted,
         warnings=list(dict.fromkeys(failure.list_warnings(counted))),
@@ -185,7 +185,7 @@ class _Failure:
     def __init__(self, settled: Forecast, node: Node, now: Timestamp) -> None:
         self._before = settled.view()
         self._node = node
-        self._began = settled.now
+        self._failed_at = settled.now
         self._recoveries = {
             slot: _forecast_slot(self._before, slot, now)
             for slot in list_stranded_slots(self._before, node)
@@ -195,7 +195,7 @@ class _Failure:
             for slot, recovery in self._recoveries.items()
         }
         self._forecast = settled.fork()
-        self._forecast.change(mark_down(node, self._began))
+        self._forecast.change(mark_down(node, self._failed_at))
         self._after = self._forecast.view()
         has_voters = bool(list_voters(self._before))
         self.loses_quorum = has_voters and not has_quorum_without(self._before, node)
@@ -207,7 +207,7 @@ class _Failure:
         yield from self._forecast.run()
         for delay in sorted({fate.delay or 0 for fate in self._fates.values()}):
             if delay >= HORIZON:
-                self._forecast.skip_to(self._began + delay)
+                self._forecast.skip_to(self._failed_at + delay)
                 yield from self._forecast.run()
         self._after = self._forecast.view()
 
@@ -227,18 +227,18 @@ class _Failure:
             (task for task in tasks if task.is_wanted and task.is_running),
             key=lambda task: task.slot,
         )
-        later = self._after.tasks_of(service.id).values()
+        tasks_after = self._after.tasks_of(service.id).values()
         wanted = sorted(
-            (task for task in later if task.is_wanted),
+            (task for task in tasks_after if task.is_wanted),
             key=lambda task: (task.is_running, task.created_at),
         )
         successors = {task.slot_key: task for task in wanted}
         has_lease = self.loses_quorum and lease_of(self._before, service) is not None
-        idle = {slot: fate for slot, fate in self._fates.items() if slot[0] == service.name}
+        idle_slots = {slot: fate for slot, fate in self._fates.items() if slot[0] == service.name}
         for task in running:
             successor = successors.get(task.slot_key)
             if task.node_id == self._node.id:
-                idle.pop(slot_of(self._before, task), None)
+                idle_slots.pop(slot_of(self._before, task), None)
                 effect = self._predict_local(service, task, successor)
             elif has_lease or (
                 self.loses_quorum
@@ -250,7 +250,7 @@ class _Failure:
             else:
                 continue
             yield replace(effect, running=len(running))
-        for slot, fate in idle.items():
+        for slot, fate in idle_slots.items():
             if fate.loss is not DataLoss.NONE:
                 effect = _make_effect(
                     service, slot, fate._replace(outcome=Outcome.IDLE, delay=None)
@@ -292,7 +292,7 @@ class _Failure:
             return Effect(service=name, outcome=Outcome.PENDING, reason=successor.status.err)
         if reason := describe_missing_image(self._before, service, self._node.id):
             return Effect(service=name, outcome=Outcome.PENDING, reason=reason)
-        delay = max(successor.status.timestamp - self._began, 0)
+        delay = max(successor.status.timestamp - self._failed_at, 0)
         return Effect(service=name, outcome=Outcome.MOVES, delay_seconds=delay // SECOND)
 
     def list_warnings(self, effects: Sequence[Effect]) -> Iterator[str]:
@@ -320,5 +320,9 @@ def _list_local_paths(spec: ServiceSpec) -> tuple[str, ...]:
     """Return the paths at which a task writes lasting data to its node's disk."""
     if not (mounts := list_data_mounts(spec)):
         return ()
-    kept = {volume.target for volume in volumes_of(spec) if volume.is_local and volume.keeps_data}
-    return tuple(mount.target for mount in mounts if mount.type == "bind" or mount.target in kept)
+    data_targets = {
+        volume.target for volume in volumes_of(spec) if volume.is_local and volume.keeps_data
+    }
+    return tuple(
+        mount.target for mount in mounts if mount.type == "bind" or mount.target in data_targets
+    )

@@ -181,8 +181,9 @@ def _find_manager_shortage(view: View, voters: list[Node], facts: Facts) -> Iter
     """
     # a manager without an engine still votes
     away = [node for node in voters if node.id in facts.unreachable]
-    left = len(voters) - len(away)
-    if len(voters) == 1 or 2 * (left - 1) > len(voters):
+    remaining = len(voters) - len(away)
+    survives_another_loss = 2 * (remaining - 1) > len(voters)
+    if len(voters) == 1 or survives_another_loss:
         return
     if not away:
         step = _advise_third_manager(view)
@@ -201,7 +202,7 @@ def _find_manager_shortage(view: View, voters: list[Node], facts: Facts) -> Iter
     yield Problem(
         key="managers",
         topic=Topic.MANAGERS,
-        title=f"{left} of {len(voters)} managers are left",
+        title=f"{remaining} of {len(voters)} managers are left",
         cause="the swarm has no leader if another one fails",
         command="swarmd node ls",
         since=lost.status.since if lost.status.state is NodeState.DOWN else 0,
@@ -240,11 +241,13 @@ def _find_disk_problem(node: Node, facts: Facts) -> Iterator[Finding]:
         usage = next((fault for fault in faults if fault.kind == FaultKind.DISK), None)
         command = _DISK_COMMANDS.get(usage.subject if usage else "", "docker system df")
         cause = f". {usage.detail}" if usage else ""
-        old = next((fault for fault in faults if fault.kind == FaultKind.UNRECORDED), None)
-        if old and _IMAGE_IDS.fullmatch(old.detail):
-            cause += f". Old images of services that swarmd has no record of pulling: {old.count}"
+        unrecorded_images = next(
+            (fault for fault in faults if fault.kind == FaultKind.UNRECORDED), None
+        )
+        if unrecorded_images and _IMAGE_IDS.fullmatch(unrecorded_images.detail):
+            cause += f". Old images of services that swarmd has no record of pulling: {unrecorded_images.count}"
             if usage and usage.subject == "images":
-                command = f"docker image rm {old.detail}"
+                command = f"docker image rm {unrecorded_images.detail}"
         if not command.startswith("swarmd"):
             command += f"    # on {quote_word(_name_node(node))}"
         yield Problem(

@@ -28,9 +28,9 @@ from swarmd.store.view import View
 def findings(view: View, service: Service, examiner: Examiner, now: Timestamp) -> Iterator[Finding]:
     """Yield the finding about a job.  A failure lasts until a later attempt or run completes."""
     tasks = _list_last_run_tasks(view, service)
-    done = {key_of(task) for task in tasks if task.state is TaskState.COMPLETE}
-    unfinished = [task for task in tasks if key_of(task) not in done]
-    active = {key_of(task) for task in unfinished if task.is_wanted}
+    completed_slots = {key_of(task) for task in tasks if task.state is TaskState.COMPLETE}
+    unfinished = [task for task in tasks if key_of(task) not in completed_slots]
+    active_slots = {key_of(task) for task in unfinished if task.is_wanted}
     base = Problem(
         key=service_key(service.id),
         topic=Topic.JOB,
@@ -38,23 +38,25 @@ def findings(view: View, service: Service, examiner: Examiner, now: Timestamp) -
         command=f"swarmd service explain {service.name}",
     )
     if failed := [task for task in unfinished if task.has_failed or task.is_overdue]:
-        last = max(failed, key=lambda task: (key_of(task) not in active, task.created_at))
-        is_retried = key_of(last) in active
-        has_log = last.state is not TaskState.REJECTED
+        last_failed = max(
+            failed, key=lambda task: (key_of(task) not in active_slots, task.created_at)
+        )
+        is_retried = key_of(last_failed) in active_slots
+        has_log = last_failed.state is not TaskState.REJECTED
         yield replace(
             base,
             severity=Severity.CRITICAL,
             title=f"the job {service.name} failed",
-            cause=f"{called(view, last)} {ending(last)}"
+            cause=f"{called(view, last_failed)} {ending(last_failed)}"
             + ("; it is tried again" if is_retried else ""),
-            command=logs_command(last) if has_log else base.command,
+            command=logs_command(last_failed) if has_log else base.command,
             since=min(task.observed_at for task in failed),
             grace=2 * MINUTE if is_retried else CERTAIN,
-            task_id=last.id,
+            task_id=last_failed.id,
         )
     elif problem := examiner.waiting(service, base) or _find_missed_run(view, service, base, now):
         yield problem
-    elif active or (service.job and not tasks):  # a run begins before it has tasks
+    elif active_slots or (service.job and not tasks):  # a run begins before it has tasks
         yield Undecided(base.key)
 
 

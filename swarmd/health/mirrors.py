@@ -64,12 +64,12 @@ def find_mirror_problems(
 def describe_mirrors(view: View, service: Service, now: Timestamp) -> Iterator[str]:
     """Yield where the service's home is mirrored to and how recently, for `service explain`."""
     owner, _ = home_slot(view.spec(service).labels, service.name, 1)
-    for own, mirror, home in _list_mirrors(view):
-        if own.name != owner:
+    for mirrored_service, mirror, home in _list_mirrors(view):
+        if mirrored_service.name != owner:
             continue
         if conflict := advise_on_mirror_conflict(view, mirror.id):
             yield f"{mirror.subject} is not mirrored until you choose a copy: {conflict}"
-        elif _is_behind(view, own, mirror, now):
+        elif _is_behind(view, mirrored_service, mirror, now):
             problem = _describe_late_mirror(view, mirror, home)
             yield f"{problem.title}: {problem.advice}"
         elif mirror.copy and (node := view.node(mirror.copy.node_id)):
@@ -79,9 +79,9 @@ def describe_mirrors(view: View, service: Service, now: Timestamp) -> Iterator[s
             )
         if missing := _describe_missing_image(view, mirror):
             yield f"{missing.title}: {missing.advice}"
-        for member in sharers(view, own, mirror.slot):
+        for member in sharers(view, mirrored_service, mirror.slot):
             yield from describe_unmirrored_mounts(view.spec(member))
-        for name in list_read_only_volumes(view, own):
+        for name in list_read_only_volumes(view, mirrored_service):
             yield f"the mirror leaves out volume {name}: it is only mounted read-only"
 
 

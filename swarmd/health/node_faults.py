@@ -150,7 +150,9 @@ def _find_unserved_stacks(view: View, reported: Sequence[Reported]) -> Iterator[
 def _find_refused_routes(view: View, reported: Sequence[Reported]) -> Iterator[Problem]:
     """Report refused routes, but not the proxy's reason, which may quote its configuration."""
     refusals = (item for item in reversed(reported) if item.fault.kind == FaultKind.REFUSED_ROUTE)
-    for service_id, item in {item.fault.subject: item for item in refusals}.items():
+    # The list is reversed, so that the first node's refusal is the one that the dictionary keeps.
+    refusal_by_service = {item.fault.subject: item for item in refusals}
+    for service_id, item in refusal_by_service.items():
         if (service := view.service(service_id)) and routes_of(view.spec(service)):
             problem = Problem(
                 key=f"refused-route/{service.id}",
@@ -228,7 +230,7 @@ def _find_oom_kills(view: View, reported: Sequence[Reported]) -> Iterator[Proble
         count = sum(item.fault.count for _, item in kills)
         # The engine may send several events for one kill, or one for several.
         events = "1 out-of-memory event" if count == 1 else f"{count} out-of-memory events"
-        others = f" and {len(kills) - 1} more" if kills[1:] else ""
+        others = f" and {len(kills) - 1} more" if len(kills) > 1 else ""
         problem = Problem(
             key=f"memory/{service_id}",
             topic=Topic.MEMORY,

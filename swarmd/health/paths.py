@@ -21,8 +21,8 @@ from swarmd.store.view import View
 
 #: A node that has returned has this long to set up its networks, and the others to notice.
 _SETUP_TIME = 15 * SECOND
-#: Another blocked path counts as a spread at this age, as the first one counts after its grace
-#: time.
+#: A further path must be blocked for this long before the incident counts as having spread.  This
+#: corresponds to the grace time of the first path.
 _MIN_SPREAD_AGE_S = 25
 _TRAFFIC = {FaultKind.OVERLAY_PATH: "overlay", FaultKind.ENCRYPTED_PATH: "encrypted"}
 
@@ -42,21 +42,21 @@ def find_blocked_paths(view: View, reported: Sequence[Reported]) -> Iterator[Pro
 
 
 def _examine(view: View, kind: FaultKind, paths: Sequence[Reported]) -> Iterator[Problem]:
-    blocked = defaultdict[NodeID, set[str]](set)
+    blocked_targets = defaultdict[NodeID, set[str]](set)
     for path in paths:
-        blocked[path.node.id].add(path.fault.subject)
+        blocked_targets[path.node.id].add(path.fault.subject)
     harmful: list[Reported] = []
-    cut_off = defaultdict[ServiceID, list[Reported]](list)
+    paths_by_cut_off_service = defaultdict[ServiceID, list[Reported]](list)
     for path in paths:
         networks = _list_used_networks(view, path)
         service_ids = [
             task.service_id
             for task in filter(_is_serving, view.tasks_on(path.fault.subject).values())
             if any(attachment.network_id in networks for attachment in task.attachments)
-            and _runs_only_on(view, task.service_id, blocked[path.node.id])
+            and _runs_only_on(view, task.service_id, blocked_targets[path.node.id])
         ]
         for service_id in service_ids:
-            cut_off[service_id].append(path)
+            paths_by_cut_off_service[service_id].append(path)
         if service_ids or not path.fault.behind_nat:
             harmful.append(path)
     if not harmful:
@@ -72,7 +72,7 @@ def _examine(view: View, kind: FaultKind, paths: Sequence[Reported]) -> Iterator
         grace=REPORTED,
         spread_at=spread_at,
     )
-    for service_id, causes in cut_off.items():
+    for service_id, causes in paths_by_cut_off_service.items():
         if service := view.service(service_id):
             path, spread_at = _find_newest(view, causes)
             problem = Problem(

@@ -60,24 +60,26 @@ def list_protections(view: View, now: Timestamp) -> Iterator[Protection]:
     for service, slot, node in bound_slots(view):
         if slot <= max(1, view.spec(service).replicas, view.scaled_spec(service).replicas):
             homes.setdefault(service.name, []).append((service, slot, node))
-    judged: dict[str, list[tuple[Level, str]]] = {}
-    earlier: dict[str, list[_EarlierBackup]] = {}
+    ratings_by_owner: dict[str, list[tuple[Level, str]]] = {}
+    earlier_backups: dict[str, list[_EarlierBackup]] = {}
     for backup in list_earlier_backups(view):
         shown = _EarlierBackup(slot=backup.subject, time=rfc3339(backup.at))
-        earlier.setdefault(backup.service.name, []).append(shown)
+        earlier_backups.setdefault(backup.service.name, []).append(shown)
     for spec in map(view.spec, view.services().values()):
         if is_one_off(spec.labels) or all(map(_is_of_system, list_data_mounts(spec))):
             continue
-        owner_name = home_slot(spec.labels, spec.name, 1)[0]
-        if owner_name not in judged:
-            judged[owner_name] = [_judge(view, *home, now) for home in homes.get(owner_name, ())]
-        verdicts = list(judged[owner_name]) or [(Level.UNSAVED, "it has no backup")]
-        verdicts += [
+        owner_name, _ = home_slot(spec.labels, spec.name, 1)
+        if owner_name not in ratings_by_owner:
+            ratings_by_owner[owner_name] = [
+                _rate_slot(view, *home, now) for home in homes.get(owner_name, ())
+            ]
+        ratings = list(ratings_by_owner[owner_name]) or [(Level.UNSAVED, "it has no backup")]
+        ratings += [
             (Level.UNSAVED, f"backups leave out {mount.target}, which is no named local volume")
             for mount in list_uncopied_mounts(spec)
             if not (_is_of_system(mount) or mount in list_dumped_mounts(spec))
         ]
-        level, reason = min(verdicts, key=lambda verdict: list(Level).index(verdict[0]))
+        level, reason = min(ratings, key=lambda verdict: list(Level).index(verdict[0]))
         stack = spec.labels.get(NAMESPACE_LABEL, "")
         owner = view.service_named(owner_name)
         yield Protection(
@@ -86,7 +88,7 @@ def list_protections(view: View, now: Timestamp) -> Iterator[Protection]:
             level=level,
             reason=reason,
             schedule=view.spec(owner).labels.get(BACKUP, "") if owner and location_of(view) else "",
-            earlier_backups=tuple(earlier.get(owner_name, ())),
+            earlier_backups=tuple(earlier_backups.get(owner_name, ())),
         )
 
 
@@ -94,7 +96,7 @@ def _is_of_system(mount: Mount) -> bool:
     return mount.type == "bind" and is_system_path(mount.source)
 
 
-def _judge(
+def _rate_slot(
     view: View, service: Service, slot: int, home: Node, now: Timestamp
 ) -> tuple[Level, str]:
     rebuild = forecast_recovery(view, service, slot, home, now, disaster=Disaster.ALL_HOSTS_LOST)

@@ -41,25 +41,27 @@ def find_lost_quorum(
     """
     members = ((node, node.member) for node in view.nodes().values() if node.member)
     voters = [(node, member) for node, member in members if node.is_voter]
-    away = sorted(
+    unreached_names = sorted(
         node.hostname or node.id for node, voter in voters if voter.raft_id not in reached
     )
-    own = view.node(own_id)
-    left = len(voters) - len(away)
-    lack = "has no leader" if 2 * left > len(voters) else "has lost the quorum"
-    names = ", ".join(away[:_MAX_NAMES]) + (" and others" if away[_MAX_NAMES:] else "")
+    own_node = view.node(own_id)
+    reached_count = len(voters) - len(unreached_names)
+    condition = "has no leader" if 2 * reached_count > len(voters) else "has lost the quorum"
+    names = ", ".join(unreached_names[:_MAX_NAMES]) + (
+        " and others" if len(unreached_names) > _MAX_NAMES else ""
+    )
     root = Problem(
         key=KEY,
         topic=Topic.MANAGERS,
         severity=Severity.CRITICAL,
-        title=f"{own.hostname if own else own_id} {lack}: it reaches {left} of {len(voters)} managers",
+        title=f"{own_node.hostname if own_node else own_id} {condition}: it reaches {reached_count} of {len(voters)} managers",
         cause=f"it does not reach {names}. {_CONSEQUENCE}"
-        if away
+        if unreached_names
         else "the managers cannot elect one, perhaps because a disk is full or hangs",
         command="swarmd doctor",
         since=since,
         grace=IMMEDIATE,
-        steps=QUORUM_STEPS if away else (),
+        steps=QUORUM_STEPS if unreached_names else (),
         needs_action=True,
     )
     effects = sorted(_list_stopped_slots(view, since, now), key=lambda problem: problem.title)
@@ -97,4 +99,5 @@ def list_alarms(view: View, found: Found, now: Timestamp) -> Sequence[Receiver]:
     watch = Watch(now)
     watch.look(found, now)
     blank = (replace(receiver, incidents={}, outbox=()) for receiver in view.receivers().values())
-    return [told for receiver in blank if (told := watch.advanced(view, receiver)).outbox]
+    with_notices = (watch.advanced(view, receiver) for receiver in blank)
+    return [receiver for receiver in with_notices if receiver.outbox]

@@ -87,40 +87,41 @@ class Examiner:
         self._view = judge.view
         self._now = judge.now
         self._judge = judge
-        self._diagnoses = 0
+        self._diagnosis_count = 0
 
     def server(self, service: Service) -> Iterator[Finding]:
         """Yield the findings about a service whose tasks should keep running."""
         view = self._view
         tasks = self._view.tasks_of(service.id).values()
         slots = group_by_slot(tasks)
-        ready = {key_of(task) for task in tasks if task.is_wanted and task.is_ready}
-        lacking = [
+        ready_slots = {key_of(task) for task in tasks if task.is_wanted and task.is_ready}
+        unready_slots = [
             attempts
             for key, attempts in slots.items()
-            if key not in ready and attempts[0].is_expected
+            if key not in ready_slots and attempts[0].is_expected
         ]
-        wanted = view.scaled_spec(service).slots
-        wanted = len(ready) + len(lacking) if wanted is None else wanted
+        wanted_count = view.scaled_spec(service).slots
+        wanted_count = (
+            len(ready_slots) + len(unready_slots) if wanted_count is None else wanted_count
+        )
         base = Problem(
             key=service_key(service.id),
             topic=Topic.REPLICAS,
-            severity=Severity.WARNING if ready else Severity.CRITICAL,
-            title=f"{service.name} has {len(ready)} of {wanted} replicas",
+            severity=Severity.WARNING if ready_slots else Severity.CRITICAL,
+            title=f"{service.name} has {len(ready_slots)} of {wanted_count} replicas",
             command=f"swarmd service explain {service.name}",
         )
-        loops = list(
-            filter(
-                None,
-                (self._find_crash_loop(service, base, attempts) for attempts in slots.values()),
-            )
-        )
+        loops = [
+            loop
+            for attempts in slots.values()
+            if (loop := self._find_crash_loop(service, base, attempts))
+        ]
         problem = next((loop for loop in loops if isinstance(loop, Problem)), None)
-        if problem is None and len(ready) < wanted and not self._is_moving(service):
+        if problem is None and len(ready_slots) < wanted_count and not self._is_moving(service):
             problem = self.waiting(service, base) or self._describe_shortfall(
-                service, base, lacking
+                service, base, unready_slots
             )
-        if problem or loops or len(ready) < wanted:
+        if problem or loops or len(ready_slots) < wanted_count:
             yield problem or Undecided(base.key)
         if problem := self._find_unattended(service, base):
             yield problem
@@ -143,14 +144,15 @@ class Examiner:
             return None
         first = min(unattended, key=lambda task: (task.slot, task.id))
         node = view.nodes()[first.node_id]
-        subject = called(view, first) + (
-            f" and {len(unattended) - 1} more" if unattended[1:] else ""
-        )
+        are_several = len(unattended) > 1
+        subject = called(view, first)
+        if are_several:
+            subject += f" and {len(unattended) - 1} more"
         return replace(
             base,
             key=f"unattended/{service.id}",
             severity=Severity.WARNING,
-            title=f"swarmd cannot tell whether {subject} still run{'' if unattended[1:] else 's'}",
+            title=f"swarmd cannot tell whether {subject} still run{'' if are_several else 's'}",
             cause="its node is down, but the host answers. Nothing can replace the task, so it keeps "
             "the traffic that no other replica takes",
             since=node.status.since,
@@ -210,9 +212,13 @@ class Examiner:
         first = min(waiting, key=lambda task: (task.slot, task.id))
         if self._awaits_first_start(service, first):
             return None
-        self._diagnoses += 1
-        nodes = refusing_nodes(view, service, waiting) if self._diagnoses <= _MAX_DIAGNOSES else ()
-        verb = f"and {len(waiting) - 1} more wait" if waiting[1:] else "waits"
+        self._diagnosis_count += 1
+        nodes = (
+            refusing_nodes(view, service, waiting)
+            if self._diagnosis_count <= _MAX_DIAGNOSES
+            else ()
+        )
+        verb = f"and {len(waiting) - 1} more wait" if len(waiting) > 1 else "waits"
         cause = f"{called(view, first)} {verb}: {phrase(nodes) or first.status.err}"
         former_node = self._find_former_node(first)
         spec = view.spec(service)
@@ -296,7 +302,7 @@ class Examiner:
         return next((node for node in nodes if node and node.is_invalid), None)
 
     def _describe_shortfall(
-        self, service: Service, base: Problem, lacking: Sequence[Sequence[Task]]
+        self, service: Service, base: Problem, unready_slots: Sequence[Sequence[Task]]
     ) -> Problem | None:
         """Explain why slots that do not wait for a node have no ready task."""
         view = self._view
@@ -311,19 +317,20 @@ class Examiner:
             return replace(base, cause=cause, since=task.observed_at, task_id=task.id)
         is_outage = base.severity is Severity.CRITICAL and last_good(view, service) is not None
         if is_outage:
-            for task, *_ in lacking:
+            for task, *_ in unready_slots:
                 if _has_failed_check(task) and self._now - task.observed_at >= _MAX_OUTAGE:
-                    # Any grace time would wait for the verdict of an open deployment.
+                    # The grace time is zero, because `find` extends any other while a deployment is
+                    # open.
                     cause = describe_start(view, task)
                     since = task.created_at
                     return replace(base, cause=cause, since=since, grace=IMMEDIATE, task_id=task.id)
-        for task, *before in lacking:
+        for task, *earlier_tasks in unready_slots:
             if task.status.is_unready:
                 cause = f"{called(view, task)} {task.status.unreadiness}"
                 grace = _MAX_OUTAGE if is_outage else MINUTE
                 return replace(base, cause=cause, grace=grace, task_id=task.id)
-            last = task if task.is_terminal else next(iter(before), None)
-            if last and has_ended_by_itself(last) and not is_pause(task, (task, *before)):
+            last = task if task.is_terminal else next(iter(earlier_tasks), None)
+            if last and has_ended_by_itself(last) and not is_pause(task, (task, *earlier_tasks)):
                 cause = f"{called(view, last)} {ending(last)}"
                 since = last.observed_at
                 grace = _MAX_OUTAGE if is_outage else 2 * MINUTE

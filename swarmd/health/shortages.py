@@ -39,13 +39,13 @@ def advise_on_constraints(nodes: Sequence[NodeSays]) -> list[NextStep]:
 
 def _advise_labelling(nodes: Sequence[NodeSays], unmet: Sequence[str]) -> list[NextStep]:
     matches = filter(None, map(_WANTED_LABEL.fullmatch, unmet))
-    wanted = [label for label in matches if not is_own_label(label[1])]
-    labels = " and ".join(f"the label {label[1]}={label[2]}" for label in wanted)
+    wanted_labels = [label for label in matches if not is_own_label(label[1])]
+    labels = " and ".join(f"the label {label[1]}={label[2]}" for label in wanted_labels)
     if not labels:
         return []
     match choose_nodes_to_change(nodes):
         case []:
-            with_data = [says.hostname for says in nodes if says.has_data]
+            with_data = [candidate.hostname for candidate in nodes if candidate.has_data]
             where = f"{with_data[0]}, which has its data," if with_data else "a suitable node"
             return [NextStep(f"or give {where} {labels}")]
         case [node]:

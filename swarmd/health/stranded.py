@@ -86,28 +86,28 @@ def assess_slots(
         view, waiting, now, condition=condition, hides_names=hides_names
     )
     clauses = [
-        _describe_course(view, course, alike)
+        _describe_course(view, course, group)
         for course in _Course
-        if (alike := [prospect for prospect in prospects if prospect.course is course])
+        if (group := [prospect for prospect in prospects if prospect.course is course])
     ]
     text = ", and ".join(clauses)
     if all(prospect.is_coming_back for prospect in prospects):
         subject = format_slots(slots, hides_names=hides_names)
-        first = NextStep(f"wait until {subject} {'runs' if len(slots) == 1 else 'run'} again")
+        first_step = NextStep(f"wait until {subject} {'runs' if len(slots) == 1 else 'run'} again")
         needs_action = any(prospect.is_at_risk for prospect in prospects)
         if needs_action:
             text += ", but may not come back; start that host again if you can"
     elif waiting:
-        first = advise_reaching(home)
+        first_step = advise_reaching(home)
         needs_action = True
         text += "; start that host again"
         text += ", and restore the data only if it is lost for good" if restores else ""
     else:
-        first = NextStep(f"mend the network between {name_of(home)} and the leader")
+        first_step = NextStep(f"mend the network between {name_of(home)} and the leader")
         needs_action = True
         text += "; mend the network between it and the leader"
     is_any_coming_back = any(prospect.is_coming_back for prospect in prospects)
-    return Outlook(text, needs_action, Advice(remarks, (first, *restores)), is_any_coming_back)
+    return Outlook(text, needs_action, Advice(remarks, (first_step, *restores)), is_any_coming_back)
 
 
 def _predict(view: View, slot: Slot, home: Node, now: Timestamp) -> _Prospect:

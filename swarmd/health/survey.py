@@ -78,10 +78,12 @@ class Survey:
             task.node_id for service in services for task in list_guarded_tasks(view, service)
         }
         answers = await collect(view, node_ids) if node_ids else {}
-        known = {**self._writers, **answers}  # a missing answer keeps the previous one
-        self._writers = {node_id: known[node_id] for node_id in node_ids & known.keys()}
+        writers_by_node = {**self._writers, **answers}  # a missing answer keeps the previous one
+        self._writers = {
+            node_id: writers_by_node[node_id] for node_id in node_ids & writers_by_node.keys()
+        }
         # A worker behind NAT never answers.  Its heartbeats tell of its writers instead.
-        reachable = node_ids & {*known, *self._disks}
+        reachable = node_ids & {*writers_by_node, *self._disks}
         silent = list_checkable_nodes(view, reachable - answers.keys())
         self._unchecked = frozenset(node.id for node in silent)
 
@@ -119,11 +121,13 @@ class Survey:
     def _gather_facts(self) -> Facts:
         view = self._store.view()
         status = self._raft.status()
-        lost = {peer.id for peer in status.members if peer.is_voter and not peer.is_connected}
+        disconnected_ids = {
+            peer.id for peer in status.members if peer.is_voter and not peer.is_connected
+        }
         unreachable = {
             node.id
             for node in view.nodes().values()
-            if node.member and node.member.raft_id in lost - {status.id}
+            if node.member and node.member.raft_id in disconnected_ids - {status.id}
         }
         return Facts(
             disks=self._disks,

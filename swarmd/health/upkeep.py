@@ -258,43 +258,47 @@ def _find_refused_providers(view: View) -> Iterator[Problem]:
 
 def routes(view: View, crypto: Crypto, now: Timestamp) -> Iterator[Problem]:
     """Report routes that are closed, and certificates that are missing or about to expire."""
-    found = all_routes(view, crypto)
-    hosts = certified(view, crypto, found, now)
+    route_table = all_routes(view, crypto)
+    certificates_by_host = certified(view, crypto, route_table, now)
     yield from _find_refused_providers(view)
-    if found.entries:
+    if route_table.entries:
         yield from _find_blocked_ports(view)
-    faults = Counter(entry.route.service_id for entry in found.entries if entry.problem)
-    closed = {
+    fault_counts = Counter(entry.route.service_id for entry in route_table.entries if entry.problem)
+    closed_service_ids = {
         entry.route.service_id
-        for entry in found.entries
+        for entry in route_table.entries
         if entry.is_served and entry.route.is_closed
     }
-    for entry in found.entries:
+    for entry in route_table.entries:
         host = entry.route.host
         address = entry.route.key[1]
         service_id = entry.route.service_id
-        if entry.problem and (count := faults.pop(service_id, 0)):
+        if entry.problem and (count := fault_counts.pop(service_id, 0)):
             which = f"{count} routes" if count > 1 else f"the route {address}"
             yield Problem(
                 key=f"route/{service_id}",
                 topic=Topic.ROUTE,
-                severity=Severity.CRITICAL if service_id in closed else Severity.WARNING,
+                severity=Severity.CRITICAL
+                if service_id in closed_service_ids
+                else Severity.WARNING,
                 title=f"{which} of {entry.service} {'have' if count > 1 else 'has'} a fault",
                 cause=entry.problem,
                 command="swarmd route ls",
                 stack=entry.stack,
                 service_id=service_id,
             )
-        if not entry.is_served or (certificate := hosts.pop(host, None)) is None:
+        if not entry.is_served or (certificate := certificates_by_host.pop(host, None)) is None:
             continue
-        is_soon = certificate.expires_at and certificate.expires_at - now < _EXPIRY_NOTICE
+        expires_soon = certificate.expires_at and certificate.expires_at - now < _EXPIRY_NOTICE
         # An ACME certificate may live for less than that, and has a problem if it is not renewed.
-        if certificate.problem or (is_soon and host in found.certificates):
+        if certificate.problem or (expires_soon and host in route_table.certificates):
             expires = f"it expires on {rfc3339(certificate.expires_at)[:10]}: put a new one into {certificate.issuer}"
             yield Problem(
                 key=f"certificate/{host}",
                 topic=Topic.CERTIFICATE,
-                severity=Severity.CRITICAL if certificate.problem and is_soon else Severity.WARNING,
+                severity=Severity.CRITICAL
+                if certificate.problem and expires_soon
+                else Severity.WARNING,
                 title=f"{host} needs a new certificate",
                 cause=certificate.problem or expires,
                 command="swarmd route ls",

@@ -20,11 +20,13 @@ def list_writer_faults(
     of running tasks that share data with the foreign container.
     """
     running = [writer for writer in writers if writer.task_id and writer.is_running]
-    for own in (writer for writer in writers if writer.task_id in guarded):
-        for foreign, source in find_conflicts(own, guarded[TaskID(own.task_id)], writers):
+    for task_writer in (writer for writer in writers if writer.task_id in guarded):
+        for foreign, source in find_conflicts(
+            task_writer, guarded[TaskID(task_writer.task_id)], writers
+        ):
             yield Fault(
                 kind=FaultKind.FOREIGN_WRITER,
-                subject=f"{own.task_id}/{foreign.id[:12]}",
+                subject=f"{task_writer.task_id}/{foreign.id[:12]}",
                 detail=f"{foreign.name} {source}",
                 count=sum(
                     bool(find_shared_source(other.sources, foreign.sources)) for other in running

@@ -80,8 +80,12 @@ def find_foreign_writers(view: View, service: Service, facts: Facts) -> Iterator
         writers = facts.writers.get(task.node_id)
         report = facts.reports.get(task.node_id)
         if node is not None and writers is not None:
-            own = next((writer for writer in writers if writer.task_id == task.id), None)
-            conflicts = list(find_conflicts(own, view.spec(service).labels, writers)) if own else []
+            task_writer = next((writer for writer in writers if writer.task_id == task.id), None)
+            conflicts = (
+                list(find_conflicts(task_writer, view.spec(service).labels, writers))
+                if task_writer
+                else []
+            )
         elif node is not None and report is not None and is_working(node):
             conflicts, writers = _read_faults(task, report.faults)
         else:

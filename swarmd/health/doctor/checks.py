@@ -29,12 +29,12 @@ from swarmd.wire.packed import pack, unpack
 
 #: Timeout for a node's checks and probes; a slower node is reported as not answering.
 EXAMINE_S: Seconds = 20.0
-#: imeout for connecting to the swarm's port of another node.
+#: Timeout for connecting to the swarm's port of another node.
 _CONNECT_TIMEOUT_S: Seconds = 3.0
 #: Each node probes at most this many others. In a larger swarm it takes those that follow it in the
 #: list of nodes.
 _MAX_PROBE_TARGETS = 50
-#: he size of a ping that fits through any path.
+#: The size of a ping that fits through any path.
 _SMALL_PING_BYTES = 100
 
 
@@ -75,7 +75,7 @@ class Checker:
         ports = self._ports
         planes = self._planes
         overlay_port = await planes.overlay_port()
-        port = split_address(Address(self._identity().listen_address))[1]
+        _, port = split_address(Address(self._identity().listen_address))
         facts = await collect_facts(
             ports.engine, ports.kernel, self._state_dir, planes.name_servers, overlay_port, port
         )
@@ -152,12 +152,12 @@ class Checker:
 
     async def examine_leaderless(self, view: View, hostname: str) -> list[Answered]:
         """Do as `examine_all` on a manager without a leader, whose view may have no nodes yet."""
-        found = {result.node_id: result for result in await self.examine_all(view)}
+        results = {result.node_id: result for result in await self.examine_all(view)}
         node_id = self._identity().node_id
-        own = found.pop(node_id, None) or Answered(
+        own_result = results.pop(node_id, None) or Answered(
             node_id=node_id, hostname=hostname, examined=await self.examine(())
         )
-        return [msgspec.structs.replace(own, is_leaderless=True), *found.values()]
+        return [msgspec.structs.replace(own_result, is_leaderless=True), *results.values()]
 
     async def examine_all(self, view: View) -> list[Answered]:
         """Have each node that is not down check itself and its paths to the next few nodes."""
@@ -171,13 +171,7 @@ class Checker:
         down = tuple(sorted(set(self._alive()).difference(node.id for node in nodes)))
         async with asyncio.TaskGroup() as group:
             requests = [
-                group.create_task(
-                    self._ask(
-                        target,
-                        (targets * 2)[index + 1 : index + len(targets)][:_MAX_PROBE_TARGETS],
-                        down,
-                    )
-                )
+                group.create_task(self._ask(target, _list_targets_after(targets, index), down))
                 for index, target in enumerate(targets)
             ]
         return [task.result() for task in requests]
@@ -208,6 +202,12 @@ class Checker:
         return Answered(
             node_id=target.node_id, hostname=target.hostname, examined=examined, ahead_s=ahead / 1e9
         )
+
+
+def _list_targets_after(targets: Sequence[Way], index: int) -> list[Way]:
+    """Return the nodes that the node at `index` probes: the next ones, wrapping around the end."""
+    others = [*targets[index + 1 :], *targets[:index]]
+    return others[:_MAX_PROBE_TARGETS]
 
 
 def _build_target(view: View, node: Node, port: int) -> Way:

@@ -103,27 +103,29 @@ async def _gather_facts(
         info = await engine.info()
     except EngineError as error:
         engine_error = str(error)
-    missing = tuple(name for name in PACKAGES if shutil.which(name) is None)
-    rules = "" if "iptables" in missing else await _read_output(kernel, "iptables", "-S")
+    missing_commands = tuple(name for name in PACKAGES if shutil.which(name) is None)
+    rules = "" if "iptables" in missing_commands else await _read_output(kernel, "iptables", "-S")
     clock_synchronized = await _read_output(
         kernel, "timedatectl", "show", "-p", "NTPSynchronized", "--value"
     )
     tunnel_port, silent_tunnels = tunnels(await _read_output(kernel, "wg", "show", TUNNEL, "dump"))
-    needed = (*ports(overlay_port or VXLAN_PORT, node_port), *filter(None, [tunnel_port]))
+    needed_ports = (*ports(overlay_port or VXLAN_PORT, node_port), *filter(None, [tunnel_port]))
     has_proxy = proxy_root_for(state_dir).exists()
-    needed += ROUTE_PORTS if has_proxy else ()
+    needed_ports += ROUTE_PORTS if has_proxy else ()
     has_vrrp = vrrp_root_for(state_dir).exists()
-    needed += (VRRP,) if has_vrrp else ()
+    needed_ports += (VRRP,) if has_vrrp else ()
     tunnelled_port = (overlay_port or VXLAN_PORT) if tunnel_port else 0
     ruleset = await _read_output(kernel, "nft", "-j", "list", "ruleset")
     return HostFacts(
         engine=info,
         engine_error=engine_error,
-        missing_commands=missing,
-        missing_features=() if missing else await missing_features(kernel),
+        missing_commands=missing_commands,
+        missing_features=() if missing_commands else await missing_features(kernel),
         nft_version=await _read_output(kernel, "nft", "--version"),
         rules=rules,
-        drops=read_drops(ruleset, needed, has_iptables=bool(rules), tunnelled_port=tunnelled_port),
+        drops=read_drops(
+            ruleset, needed_ports, has_iptables=bool(rules), tunnelled_port=tunnelled_port
+        ),
         firewalld=await _read_firewalld_zones(kernel),
         has_ufw="ufw-user-input" in rules,
         has_proxy=has_proxy,
@@ -131,7 +133,7 @@ async def _gather_facts(
         is_forwarding=info is None or _is_forwarding(),
         has_strict_mark_filter=_has_strict_mark_filter(),
         has_route_out=await _has_route_out(kernel),
-        taken=() if missing else await _list_used_ports(kernel, overlay_port),
+        taken=() if missing_commands else await _list_used_ports(kernel, overlay_port),
         overlay_port=overlay_port or VXLAN_PORT,
         node_port=node_port,
         tunnel_port=tunnel_port,
@@ -146,7 +148,7 @@ async def _gather_facts(
         lacks_engine_rules=bool(rules) and await _lacks_engine_rules(info, kernel),
         limits=limits(),
         pool_holder=""
-        if overlay_port or missing
+        if overlay_port or missing_commands
         else pool_holder(await _list_host_subnets(kernel)),
     )
 
@@ -166,7 +168,8 @@ async def _lacks_engine_rules(info: EngineInfo | None, kernel: Kernel) -> bool:
     """Return whether the engine must have written rules for its default bridge, and they are gone."""
     if info is None or not (_LINKS / "docker0").exists():
         return False
-    flags = _read_text(Path(f"/proc/{_read_text(_ENGINE_PID).strip() or 0}/cmdline"))
+    engine_pid = _read_text(_ENGINE_PID).strip() or "0"
+    flags = _read_text(Path(f"/proc/{engine_pid}/cmdline"))
     if _NO_IPTABLES.search(flags + _read_text(Path(ENGINE_CONFIG))):
         return False
     if info.has_nftables:
@@ -181,10 +184,10 @@ async def _is_flushed(kernel: Kernel) -> bool:
     has_legacy = "nat" in _read_text(Path("/proc/net/ip_tables_names")).split()
     programs = ("iptables", "iptables-legacy") if has_legacy else ("iptables",)
     for program in programs:
-        listed = [
+        listings = [
             await _read_output(kernel, program, "-t", table, "-S") for table in ("filter", "nat")
         ]
-        if all(has_engine_rules(table) for table in listed if table):
+        if all(has_engine_rules(table) for table in listings if table):
             return False
     return True
 
@@ -237,12 +240,12 @@ async def _read_firewalld_zones(kernel: Kernel) -> str:
     ):
         return ""
     active = active_zones(await _read_output(kernel, "firewall-cmd", "--get-active-zones"))
-    found = [await _read_output(kernel, "firewall-cmd", "--list-all")]
-    found += [
+    listings = [await _read_output(kernel, "firewall-cmd", "--list-all")]
+    listings += [
         await _read_output(kernel, "firewall-cmd", f"--zone={zone}", "--list-all")
         for zone in active
     ]
-    return "\n".join(found)
+    return "\n".join(listings)
 
 
 async def missing_features(kernel: Kernel) -> tuple[str, ...]:
@@ -252,26 +255,26 @@ async def missing_features(kernel: Kernel) -> tuple[str, ...]:
         return bool(await kernel.run("unshare", "-n", *argv))
 
     try:
-        found = [name for name, command in _FEATURES.items() if await fails(*command.split())]
+        missing = [name for name, command in _FEATURES.items() if await fails(*command.split())]
         # One command suffices where the kernel has them all.
-        if "nftables" not in found and await fails("nft", "; ".join(_NFT_FEATURES.values())):
-            found += [name for name, text in _NFT_FEATURES.items() if await fails("nft", text)]
+        if "nftables" not in missing and await fails("nft", "; ".join(_NFT_FEATURES.values())):
+            missing += [name for name, text in _NFT_FEATURES.items() if await fails("nft", text)]
     except OSError:  # without `unshare`, the features cannot be tested
         return ()
-    return tuple(found)
+    return tuple(missing)
 
 
 async def _list_used_ports(kernel: Kernel, overlay_port: int | None) -> tuple[Taken, ...]:
-    found = []
+    taken_ports = []
     wanted_ports = ports() if overlay_port is None else (f"{overlay_port}/udp",)
     for port in wanted_ports:
         number, _, protocol = port.partition("/")
         users = await kernel.port_users(protocol, int(number))
         # The kernel's own VXLAN socket belongs to no program, so it does not count.
-        found += [
-            Taken(port, str(user)) for user in users if user.program and ":" not in user.address
-        ][:1]
-    return tuple(found)
+        ipv4_programs = [user for user in users if user.program and ":" not in user.address]
+        if ipv4_programs:
+            taken_ports.append(Taken(port, str(ipv4_programs[0])))
+    return tuple(taken_ports)
 
 
 def _list_linked_folders(state_dir: str) -> Iterable[str]:

@@ -21,9 +21,9 @@ _SIZES_PER_ROUND = 10
 _REPLY_TIMEOUT_S: Seconds = 0.7
 #: Long enough for the kernel to repeat the connection attempt, which it does after a second.
 _CONNECT_TIMEOUT_S: Seconds = 2.5
-#: he IPv4 header and the ICMP header.
+#: The IPv4 header and the ICMP header.
 _HEADERS_BYTES = 28
-#: he ICMP types of an echo request and its reply.
+#: The ICMP types of an echo request and its reply.
 _ICMP_ECHO = 8
 _ICMP_ECHO_REPLY = 0
 #: The socket options and their value from Linux's in.h.
@@ -106,7 +106,7 @@ async def _ping(raw: socket.socket, sizes: Collection[int]) -> set[int]:
         async with asyncio.timeout(_REPLY_TIMEOUT_S):
             while waiting:
                 packet = await loop.sock_recv(raw, 1 << 16)
-                ip_header_bytes = (packet[0] & 15) * 4
+                ip_header_bytes = (packet[0] & 0x0F) * 4  # IHL, in 32-bit words
                 icmp_type, _, _, reply_identifier, sequence = struct.unpack_from(
                     "!BBHHH", packet, ip_header_bytes
                 )

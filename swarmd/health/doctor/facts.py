@@ -9,7 +9,8 @@ from swarmd.defaults import NODE_PORT, VXLAN_PORT
 from swarmd.lib.repairs import Kept
 from swarmd.ports import EngineInfo, Seconds, Timestamp
 
-#: These come from other nodes and become words of the commands that an operator is advised to run.
+#: These values are validated, because they come from other nodes and become words of the commands
+#: that an operator is advised to run.
 _Port: TypeAlias = Annotated[str, msgspec.Meta(pattern=r"\A[0-9]{1,5}/(tcp|udp)\Z")]
 _PortOrEmpty: TypeAlias = Annotated[str, msgspec.Meta(pattern=r"\A([0-9]{1,5}/udp)?\Z")]
 _Command: TypeAlias = Annotated[str, msgspec.Meta(pattern=r"\A[a-z][a-z0-9-]*\Z")]
@@ -119,13 +120,13 @@ class HostFacts(msgspec.Struct, frozen=True, kw_only=True):
     #: Whether the host has a route to IPv4 addresses outside its own networks, or None if that is
     #: unknown.
     has_route_out: bool | None = None
-    #: he ports that swarmd needs and other programs use.
+    #: The ports that swarmd needs and other programs use.
     taken: tuple[Taken, ...] = ()
-    #: he free space on the disks of swarmd and the engine.
+    #: The free space on the disks of swarmd and the engine.
     rooms: tuple[Room, ...] = ()
     #: Whether the clock is synchronised, or None if that is unknown.
     is_clock_kept: bool | None = None
-    #: ow many name servers /etc/resolv.conf lists.
+    #: How many name servers /etc/resolv.conf lists.
     name_servers: int = 1
     #: the WireGuard port, "51820/udp"; empty while the node is in no encrypted network
     tunnel_port: _PortOrEmpty = ""
@@ -170,7 +171,7 @@ class Reach(msgspec.Struct, frozen=True, kw_only=True):
     is_heard: bool = True
     #: Whether a small ping through the overlay networks was answered, or None if not tried.
     small: bool | None = None
-    #: The same for a ping as large as the MTU.
+    #: Whether a ping as large as the MTU was answered, or None if not tried.
     full: bool | None = None
     #: The size of the full ping.
     full_bytes: int = 0

@@ -16,7 +16,7 @@ from swarmd.model.networking.devices import BRIDGE_PREFIX, VRRP_PROTOCOL
 
 #: Stands for VRRP in lists of ports, although that protocol has no ports.
 VRRP = "0/vrrp"
-#: he targets that end a packet's path, and whether they let it pass.
+#: The targets that end a packet's path, and whether they let it pass.
 _VERDICTS = {"ACCEPT": True, "DROP": False, "REJECT": False}
 _MAX_JUMP_DEPTH = 20
 #: Longer lines are refused, because `shlex` needs minutes for a word of some megabytes.
@@ -40,35 +40,35 @@ _HARMLESS_OPTIONS = {"-m", "-s", "--comment", "--reject-with", "--ctstate", "--s
 class _Rule(msgspec.Struct, frozen=True):
     """One parsed rule."""
 
-    #: he value of each flag.
-    given: Mapping[str, str]
+    #: The value of each flag.
+    options: Mapping[str, str]
     #: The flags that a "!" negates.
-    denied: frozenset[str]
+    negated: frozenset[str]
 
     def matches(self, protocol: str, port: int) -> bool:
         """Return whether the rule may match a new packet from another node."""
-        given = self.given
-        state = given.get("--ctstate", given.get("--state", "NEW"))
-        ports = given.get("--dport", given.get("--dports", str(port)))
+        options = self.options
+        state = options.get("--ctstate", options.get("--state", "NEW"))
+        ports = options.get("--dport", options.get("--dports", str(port)))
         return (
-            name_protocol(given.get("-p", protocol)) in (protocol, "all")
+            name_protocol(options.get("-p", protocol)) in (protocol, "all")
             and _has_port(ports, port)
             and "NEW" in state.split(",")
-            and not INWARD.fullmatch(given.get("-i", "eth0"))
-            and given.get("--dst-type", "LOCAL") == "LOCAL"
-            and not self.denied
+            and not INWARD.fullmatch(options.get("-i", "eth0"))
+            and options.get("--dst-type", "LOCAL") == "LOCAL"
+            and not self.negated
         )
 
     @property
-    def is_plain(self) -> bool:
+    def is_understood(self) -> bool:
         """Whether the rule has only options that this module can evaluate."""
-        known = {"-A", "-p", "-i", "-j", "-g", "--dport", "--dports", *_HARMLESS_OPTIONS}
-        return self.given.keys() <= known
+        known_options = {"-A", "-p", "-i", "-j", "-g", "--dport", "--dports", *_HARMLESS_OPTIONS}
+        return self.options.keys() <= known_options
 
     @property
-    def is_for_some(self) -> bool:
+    def is_source_specific(self) -> bool:
         """Whether the rule applies only to certain senders or interfaces."""
-        return not self.given.keys().isdisjoint(("-s", "-i"))
+        return not self.options.keys().isdisjoint(("-s", "-i"))
 
 
 def name_protocol(listed: object) -> object:
@@ -88,13 +88,13 @@ def closed(listing: str, wanted: Sequence[str]) -> list[str]:
         for rule in chains.get(chain, ()):
             if not rule.matches(protocol, port):
                 continue
-            target = rule.given.get("-j", rule.given.get("-g", ""))
-            if target == "RETURN" and rule.is_plain and not rule.is_for_some:
+            target = rule.options.get("-j", rule.options.get("-g", ""))
+            if target == "RETURN" and rule.is_understood and not rule.is_source_specific:
                 return None
             verdict = _VERDICTS.get(target)
             if verdict is None:
                 verdict = passes(target, protocol, port, depth + 1)
-            elif not rule.is_plain or (not verdict and rule.is_for_some):
+            elif not rule.is_understood or (not verdict and rule.is_source_specific):
                 continue
             if verdict is not None:
                 return verdict
@@ -129,28 +129,28 @@ def closed_by_firewalld(listing: str, wanted: Sequence[str]) -> list[str]:
 
     `listing` is the output of `firewall-cmd --list-all` for each zone.
     """
-    opened = list[str]()
+    open_ports = list[str]()
     for line in map(str.strip, listing.splitlines()):
         kind, _, value = line.partition(" ")
         if line == "target: ACCEPT":
             return []
         if kind == "ports:":
-            opened += value.split()
+            open_ports += value.split()
         elif kind == "protocols:":
-            opened += [f"0-65535/{name_protocol(name)}" for name in value.split()]
+            open_ports += [f"0-65535/{name_protocol(name)}" for name in value.split()]
         elif kind == "services:":
-            opened += [port for name in value.split() for port in _SERVICES.get(name, ())]
+            open_ports += [port for name in value.split() for port in _SERVICES.get(name, ())]
         elif kind == "rule" and value.endswith("accept"):
             # If the rule is for certain senders, assume that they are the other nodes.
-            if named := _RICH_PORT.search(value):
-                opened.append(f"{named[1]}/{named[2]}")
+            if rich_port := _RICH_PORT.search(value):
+                open_ports.append(f"{rich_port[1]}/{rich_port[2]}")
             elif "service name=" not in value:
                 return []
-    ranges = [port.replace("-", ":").split("/") for port in opened]
-    asked = [port.split("/") for port in wanted]
+    ranges = [port.replace("-", ":").split("/") for port in open_ports]
+    wanted_pairs = [port.split("/") for port in wanted]
     return [
         f"{number}/{protocol}"
-        for number, protocol in asked
+        for number, protocol in wanted_pairs
         if not any(_has_port(ports, int(number)) for ports, kind in ranges if kind == protocol)
     ]
 

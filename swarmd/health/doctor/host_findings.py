@@ -41,7 +41,7 @@ PACKAGES = {
 }
 OLDEST_ENGINE = (20, 10)
 _PERSIST_RULES = "Write the rules into /etc/nftables.conf as well, for the next boot."
-#:  disk with less free space than this gets a warning.
+#: A disk with less free space than this gets a warning.
 _LOW_DISK_BYTES = 1 << 30
 #: A disk with less free space counts as full, because an engine and a log can write that much in a
 #: minute.
@@ -79,8 +79,8 @@ def findings(facts: HostFacts, node_id: str = "") -> list[Finding]:
         _check_address_pool,
         _check_resources,
     )
-    found = [finding for check in checks for finding in check(facts)]
-    return sorted(found, key=lambda finding: finding.severity is not Severity.PROBLEM)
+    all_findings = [finding for check in checks for finding in check(facts)]
+    return sorted(all_findings, key=lambda finding: finding.severity is not Severity.PROBLEM)
 
 
 def _problem(text: str, remedy: str = "") -> Finding:
@@ -157,10 +157,10 @@ def _check_tools(facts: HostFacts) -> Iterator[Finding]:
             f"The kernel has no {' and no '.join(facts.missing_features)}.",
             "apt-get install linux-modules-extra-$(uname -r)",
         )
-    found = re.search(r"v(\d+)\.(\d+)\.(\d+)", facts.nft_version)
-    if found and tuple(map(int, found.groups())) < _OLDEST_NFT:
+    nft_version = re.search(r"v(\d+)\.(\d+)\.(\d+)", facts.nft_version)
+    if nft_version and tuple(map(int, nft_version.groups())) < _OLDEST_NFT:
         yield _problem(
-            f"nftables {found[0][1:]} is too old: it may refuse swarmd's rules, or send all "
+            f"nftables {nft_version[0][1:]} is too old: it may refuse swarmd's rules, or send all "
             f"connections to one task. Install {'.'.join(map(str, _OLDEST_NFT))} or newer."
         )
 
@@ -173,17 +173,17 @@ def _check_ports(facts: HostFacts) -> Iterator[Finding]:
             f"{taken.program} has port {taken.port}, which swarmd needs: stop that program"
             f"{_PORT_ALTERNATIVES.get(taken.port, _OTHER_OVERLAY_PORT)}.",
         )
-    needed = (*ports(facts.overlay_port, facts.node_port), *filter(None, [facts.tunnel_port]))
-    needed += ROUTE_PORTS if facts.has_proxy else ()
-    needed += (VRRP,) if facts.has_vrrp else ()
+    needed_ports = (*ports(facts.overlay_port, facts.node_port), *filter(None, [facts.tunnel_port]))
+    needed_ports += ROUTE_PORTS if facts.has_proxy else ()
+    needed_ports += (VRRP,) if facts.has_vrrp else ()
     try:
         if facts.firewalld:
-            closed_ports = closed_by_firewalld(facts.firewalld, needed)
+            closed_ports = closed_by_firewalld(facts.firewalld, needed_ports)
         else:
-            closed_ports = closed(facts.rules, needed)
-    except (ValueError, IndexError):  # the listing is another node's text
+            closed_ports = closed(facts.rules, needed_ports)
+    except (ValueError, IndexError):  # the listing comes from another node, and may be malformed
         yield _warning(
-            f"The firewall's rules cannot be read: check that they open {_name_ports(needed)}."
+            f"The firewall's rules cannot be read: check that they open {_name_ports(needed_ports)}."
         )
         return
     if closed_ports:

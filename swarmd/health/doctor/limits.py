@@ -25,8 +25,10 @@ def limits(proc: Path = _PROC) -> Limits:
 
 
 def _read_open_files(proc: Path) -> Limit:
-    soft = (proc / "self/limits").read_text().partition("Max open files")[2].split()[0]
-    return Limit(len(list((proc / "self/fd").iterdir())), int(soft))
+    _, _, columns = (proc / "self/limits").read_text().partition("Max open files")
+    soft_limit = columns.split()[0]
+    open_count = len(list((proc / "self/fd").iterdir()))
+    return Limit(open_count, int(soft_limit))
 
 
 def _read_connections(proc: Path) -> Limit | None:
@@ -47,5 +49,5 @@ def _read_neighbours(proc: Path) -> Limit | None:
     processors = [dict(zip(names, row, strict=False)) for row in rows]
     if not any(int(processor.get("table_fulls", "0"), 16) for processor in processors):
         return None
-    most = (proc / "sys/net/ipv4/neigh/default/gc_thresh3").read_text()
-    return Limit(int(processors[0]["entries"], 16), int(most))
+    hard_limit = (proc / "sys/net/ipv4/neigh/default/gc_thresh3").read_text()
+    return Limit(int(processors[0]["entries"], 16), int(hard_limit))

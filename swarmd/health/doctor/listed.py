@@ -32,11 +32,13 @@ def merge_findings(listed: Sequence[Finding], probed: Sequence[tuple[str, Findin
     `probed` pairs each finding with its host's name. A probe's finding is left out if a listed
     problem has the same key, unless the finding is more severe or the problem's text was cut short.
     """
-    known = {finding.key: finding for finding in listed if len(finding.text) < MAX_DETAIL_CHARS}
+    listed_by_key = {
+        finding.key: finding for finding in listed if len(finding.text) < MAX_DETAIL_CHARS
+    }
     rows = [{"Node": "", **msgspec.to_builtins(finding)} for finding in listed]
     for hostname, finding in probed:
-        same = known.get(finding.key)
-        if same is None or same.severity not in (finding.severity, Severity.PROBLEM):
+        duplicate = listed_by_key.get(finding.key)
+        if duplicate is None or duplicate.severity not in (finding.severity, Severity.PROBLEM):
             rows.append({"Node": hostname, **msgspec.to_builtins(finding)})
             del rows[-1]["Key"]  # clients recognise listed problems by their key
     return sorted(rows, key=lambda row: row["Severity"] != Severity.PROBLEM)

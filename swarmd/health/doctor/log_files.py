@@ -112,13 +112,14 @@ def read(
     entries = itertools.takewhile(
         lambda entry: entry.number > after, _read_newest_first(Path(state_dir, FOLDER))
     )
-    found = list(itertools.islice(entries, tail))
-    if after and not found and tail != 0:
+    newest_first = list(itertools.islice(entries, tail))
+    if after and not newest_first and tail != 0:
         newest = read(state_dir, tail=1)
         if newest and newest[0].number < after:
             return read(state_dir, since=since, tail=tail)
-    # A clock that was set back must not leave gaps.
-    return list(itertools.dropwhile(lambda line: line.time_nano < since, reversed(found)))
+    # Drop only the leading entries before `since`.  Filtering all entries by time would leave gaps
+    # where the clock was set back.
+    return list(itertools.dropwhile(lambda line: line.time_nano < since, reversed(newest_first)))
 
 
 def _read_newest_first(folder: Path) -> Iterator[Entry]:
@@ -127,7 +128,7 @@ def _read_newest_first(folder: Path) -> Iterator[Entry]:
     Skip damaged lines, and lines that are read twice because the files were rotated meanwhile.
     """
     decoder = msgspec.json.Decoder(Entry)
-    last = None
+    last_number = None
     for name in (_NEWER_FILE, _OLDER_FILE):
         try:
             with (folder / name).open("rb") as file:
@@ -139,6 +140,6 @@ def _read_newest_first(folder: Path) -> Iterator[Entry]:
                 entry = decoder.decode(line)
             except UNREADABLE:
                 continue
-            if last is None or entry.number < last:
-                last = entry.number
+            if last_number is None or entry.number < last_number:
+                last_number = entry.number
                 yield entry

@@ -18,7 +18,7 @@ from swarmd.model.networking.devices import BRIDGE_PREFIX, RESOLVER_PORT, TUNNEL
 
 Json: TypeAlias = Any
 #: Family, table and chain, as `nft` takes them.
-_Place: TypeAlias = tuple[str, str, str]
+_ObjectPath: TypeAlias = tuple[str, str, str]
 
 #: These tables are skipped, because swarmd, the engine and firewalld manage them.
 _MANAGED_TABLES = ("swarmd", "docker-bridges", "firewalld")
@@ -27,7 +27,7 @@ _MAX_JUMP_DEPTH = 20
 _COMMON_HEADERS = ("ether", "th")
 #: A family of tables and headers → its name in `meta nfproto`.
 _FAMILIES = {"ip": "ipv4", "ip6": "ipv6"}
-#: he statements that end a packet's path, and whether they let it pass.
+#: The statements that end a packet's path, and whether they let it pass.
 _VERDICTS = {"accept": True, "drop": False, "reject": False}
 
 
@@ -62,36 +62,41 @@ class Tables:
         With `has_iptables`, the tables `ip filter` and `ip6 filter` belong to iptables and are
         skipped.
         """
-        #: ach base chain with its hook, and whether its policy is to accept.
-        self._base_chains: list[tuple[_Place, str, bool]] = []
-        self._rules: dict[_Place, list[Sequence[Json]]] = {}
-        self._sets: dict[_Place, Sequence[Json]] = {}
+        #: Each base chain with its hook, and whether its policy is to accept.
+        self._base_chains: list[tuple[_ObjectPath, str, bool]] = []
+        self._rules: dict[_ObjectPath, list[Sequence[Json]]] = {}
+        self._sets: dict[_ObjectPath, Sequence[Json]] = {}
         for entry in msgspec.json.decode(listing or '{"nftables": []}')["nftables"]:
-            ((kind, facts),) = entry.items()
-            family = facts.get("family")
-            table = facts.get("table")
+            ((kind, attributes),) = entry.items()
+            family = attributes.get("family")
+            table = attributes.get("table")
             if family not in (*_FAMILIES, "inet") or table in _MANAGED_TABLES:
                 continue
             if has_iptables and family in _FAMILIES and table == "filter":
                 continue
-            if kind == "chain" and facts.get("type") == "filter":
-                is_open = facts.get("policy", "accept") == "accept"
-                self._base_chains.append(((family, table, facts["name"]), facts["hook"], is_open))
+            if kind == "chain" and attributes.get("type") == "filter":
+                policy_accepts = attributes.get("policy", "accept") == "accept"
+                self._base_chains.append(
+                    ((family, table, attributes["name"]), attributes["hook"], policy_accepts)
+                )
             elif kind == "rule":
-                self._rules.setdefault((family, table, facts["chain"]), []).append(facts["expr"])
+                self._rules.setdefault((family, table, attributes["chain"]), []).append(
+                    attributes["expr"]
+                )
             elif kind == "set":
-                self._sets[family, table, facts["name"]] = facts.get("elem", ())
+                self._sets[family, table, attributes["name"]] = attributes.get("elem", ())
 
     def dropping(self, hook: str, packet: Packet) -> str:
         """Return the chain that drops the packet, such as "inet filter input", or an empty string."""
-        for place, chain_hook, is_open in self._base_chains:
+        for place, chain_hook, policy_accepts in self._base_chains:
             if chain_hook == hook and place[0] in (packet.family, "inet"):
                 verdict = self._find_verdict(place, packet)
-                if not (is_open if verdict is None else verdict):
+                is_accepted = policy_accepts if verdict is None else verdict
+                if not is_accepted:
                     return " ".join(place)
         return ""
 
-    def _find_verdict(self, place: _Place, packet: Packet, depth: int = 0) -> bool | None:
+    def _find_verdict(self, place: _ObjectPath, packet: Packet, depth: int = 0) -> bool | None:
         """Return whether the chain accepts the packet, or None if it does not decide."""
         if depth < _MAX_JUMP_DEPTH:
             for statements in self._rules.get(place, ()):
@@ -106,12 +111,14 @@ class Tables:
                 verdict = _VERDICTS.get(kind)
                 if kind in ("jump", "goto"):
                     verdict = self._find_verdict((*place[:2], value["target"]), packet, depth + 1)
-                if verdict is not None and fit <= (_Match.SOME if verdict else _Match.YES):
+                # An accept counts even if it is only for some senders.  A drop must be for all.
+                weakest_fit = _Match.SOME if verdict else _Match.YES
+                if verdict is not None and fit <= weakest_fit:
                     return verdict
         return None
 
     def _evaluate_rule(
-        self, place: _Place, statements: Sequence[Json], packet: Packet
+        self, place: _ObjectPath, statements: Sequence[Json], packet: Packet
     ) -> tuple[_Match, Mapping[str, Json]]:
         """Return how far the rule matches the packet, and the rule's action."""
         fit = _Match.YES
@@ -119,14 +126,14 @@ class Tables:
             match statement:
                 case {"match": {"op": op, "left": left, "right": right}}:
                     values = list(self._expand_values(place, right))
-                    fit = max(fit, _match_condition(left, values, packet, is_denied=op == "!="))
+                    fit = max(fit, _match_condition(left, values, packet, is_negated=op == "!="))
                 case {"vmap": {"key": key, "data": {"set": pairs}}}:
                     for value, action in pairs:
-                        found = _match_condition(
+                        key_fit = _match_condition(
                             key, list(self._expand_values(place, value)), packet
                         )
-                        if found is not _Match.NO:
-                            return max(fit, found), action
+                        if key_fit is not _Match.NO:
+                            return max(fit, key_fit), action
                     return _Match.NO, {}
                 case {"accept": _} | {"drop": _} | {"reject": _} | {"return": _}:
                     return fit, statement
@@ -140,7 +147,7 @@ class Tables:
                     fit = max(fit, _Match.UNKNOWN)
         return fit, {}
 
-    def _expand_values(self, place: _Place, right: Json) -> Iterator[Json]:
+    def _expand_values(self, place: _ObjectPath, right: Json) -> Iterator[Json]:
         """Yield the values on the right side of a match, including the members of named sets."""
         match right:
             case str() if right.startswith("@"):
@@ -156,31 +163,31 @@ class Tables:
 
 
 def _match_condition(
-    left: Json, values: Sequence[Json], packet: Packet, *, is_denied: bool = False
+    left: Json, values: Sequence[Json], packet: Packet, *, is_negated: bool = False
 ) -> _Match:
-    """Test whether the packet's field `left` is among the values, or is not if `is_denied`."""
-    found: bool | _Match = _Match.UNKNOWN
+    """Test whether the packet's field `left` is among the values, or is not if `is_negated`."""
+    result: bool | _Match = _Match.UNKNOWN
     headers = (*_COMMON_HEADERS, packet.family, packet.protocol)
     match left:
         case {"payload": {"protocol": protocol}} if protocol not in headers:
-            found = _Match.NO  # the packet lacks that header, so even a negated match fails
+            result = _Match.NO  # the packet lacks that header, so even a negated match fails
         case {"payload": {"protocol": "ip" | "ip6", "field": "saddr"}} | {"concat": _}:
-            found = _Match.SOME
+            result = _Match.SOME
         case {"payload": {"field": "protocol" | "nexthdr"}} | {"meta": {"key": "l4proto"}}:
-            found = packet.protocol in map(name_protocol, values)
+            result = packet.protocol in map(name_protocol, values)
         case {"payload": {"field": "dport"}}:
-            found = any(_has_port(value, packet.port) for value in values)
+            result = any(_has_port(value, packet.port) for value in values)
         case {"meta": {"key": "nfproto" | "protocol"}}:
-            found = not {packet.family, _FAMILIES[packet.family]}.isdisjoint(values)
+            result = not {packet.family, _FAMILIES[packet.family]}.isdisjoint(values)
         case {"meta": {"key": "iif" | "iifname"}}:
-            found = _match_link(packet.comes_by, values)
+            result = _match_link(packet.comes_by, values)
         case {"meta": {"key": "oif" | "oifname"}}:
-            found = _match_link(packet.leaves_by, values)
+            result = _match_link(packet.leaves_by, values)
         case {"ct": {"key": "state"}}:
-            found = "new" in values
-    if isinstance(found, _Match):
-        return found
-    return _Match.YES if found is not is_denied else _Match.NO
+            result = "new" in values
+    if isinstance(result, _Match):
+        return result
+    return _Match.YES if result is not is_negated else _Match.NO
 
 
 def _match_link(link: str, names: Sequence[str]) -> bool | _Match:
@@ -202,14 +209,14 @@ def drops_of(tables: Tables, ports: Iterable[str], tunnelled_port: int = 0) -> D
 
     `tunnelled_port` is the VXLAN port if the node has a WireGuard link.
     """
-    found = {}
+    blocking_chains = {}
     for port in ports:
         number, _, protocol = port.partition("/")
-        found[port] = tables.dropping("input", Packet(protocol, int(number)))
+        blocking_chains[port] = tables.dropping("input", Packet(protocol, int(number)))
     link = f"{BRIDGE_PREFIX}1"
     frame = Packet("udp", tunnelled_port, comes_by=TUNNEL, family="ip6")
     return Drops(
-        ports={port: chain for port, chain in found.items() if chain},
+        ports={port: chain for port, chain in blocking_chains.items() if chain},
         names=tables.dropping("input", Packet("udp", RESOLVER_PORT, comes_by=link)),
         outwards=tables.dropping("forward", Packet("tcp", 443, comes_by=link)),
         encrypted=tables.dropping("input", frame) if tunnelled_port else "",

@@ -33,12 +33,12 @@ class Watch:
     """Remembers when each problem was first and last seen."""
 
     def __init__(self, now: Timestamp) -> None:
-        self._began = self._now = now
+        self._started_at = self._now = now
         self._first_seen_at: dict[str, Timestamp] = {}
         self._last_seen_at: dict[str, Timestamp] = {}
         #: The keys that were a problem, and have stayed unresolved since. It is None before the
         #: first look.
-        self._open: AbstractSet[str] | None = None
+        self._open_keys: AbstractSet[str] | None = None
         #: the problems that have outlasted their grace time, each before its effects
         self._due_incidents: list[Sequence[Problem]] = []
         #: Maps an effect's key to that of its cause. An entry stays while the cause is being
@@ -58,20 +58,26 @@ class Watch:
         self._now = now
         self._first_seen_at = {key: self._first_seen_at.get(key, now) for key in incidents}
         self._last_seen_at = {key: at for key, at in self._last_seen_at.items() if now - at < CALM}
-        # Once a job has had a good run, its next run is no reason to hold back the all-clear.
-        before = found.unresolved if self._open is None else self._open
-        self._open = found.problems.keys() | (found.unresolved & before)
-        self._last_seen_at.update(dict.fromkeys(self._open, now))
+        # An undecided key stays open only if it was open before.  For example, once a job has had a
+        # good run, its next run is no reason to hold back the all-clear.
+        previously_open = found.unresolved if self._open_keys is None else self._open_keys
+        self._open_keys = found.problems.keys() | (found.unresolved & previously_open)
+        self._last_seen_at.update(dict.fromkeys(self._open_keys, now))
         self._ends = {key: end for key, end in self._ends.items() if now - end[0] < 2 * CALM}
-        self._ends |= dict.fromkeys(before - self._open, (now, found.at_zero))
+        self._ends |= dict.fromkeys(previously_open - self._open_keys, (now, found.at_zero))
         self._undecided = found.unresolved - found.problems.keys()
-        self._causes = {
+        current_causes = {
             key: problem.follows for key, problem in found.problems.items() if problem.follows
-        } | {
+        }
+        # An effect keeps its cause if that is no longer a problem, but its incident is not over.
+        causes_under_repair = {
             key: cause
             for key, cause in self._causes.items()
-            if key in self._open and cause in self._last_seen_at and cause not in found.problems
+            if key in self._open_keys
+            and cause in self._last_seen_at
+            and cause not in found.problems
         }
+        self._causes = current_causes | causes_under_repair
         self._due_incidents = [
             problems
             for key, problems in incidents.items()
@@ -88,17 +94,20 @@ class Watch:
         return len(receiver.outbox) < MOST_NOTICES and any(map(self._is_over, receiver.incidents))
 
     def _is_over(self, key: str) -> bool:
-        return key not in self._last_seen_at and self._now - self._began >= CALM
+        return key not in self._last_seen_at and self._now - self._started_at >= CALM
 
     def _is_under_repair(self, problem: Problem, incidents: Mapping[str, Incident]) -> bool:
         """Return whether the problem is left over from an incident whose cause is being repaired."""
         cause = self._causes.get(problem.key, "")
-        known = incidents.get(cause) if cause in self._undecided else None
-        return known is not None and not _has_worsened(problem, known)
+        open_incident = incidents.get(cause) if cause in self._undecided else None
+        return open_incident is not None and not _has_worsened(problem, open_incident)
 
     def _was_at_zero(self, key: str, service_id: str) -> bool:
         """Whether the service was at zero when the problem ended.  True if that is not known."""
-        return key not in self._ends or service_id in self._ends[key][1]
+        if key not in self._ends:
+            return True
+        _, services_at_zero = self._ends[key]
+        return service_id in services_at_zero
 
     def advanced(self, view: View, receiver: Receiver) -> Receiver:
         """Return the receiver with a notice for each incident that has begun or ended."""
@@ -114,17 +123,21 @@ class Watch:
                 del incidents[key]
         due = () if self._now < receiver.muted_until else self._due_incidents
         counts = Counter(incident.stack for incident in incidents.values())
-        for problem, *effects in filter(
-            None, (_filter_visible(receiver, problem) for problem in due)
-        ):
-            known = incidents.get(problem.key)
-            if not known and self._is_under_repair(problem, incidents):
+        visible_incidents = (_filter_visible(receiver, problems) for problems in due)
+        for problem, *effects in filter(None, visible_incidents):
+            open_incident = incidents.get(problem.key)
+            if not open_incident and self._is_under_repair(problem, incidents):
                 continue
-            is_new = _is_news(problem, known) if known else _has_room(problem.stack, counts)
+            is_new = (
+                _is_news(problem, open_incident)
+                if open_incident
+                else _has_room(problem.stack, counts)
+            )
             if is_new and len(outbox) < MOST_NOTICES:
                 since = problem.since or self._first_seen_at[problem.follows or problem.key]
                 outbox.append(alert(problem, effects, since))
-                counts[problem.stack] += not known
+                if not open_incident:
+                    counts[problem.stack] += 1
                 incidents[problem.key] = Incident(
                     title=problem.title,
                     since=since,
@@ -137,15 +150,15 @@ class Watch:
         return replace(receiver, incidents=incidents, outbox=tuple(outbox))
 
 
-def _has_worsened(problem: Problem, known: Incident) -> bool:
-    return (known.severity, problem.severity) == (Severity.WARNING, Severity.CRITICAL)
+def _has_worsened(problem: Problem, open_incident: Incident) -> bool:
+    return (open_incident.severity, problem.severity) == (Severity.WARNING, Severity.CRITICAL)
 
 
-def _is_news(problem: Problem, known: Incident) -> bool:
-    has_worsened = _has_worsened(problem, known)
+def _is_news(problem: Problem, open_incident: Incident) -> bool:
+    has_worsened = _has_worsened(problem, open_incident)
     if problem.spread_at:  # the time is rough, so parts that begin together count as one
-        return has_worsened or problem.spread_at > known.occasion + BRIEF
-    return has_worsened or problem.occasion != known.occasion
+        return has_worsened or problem.spread_at > open_incident.occasion + BRIEF
+    return has_worsened or problem.occasion != open_incident.occasion
 
 
 def _describe_ending(view: View, incident: Incident, *, was_at_zero: bool) -> str:
@@ -170,10 +183,10 @@ def _has_room(stack: str, counts: Counter[str]) -> bool:
 def _filter_visible(receiver: Receiver, incident: Sequence[Problem]) -> Sequence[Problem]:
     """Return the problems of an incident that concern the receiver, without other stacks'."""
     root, *effects = incident
-    own = [effect for effect in effects if _concerns(receiver, effect)]
-    if _concerns(receiver, root) or (own and root.topic is Topic.NODE):
-        return [root, *own]
-    return own
+    visible_effects = [effect for effect in effects if _concerns(receiver, effect)]
+    if _concerns(receiver, root) or (visible_effects and root.topic is Topic.NODE):
+        return [root, *visible_effects]
+    return visible_effects
 
 
 def _concerns(receiver: Receiver, problem: Problem) -> bool:

@@ -158,19 +158,19 @@ class Notifications:
     async def _read_last_lines(self, notices: Sequence[Notice], count: int) -> dict[str, list[str]]:
         """Return the last log lines by task id, as far as the nodes answer in time."""
         tasks = list(filter(None, (self._store.view().task(notice.task_id) for notice in notices)))
-        found: dict[str, list[str]] = {task.id: [] for task in tasks}
-        awaited = set(found)
-        identity = id_of(self._ports.random.token(16))
-        reading = self._logs(identity, lambda _: tasks, LogOptions(tail=str(count)))
+        lines_by_task: dict[str, list[str]] = {task.id: [] for task in tasks}
+        awaited_ids = set(lines_by_task)
+        subscription_id = id_of(self._ports.random.token(16))
+        reading = self._logs(subscription_id, lambda _: tasks, LogOptions(tail=str(count)))
         with contextlib.suppress(TimeoutError, SwarmError):
             async with asyncio.timeout(_LOGS_TIMEOUT_S), contextlib.aclosing(reading):
-                while awaited:
+                while awaited_ids:
                     batch = await anext(reading)
-                    awaited -= {*batch.ended, *batch.errors}
+                    awaited_ids -= {*batch.ended, *batch.errors}
                     for line in batch.messages:
                         text = line.data.decode(errors="replace").rstrip("\r\n")
-                        found[line.task_id] = [*found[line.task_id], text][-count:]
-        return found
+                        lines_by_task[line.task_id] = [*lines_by_task[line.task_id], text][-count:]
+        return lines_by_task
 
 
 def _record_attempt(sent: Sequence[Notice], problem: str, receiver: Receiver) -> Receiver:

@@ -60,7 +60,8 @@ def all_clear(key: str, incident: Incident, ended_at: Timestamp, fate: str) -> N
 
 def next_notices(outbox: Sequence[Notice]) -> Sequence[Notice]:
     """Return the first notices that fit into one message, and at least one."""
-    return outbox[: max(1, _count_fitting(map(_count_bytes, outbox), _NOTICE_BYTES))]
+    fitting_count = _count_fitting(map(_count_bytes, outbox), _NOTICE_BYTES)
+    return outbox[: max(1, fitting_count)]
 
 
 def message(
@@ -68,19 +69,23 @@ def message(
 ) -> Message:
     """Build one message for all these notices.  `logs` has the last lines by task id."""
     blocks = []
-    logged = sum(bool(logs.get(notice.task_id)) for notice in notices)
-    room = (_MESSAGE_BYTES - sum(map(_count_bytes, notices))) // max(1, logged)
+    notices_with_logs = sum(bool(logs.get(notice.task_id)) for notice in notices)
+    log_bytes_per_notice = (_MESSAGE_BYTES - sum(map(_count_bytes, notices))) // max(
+        1, notices_with_logs
+    )
     for notice in notices:
-        lines = list(
-            map(_defuse_markup, ([notice.title] if len(notices) > 1 else []) + list(notice.lines))
-        )
-        last = [
+        # The title of a single notice is the message's title, so it is not repeated.
+        heading = [notice.title] if len(notices) > 1 else []
+        lines = [_defuse_markup(line) for line in (*heading, *notice.lines)]
+        log_lines = [
             f"  {_defuse_markup(line)[:_LOG_LINE_CHARS]}" for line in logs.get(notice.task_id, ())
         ]
-        if count := _count_fitting((len(line.encode()) + 1 for line in reversed(last)), room):
-            lines += ["Last log lines:", *last[-count:]]
+        if count := _count_fitting(
+            (len(line.encode()) + 1 for line in reversed(log_lines)), log_bytes_per_notice
+        ):
+            lines += ["Last log lines:", *log_lines[-count:]]
         blocks.append("\n".join(lines))
-    more = f" (and {len(notices) - 1} more)" if notices[1:] else ""
+    more = f" (and {len(notices) - 1} more)" if len(notices) > 1 else ""
     worst = min(notices, key=lambda notice: list(_KINDS).index(notice.severity))
     return Message(
         title=_defuse_markup(f"{receiver.prefix}: {worst.title}{more}"),

@@ -55,8 +55,8 @@ class _FailureCollector(logging.Handler):
 def main() -> None:
     """Read the request from standard input, carry it out, and exit."""
     address, message = json.load(sys.stdin)
-    if trusted := find_roots():  # else requests uses a list of its own
-        os.environ["REQUESTS_CA_BUNDLE"] = trusted
+    if ca_bundle := find_roots():  # else requests uses a list of its own
+        os.environ["REQUESTS_CA_BUNDLE"] = ca_bundle
     complaints = _FailureCollector()
     logger = logging.getLogger("apprise")
     logger.addHandler(complaints)
@@ -112,8 +112,8 @@ def _notify(service: apprise.NotifyBase, address: str, message: Mapping[str, str
     """Send the message, and return the process's exit status."""
     if "overflow=" not in address:
         modes = apprise.OverflowMode
-        is_roomy = service.body_maxlen >= _PIECE_CHARS
-        service.overflow_mode = modes.SPLIT if is_roomy else modes.TRUNCATE
+        allows_long_bodies = service.body_maxlen >= _PIECE_CHARS
+        service.overflow_mode = modes.SPLIT if allows_long_bodies else modes.TRUNCATE
     # Plugins call this for each target that has accepted.  The result tells only whether all have.
     accepted = list[object]()
     service.mark_delivered = lambda key, *_, **__: accepted.append(key)  # type: ignore[method-assign]
