@@ -81,7 +81,7 @@ def _list_deployed_sections(loaded: compose.Loaded) -> Iterator[Json]:
 
 def find_used_variables(loaded: compose.Loaded, env_files: Iterable[str] = ()) -> set[str]:
     """Return the names of the variables that the services, networks, volumes and configs use."""
-    sections = [*_list_deployed_sections(loaded), *env_files]
+    sections: list[Json] = [*_list_deployed_sections(loaded), *env_files]
     names = {profiles.VARIABLE, *_list_mentioned_variables(sections)}
     for service in loaded.written["services"].values():
         # An entry such as `environment: [NAME]` takes the client's value without any `$`.  We
