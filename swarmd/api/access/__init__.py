@@ -6,25 +6,25 @@ checks the route, `ownership` hides the objects of other stacks, and `writes` ch
 themselves before they are committed.  `redaction` and `known_fields` are allowlists, so a new field
 is closed until somebody lists it.
 
-gate credentials   who makes a request
+gate credentials   authenticate the caller of a request
 listener_settings  where the remote API listens
 roles              which routes a role may use
 ownership          which stacks' objects a caller sees
-slots              the same for a reference to a slot or volume
+slots              hides the slots and volumes of other stacks
 redaction          the fields that the roles `discover` and `read` see
 writes             checks the changes of a write
-_routine           tells the updates that only scale or restart
-admission          what a spec needs beyond its own stack
-stack_needs        the same for all that a plan adds to a stack
+_routine           recognizes the updates that only scale or restart
+admission          lists the grants that a spec needs
+stack_needs        lists the grants that a planned deployment would newly need
 images             which images a caller may pull with the swarm's logins
-known_fields       the fields that `admission` has judged
-placement          keeps tasks off the managers
-grants             what a caller was given
-containers         calls of the engine, for tasks only
+known_fields       the fields of specs that `admission` knows how to check
+placement          keeps the tasks of limited callers off the managers
+grants             parses grants, and decides whether they cover a need
+containers         confines a caller's calls of the engine to the containers of tasks
 
-The socket for tasks:
+Tasks with `--api discover` get a read-only socket:
 
-task_socket  serves it
-discovery    answers its questions, on a worker through a manager
+task_socket  serves that socket
+discovery    answers the requests on it; on a worker, by asking a manager
 pacing       slows down a client that asks too much
 """

@@ -16,6 +16,7 @@ def is_routine(old: ServiceSpec, new: ServiceSpec) -> bool:
 
 
 def _normalize(spec: ServiceSpec) -> object:
+    """Return the spec as JSON, without the parts that a routine update may change."""
     spec = in_one_order(with_ids(with_defaults(spec), dict.fromkeys(payload_ids(spec), "")))
     template = spec.task_template
     endpoint = spec.endpoint_spec or EndpointSpec()
@@ -23,11 +24,11 @@ def _normalize(spec: ServiceSpec) -> object:
     networks = tuple(
         replace(network, node_local=None, is_encrypted=False) for network in template.networks
     )
-    bare = replace(
+    comparable = replace(
         spec,
         mode=ServiceMode(replicated=Replicated()) if spec.mode.replicated else spec.mode,
         task_template=replace(template, force_update=0, networks=networks),
         endpoint_spec=replace(endpoint, mode=endpoint.mode or "vip"),
         reads_traefik=False,
     )
-    return without_empty(msgspec.to_builtins(bare))
+    return without_empty(msgspec.to_builtins(comparable))

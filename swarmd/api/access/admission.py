@@ -79,7 +79,7 @@ OWN_SETTINGS = frozenset(
     """.split()  # noqa: SIM905
 )
 _NODE_LABEL = re.compile(r"node\.labels\.([\w.-]+)", re.IGNORECASE)
-#: `_option_needs` judges these by their values.
+#: The container options whose labels need no grant as such.  `_option_needs` checks their values.
 _JUDGED_OPTIONS = frozenset(
     f"swarmd.{name}"
     for name in """
@@ -92,10 +92,13 @@ _JUDGED_OPTIONS = frozenset(
 _NARROWER_GRANTS = {
     f"{_CONTAINER}.Labels.{label}": f"label={label}" for label in (options.PID, options.IPC)
 }
-#: A probe stays in the task's network, and the host's network needs a grant of its own.
+#: The container options that need no grant.  Probes are among them because a probe reaches only the
+#: task's own network, and attaching a task to the host's network needs a grant already.
 _FREE_OPTIONS = frozenset((options.READY, options.LIVE, options.SHM_SIZE, options.COMMAND_SECRETS))
-#: `_route_needs` judges their hosts and secrets.
-_ROUTING = frozenset(label for label, setting in routes.SETTINGS.items() if setting.of == "service")
+#: The labels that define routes.  `_route_needs` checks the hosts and secrets that they name.
+_ROUTE_LABELS = frozenset(
+    label for label, setting in routes.SETTINGS.items() if setting.of == "service"
+)
 _SLOT_SUFFIX = "-{{.Task.Slot}}"
 #: The maximum number of stacks that match one pattern.  Otherwise a caller could evade the limits
 #: on a stack's objects by creating more stacks.
@@ -118,11 +121,14 @@ def object_needs(view: View, rights: Rights, kind: Kind, spec: Spec) -> Iterator
     """Yield the needs of a new object, whose name must begin with the name of its stack."""
     if not _is_own(view, rights, spec, spec.name):
         yield Need(f"Name (it does not begin with {stack_of(spec)}_)", f"{kind}={spec.name}")
-    scope = match_stack(rights.stacks, stack_of(spec))
-    if is_stack_pattern(scope) and not view.services_in(stack_of(spec)):
-        others = {member.stack for _, member in everything(view)} - {stack_of(spec)}
-        if sum(bool(match_stack([scope], other)) for other in others) >= _MAX_STACKS_PER_PATTERN:
-            yield Need(f"having over {_MAX_STACKS_PER_PATTERN} stacks that match {scope}", "")
+    pattern = match_stack(rights.stacks, stack_of(spec))
+    if is_stack_pattern(pattern) and not view.services_in(stack_of(spec)):
+        other_stacks = {member.stack for _, member in everything(view)} - {stack_of(spec)}
+        if (
+            sum(bool(match_stack([pattern], other)) for other in other_stacks)
+            >= _MAX_STACKS_PER_PATTERN
+        ):
+            yield Need(f"having over {_MAX_STACKS_PER_PATTERN} stacks that match {pattern}", "")
 
 
 def payload_needs(spec: Spec) -> Iterator[Need]:
@@ -141,13 +147,15 @@ def network_needs(spec: NetworkSpec) -> Iterator[Need]:
         yield Need("Ingress", "")
     if EXTENDS_LABEL in spec.labels:
         yield Need(f"Labels[{EXTENDS_LABEL}]", "")
-    chosen = {
+    restricted_fields = {
         "Driver": spec.is_node_local,
         "Options": spec.options.keys() - {ENCRYPTED, MTU_OPTION},
         "IPAM": spec.ipam_configs or spec.ipam_options,
         "ConfigFrom": spec.config_from,
     }
-    yield from (Need(field, "network-options") for field, value in chosen.items() if value)
+    yield from (
+        Need(field, "network-options") for field, value in restricted_fields.items() if value
+    )
 
 
 def service_needs(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[Need]:
@@ -178,10 +186,13 @@ def service_needs(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[Nee
 
 def _find_socket_needs(view: View, spec: ServiceSpec) -> Iterator[Need]:
     """Yield the needs of a spec that gets swarmd's socket, by its own mount or a partner's."""
-    found = options.options_of(spec)
-    if SWARM in (spec.docker_socket, found.docker_socket):
+    container_options = options.options_of(spec)
+    if SWARM in (spec.docker_socket, container_options.docker_socket):
         yield Need(f"{_CONTAINER}.Mounts (Docker's socket shows the swarm)", docker_socket.GRANT)
-    for name in (found.pid_of, *(source.service for source in found.volumes_from)):
+    for name in (
+        container_options.pid_of,
+        *(source.service for source in container_options.volumes_from),
+    ):
         partner = view.service_named(name) if name else None
         if partner and view.spec(partner).docker_socket == SWARM:
             yield Need(
@@ -205,9 +216,9 @@ def _find_host_needs(spec: ServiceSpec) -> Iterator[Need]:
     if template.runtime not in ("", "container"):
         yield Need("TaskTemplate.Runtime", "")
     yield from _image_needs(spec)
-    yield from _label_needs("Labels", spec.labels, stack_of(spec), OWN_SETTINGS | _ROUTING)
-    known = _JUDGED_OPTIONS | _FREE_OPTIONS | frozenset(options.PARTNER_LABELS)
-    yield from _label_needs(f"{_CONTAINER}.Labels", container.labels, stack_of(spec), known)
+    yield from _label_needs("Labels", spec.labels, stack_of(spec), OWN_SETTINGS | _ROUTE_LABELS)
+    exempt_labels = _JUDGED_OPTIONS | _FREE_OPTIONS | frozenset(options.PARTNER_LABELS)
+    yield from _label_needs(f"{_CONTAINER}.Labels", container.labels, stack_of(spec), exempt_labels)
     yield from _option_needs(spec)
     yield from _kernel_needs(container)
     if template.log_driver and template.log_driver.name not in _LOCAL_LOGS:
@@ -247,12 +258,12 @@ def _image_needs(spec: ServiceSpec) -> Iterator[Need]:
 
 
 def _label_needs(
-    field: str, labels: Mapping[str, str], stack: str, free: frozenset[str] = frozenset()
+    field: str, labels: Mapping[str, str], stack: str, exempt_labels: frozenset[str] = frozenset()
 ) -> Iterator[Need]:
     if labels.get(NAMESPACE_LABEL, stack) != stack:
         yield Need(f"{field}.{NAMESPACE_LABEL} (it names another stack)", "")
     for label, value in labels.items():
-        if value and label.startswith("swarmd.") and label not in free:
+        if value and label.startswith("swarmd.") and label not in exempt_labels:
             yield Need(f"{field}.{label}", f"label={label}")
 
 
@@ -271,30 +282,32 @@ def route_secret_needs(view: View, rights: Rights, spec: ServiceSpec) -> Iterato
     """
     for label, name in named_secrets(spec):
         # A secret that does not exist yet could later be created by another stack.
-        found = find_secret(view, stack_of(spec), name)
-        if not (found and rights.owns(stack_of(found.spec))):
-            yield Need(f"Labels.{label}", f"secret={found.spec.name if found else name}", not found)
+        secret = find_secret(view, stack_of(spec), name)
+        if not (secret and rights.owns(stack_of(secret.spec))):
+            yield Need(
+                f"Labels.{label}", f"secret={secret.spec.name if secret else name}", not secret
+            )
 
 
 def _option_needs(spec: ServiceSpec) -> Iterator[Need]:
-    found = options.options_of(spec)
+    container_options = options.options_of(spec)
     field = f"{_CONTAINER}.Labels."
-    if found.privileged:
+    if container_options.privileged:
         yield Need(field + options.PRIVILEGED, "privileged")
     for label, hooks in (
-        (options.POST_START, found.post_start),
-        (options.PRE_STOP, found.pre_stop),
+        (options.POST_START, container_options.post_start),
+        (options.PRE_STOP, container_options.pre_stop),
     ):
         if any(hook.privileged for hook in hooks):
             yield Need(field + label, "privileged")
-    for label, mode in ((options.PID, found.pid), (options.IPC, found.ipc)):
+    for label, mode in ((options.PID, container_options.pid), (options.IPC, container_options.ipc)):
         if mode == "host":
             yield Need(field + label, "privileged")
-    if found.gpus or found.gpu_driver or found.gpu_capabilities:
+    if container_options.gpus or container_options.gpu_driver or container_options.gpu_capabilities:
         yield Need(field + options.GPUS, "gpus")
-    if found.api:  # its answers have the labels of all stacks
+    if container_options.api:  # its answers have the labels of all stacks
         yield Need(field + options.API, "discover")
-    for device in found.devices:
+    for device in container_options.devices:
         yield Need(field + options.DEVICES, f"device={device.source}")
 
 
@@ -312,11 +325,11 @@ def _kernel_needs(container: ContainerSpec) -> Iterator[Need]:
         yield Need(f"{_CONTAINER}.OomScoreAdj", "privileged")
     if container.isolation not in ("", "default"):
         yield Need(f"{_CONTAINER}.Isolation", "")
-    given = container.privileges or Privileges()
+    privileges = container.privileges or Privileges()
     loosened = {
-        "Seccomp": given.seccomp and given.seccomp.mode not in ("", "default"),
-        "AppArmor": given.apparmor and given.apparmor.mode not in ("", "default"),
-        "SELinuxContext": given.selinux_context not in (None, SELinuxContext()),
+        "Seccomp": privileges.seccomp and privileges.seccomp.mode not in ("", "default"),
+        "AppArmor": privileges.apparmor and privileges.apparmor.mode not in ("", "default"),
+        "SELinuxContext": privileges.selinux_context not in (None, SELinuxContext()),
     }
     for name in filter(loosened.get, loosened):
         yield Need(f"{_CONTAINER}.Privileges.{name}", "unconfined")
@@ -329,16 +342,16 @@ def with_safe_binds(spec: ServiceSpec, rights: Rights) -> ServiceSpec:
     """
 
     def safe(mount: Mount) -> Mount:
-        given = mount.bind_options or BindOptions()
+        bind_options = mount.bind_options or BindOptions()
         may_write = grants.covers(rights.grants, grants.bind(mount.source, is_read_only=False))
         if (
             mount.type != "bind"
             or not mount.read_only
-            or given.read_only_force_recursive
+            or bind_options.read_only_force_recursive
             or may_write
         ):
             return mount
-        return replace(mount, bind_options=replace(given, non_recursive=True))
+        return replace(mount, bind_options=replace(bind_options, non_recursive=True))
 
     container = spec.task_template.container_spec or ContainerSpec()
     if (mounts := tuple(map(safe, container.mounts))) == container.mounts:
@@ -349,12 +362,17 @@ def with_safe_binds(spec: ServiceSpec, rights: Rights) -> ServiceSpec:
 
 def _mount_needs(spec: ServiceSpec, mount: Mount, field: str) -> Iterator[Need]:
     if mount.type == "bind":
-        given = mount.bind_options or BindOptions()
-        is_read_only = mount.read_only and (given.non_recursive or given.read_only_force_recursive)
-        # The text of a grant must not pass for a path.
-        is_plain = "{{" not in mount.source and not mount.source.endswith(":ro")
-        yield Need(field, grants.bind(mount.source, is_read_only=is_read_only) if is_plain else "")
-        if given.propagation in ("shared", "rshared"):
+        bind_options = mount.bind_options or BindOptions()
+        is_read_only = mount.read_only and (
+            bind_options.non_recursive or bind_options.read_only_force_recursive
+        )
+        # No grant can allow a template, or a path that ends in `:ro`: a writable mount of
+        # `/data:ro` would look like the read-only mount of `/data`.
+        is_literal_path = "{{" not in mount.source and not mount.source.endswith(":ro")
+        yield Need(
+            field, grants.bind(mount.source, is_read_only=is_read_only) if is_literal_path else ""
+        )
+        if bind_options.propagation in ("shared", "rshared"):
             yield Need(f"{field}.BindOptions.Propagation", "privileged")
     elif mount.type == "volume":
         volume = mount.volume_options or VolumeOptions()
@@ -368,13 +386,19 @@ def _mount_needs(spec: ServiceSpec, mount: Mount, field: str) -> Iterator[Need]:
 
 
 def _is_own(view: View, rights: Rights, spec: Spec, name: str) -> bool:
-    """Whether a name, and whatever a template in it may expand to, is one of the caller's stacks."""
-    fixed, is_template, _ = name.replace("{{.Service.Name}}", spec.name).partition("{{")
-    fixed = fixed.rstrip()  # as `{{-` does
-    if not rights.owns(stack_of_name(view, fixed, (stack_of(spec), *rights.stacks))):
+    """Whether the name belongs to one of the caller's stacks.
+
+    A name with a template could expand to any name that begins with the text before the template.
+    So the caller must also own every known stack whose names can begin with that text.
+    """
+    literal_prefix, is_template, _ = name.replace("{{.Service.Name}}", spec.name).partition("{{")
+    literal_prefix = literal_prefix.rstrip()  # `{{-` trims the spaces before it
+    if not rights.owns(stack_of_name(view, literal_prefix, (stack_of(spec), *rights.stacks))):
         return False
-    longer = (known for known in known_stacks(view) if f"{known}_".startswith(fixed))
-    return not is_template or all(map(rights.owns, longer))
+    reachable_stacks = (
+        stack for stack in known_stacks(view) if f"{stack}_".startswith(literal_prefix)
+    )
+    return not is_template or all(map(rights.owns, reachable_stacks))
 
 
 def _is_own_volume(view: View, rights: Rights, spec: ServiceSpec, source: str) -> bool:
@@ -386,39 +410,41 @@ def _is_own_volume(view: View, rights: Rights, spec: ServiceSpec, source: str) -
     if not _is_own(view, rights, spec, source):
         return False
     stack = stack_of_name(view, source.replace("{{.Service.Name}}", spec.name), (stack_of(spec),))
-    shorter = (stack[:at] for at, letter in enumerate(stack) if letter == "_")
-    theirs = (
+    shorter_stacks = (stack[:at] for at, letter in enumerate(stack) if letter == "_")
+    foreign_volumes = (
         mount.source.replace("{{.Service.Name}}", service.name)
-        for other in shorter
+        for other in shorter_stacks
         if not rights.owns(other)
         for service in view.services_in(other)
         for mount in (view.spec(service).task_template.container_spec or ContainerSpec()).mounts
     )
-    return not any(name.startswith(f"{stack}_") for name in theirs)
+    return not any(name.startswith(f"{stack}_") for name in foreign_volumes)
 
 
 def _reference_needs(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[Need]:
     for reference in payload_references(spec.task_template.container_spec):
-        found = live(view, (reference.kind, reference.name))
-        if not (found and rights.owns(found.stack)):
+        member = live(view, (reference.kind, reference.name))
+        if not (member and rights.owns(member.stack)):
             yield Need(
                 f"{_CONTAINER}.{reference.kind.capitalize()}s",
                 f"{reference.kind}={reference.name}",
-                not found,
+                not member,
             )
     labels = (spec.task_template.container_spec or ContainerSpec()).labels
-    sharing = list(filter(labels.get, options.PARTNER_LABELS))
+    sharing_labels = list(filter(labels.get, options.PARTNER_LABELS))
     for name in options.options_of(spec).shared:
         # `service=` may have been granted for less, such as a dependency.
-        found = live(view, (Kind.SERVICE, name))
-        partner_stack = found.stack if found else stack_of_name(view, name, (stack_of(spec),))
+        member = live(view, (Kind.SERVICE, name))
+        partner_stack = member.stack if member else stack_of_name(view, name, (stack_of(spec),))
         if partner_stack != stack_of(spec):
-            yield from (Need(f"{_CONTAINER}.Labels.{label}", f"label={label}") for label in sharing)
-    named = {
+            yield from (
+                Need(f"{_CONTAINER}.Labels.{label}", f"label={label}") for label in sharing_labels
+            )
+    services_by_field = {
         f"Labels.{settings.DEPENDS_ON}": dependencies(spec),
-        f"{_CONTAINER}.Labels.{' or '.join(sharing)}": options.options_of(spec).shared,
+        f"{_CONTAINER}.Labels.{' or '.join(sharing_labels)}": options.options_of(spec).shared,
     }
-    for field, names in named.items():
+    for field, names in services_by_field.items():
         for name in names:
             if not _is_own_service(view, rights, spec, name):
                 yield Need(field, f"service={name}")
@@ -435,8 +461,8 @@ def find_constraint_needs(view: View, rights: Rights, spec: ServiceSpec) -> Iter
 
 
 def _is_own_service(view: View, rights: Rights, spec: ServiceSpec, name: str) -> bool:
-    found = live(view, (Kind.SERVICE, name))
-    return rights.owns(found.stack) if found else _is_own(view, rights, spec, name)
+    member = live(view, (Kind.SERVICE, name))
+    return rights.owns(member.stack) if member else _is_own(view, rights, spec, name)
 
 
 def _neighbour_needs(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[Need]:
@@ -446,10 +472,10 @@ def _neighbour_needs(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[
     """
     for name in (term.value for term in topology_terms(spec) if term.operator in OF_ANOTHER):
         full_name = f"{stack_of(spec)}_{name}"
-        found = live(view, (Kind.SERVICE, name)) or live(view, (Kind.SERVICE, full_name))
-        stack = found.stack if found else stack_of_name(view, name) or stack_of(spec)
+        member = live(view, (Kind.SERVICE, name)) or live(view, (Kind.SERVICE, full_name))
+        stack = member.stack if member else stack_of_name(view, name) or stack_of(spec)
         if not rights.owns(stack):
-            yield Need("TaskTemplate.Placement.Constraints", f"service={name}", not found)
+            yield Need("TaskTemplate.Placement.Constraints", f"service={name}", not member)
 
 
 def _node_label_needs(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[Need]:
@@ -475,38 +501,41 @@ def name_needs(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[Need]:
         network = view.network(config.target)
         if network is None:
             continue
-        is_own = rights.owns(stack_of(network.spec))
-        taken = _names_of_others(view, rights, network.id)
-        names = dict.fromkeys(config.aliases, f"{field}.Aliases")
+        owns_network = rights.owns(stack_of(network.spec))
+        foreign_names = _names_of_others(view, rights, network.id)
+        field_by_name = dict.fromkeys(config.aliases, f"{field}.Aliases")
         if replica := container_name(spec, 1):
-            names[replica] = "Name"
-        if hostname and (taken or not is_own):
-            names[hostname] = f"{_CONTAINER}.Hostname"
+            field_by_name[replica] = "Name"
+        if hostname and (foreign_names or not owns_network):
+            field_by_name[hostname] = f"{_CONTAINER}.Hostname"
             if settings.is_stateful(spec.labels) and not hostname.endswith(_SLOT_SUFFIX):
-                names |= {f"{hostname}.{alias}": names[hostname] for alias in config.aliases}
-        for name, where in names.items():
-            if not _may_answer_to(
-                view, rights, spec, name, None if is_own and not taken else taken
-            ):
-                yield Need(where, f"alias={name}")
+                field_by_name |= {
+                    f"{hostname}.{alias}": field_by_name[hostname] for alias in config.aliases
+                }
+        is_private = owns_network and not foreign_names
+        for name, name_field in field_by_name.items():
+            if not _may_answer_to(view, rights, spec, name, None if is_private else foreign_names):
+                yield Need(name_field, f"alias={name}")
 
 
 def _names_of_others(view: View, rights: Rights, network_id: str) -> set[str]:
-    """The lower-case names that the other stacks in a network may look up, there or in their own.
+    """Return the DNS names, in lower case, that other stacks in this network may look up.
 
-    The resolver keeps a service's short name for its own stack, so that counts only in this network.
+    These are the names of those stacks' services, in this network and in their other networks.  A
+    service's short name, `web` for `shop_web`, counts only if it has that name in this network: the
+    resolver keeps a short name for the service's own stack.
     """
     specs = (view.spec(service) for service in view.services().values())
-    others = [spec for spec in specs if not rights.owns(stack_of(spec))]
-    inside = {
+    foreign_specs = [spec for spec in specs if not rights.owns(stack_of(spec))]
+    attached_stacks = {
         stack_of(spec)
-        for spec in others
+        for spec in foreign_specs
         if any(config.target == network_id for config in spec.task_template.networks)
     }
     return {
         name.lower()
-        for spec in others
-        if stack_of(spec) in inside
+        for spec in foreign_specs
+        if stack_of(spec) in attached_stacks
         for config in spec.task_template.networks
         for name in (
             spec.name,
@@ -519,21 +548,23 @@ def _names_of_others(view: View, rights: Rights, network_id: str) -> set[str]:
 
 
 def _may_answer_to(
-    view: View, rights: Rights, spec: ServiceSpec, name: str, taken: set[str] | None
+    view: View, rights: Rights, spec: ServiceSpec, name: str, foreign_names: set[str] | None
 ) -> bool:
     """Whether the service may use `name` in a network's DNS.
 
-    `taken` holds the names of other stacks in a shared network, and is None in a network that the
+    `foreign_names` holds the names of other stacks in a shared network, and is None in a network that the
     stack has to itself.
 
     In a shared network, a name with a dot would catch the others' calls to the internet.
     """
     lowered = name.lower().removeprefix("tasks.")
     stacks = known_stacks(view) | {stack_of_name(view, lowered)}
-    others = (stack for stack in stacks if stack and not rights.owns(stack))
+    foreign_stacks = (stack for stack in stacks if stack and not rights.owns(stack))
     if _is_own(view, rights, spec, name):
-        return lowered not in (taken or ())
-    if any(lowered.startswith(f"{other.lower()}_") for other in others):
+        return lowered not in (foreign_names or ())
+    if any(lowered.startswith(f"{other.lower()}_") for other in foreign_stacks):
         return False
-    plain = lowered.removesuffix(_SLOT_SUFFIX.lower())
-    return taken is None or not (lowered in taken or "." in plain or "{{" in plain)
+    without_slot = lowered.removesuffix(_SLOT_SUFFIX.lower())
+    return foreign_names is None or not (
+        lowered in foreign_names or "." in without_slot or "{{" in without_slot
+    )

@@ -45,7 +45,7 @@ from swarmd.store.find import find_container
 STREAMS = frozenset({"container_logs", "container_stats", "exec_start"})
 #: The routes that lead to a task by its id, for root too.
 TASK_STREAMS = frozenset({"task_attach", "task_forward", "task_resize"})
-_MAX_COMMANDS = 4096
+_MAX_EXEC_INSTANCES = 4096
 _JSON = ("Content-Type", "application/json")
 
 
@@ -95,11 +95,11 @@ class CallerContainers:
     ) -> None:
         self._crypto = crypto
         self._records = records
-        self._elsewhere = elsewhere
+        self._remote_containers = elsewhere
         self._front = front
         self._trace = trace
         #: The node of each exec instance, by caller and exec id, oldest first.
-        self._commands: dict[tuple[Caller, str], NodeID] = {}
+        self._exec_nodes: dict[tuple[Caller, str], NodeID] = {}
 
     async def destination(self, route: str, request: Request) -> Destination:
         """Return where to send the request.
@@ -116,16 +116,16 @@ class CallerContainers:
             node_id = task.node_id
             name = quote(task.status.container.container_id, safe="")
         elif row.scope is Scope.EXEC:
-            if (request.caller, reference) not in self._commands:
+            if (request.caller, reference) not in self._exec_nodes:
                 raise EngineError(HTTPStatus.NOT_FOUND, f"No such exec instance: {reference}")
-            node_id = self._commands[request.caller, reference]
+            node_id = self._exec_nodes[request.caller, reference]
             name = quote(reference, "")
         elif is_image(reference):
             node_id = None
             name = quote(reference, safe="/:@")
         else:
             raise BadRequestError(f"invalid reference format: {reference}")
-        upstream = await self._elsewhere.api_of(node_id)
+        upstream = await self._remote_containers.api_of(node_id)
         _, mark, query = request.target.partition("?")
         path = row.pattern.replace("{id}", name) + mark + query
         return Destination(upstream, f"/v{upstream.facts.nearest(request.version)}{path}", task)
@@ -146,11 +146,11 @@ class CallerContainers:
         name = quote(task_name(task, view.spec_of(task).name), safe="")
         if route != "task_resize":
             await self._trace.reached(replace(request, target=f"/containers/{name}/exec"), task.id)
-        upstream = await self._elsewhere.api_of(task.node_id)
+        upstream = await self._remote_containers.api_of(task.node_id)
         path = f"/containers/{name}/{route.removeprefix('task_')}?{urlencode(request.query)}"
         if route != "task_forward":
             return upstream, path
-        if upstream is await self._elsewhere.api_of(None):
+        if upstream is await self._remote_containers.api_of(None):
             return None, name
         if (node := view.node(task.node_id)) and node.feature_level < FORWARD_LEVEL:
             raise PreconditionError(
@@ -197,13 +197,15 @@ class CallerContainers:
         )
         if not (login or project_auth):
             return None
-        upstream = await self._elsewhere.api_of(None)
+        upstream = await self._remote_containers.api_of(None)
         path = (
             f"/v{upstream.facts.nearest(request.version)}/distribution/{quote(image, '/:@')}/json"
         )
         auth_headers = [("x-registry-auth", header(self._crypto, login, project_auth))]
         answer = await upstream.ask("GET", path, headers=auth_headers)
-        return None if answer.status != HTTPStatus.OK and (client_auth or project_auth) else answer
+        if answer.status != HTTPStatus.OK and (client_auth or project_auth):
+            return None
+        return answer
 
     def _is_standalone(self, request: Request) -> bool:
         """Whether the request names a container that is no task, and the caller may inspect it.
@@ -222,21 +224,25 @@ class CallerContainers:
 
         check_exec(self._records.view(), task, caller)
 
-    async def _create_exec(self, request: Request, caller: Caller, there: Destination) -> Response:
-        assert there.task is not None
-        asked = read_json(request, msgspec.json.Decoder(_Exec).decode, _Exec())
-        if asked.privileged and "privileged" not in caller.rights.grants:
+    async def _create_exec(
+        self, request: Request, caller: Caller, destination: Destination
+    ) -> Response:
+        assert destination.task is not None
+        exec_config = read_json(request, msgspec.json.Decoder(_Exec).decode, _Exec())
+        if exec_config.privileged and "privileged" not in caller.rights.grants:
             raise NotPermittedError(
                 f"{caller.name} lacks rights for this command: --privileged needs the grant privileged"
             )
-        self._check_exec(there.task, caller)
-        await self._trace.reached(request, there.task.id)
-        body = msgspec.json.encode(asked)
-        answer = await there.upstream.ask("POST", there.path, headers=[_JSON], body=body)
+        self._check_exec(destination.task, caller)
+        await self._trace.reached(request, destination.task.id)
+        body = msgspec.json.encode(exec_config)
+        answer = await destination.upstream.ask(
+            "POST", destination.path, headers=[_JSON], body=body
+        )
         if answer.status == HTTPStatus.CREATED:
-            self._commands.setdefault(
-                (caller, answered(answer, _CreatedExec).id), there.task.node_id
+            self._exec_nodes.setdefault(
+                (caller, answered(answer, _CreatedExec).id), destination.task.node_id
             )
-            if len(self._commands) > _MAX_COMMANDS:
-                del self._commands[next(iter(self._commands))]
+            if len(self._exec_nodes) > _MAX_EXEC_INSTANCES:
+                del self._exec_nodes[next(iter(self._exec_nodes))]
         return answer

@@ -23,18 +23,21 @@ class Credentials:
         if cluster is not self._cluster:
             self._cluster = cluster
             self._by_digest = _index_tokens(cluster)
-        found = self._by_digest.get(digest)
-        if found is None:
+        entry = self._by_digest.get(digest)
+        if entry is None:
             raise NotAuthenticatedError(_UNKNOWN)
-        token, _ = found
+        token, _ = entry
         if token.expires_at <= now:
             when = rfc3339(token.expires_at)[:19]
             raise NotAuthenticatedError(f"token {token.name} expired at {when}Z: ask for a new one")
-        return found
+        return entry
 
     def verify(self, cluster: Cluster | None, caller: Caller, now: Timestamp) -> None:
         """Raises NotAuthenticatedError if the caller's token is gone, or has other rights now."""
-        if caller.digest and self.find(cluster, caller.digest, now)[1] != caller:
+        if not caller.digest:
+            return
+        _, current_caller = self.find(cluster, caller.digest, now)
+        if current_caller != caller:
             raise NotAuthenticatedError(f"the rights of {caller.name} have changed: try again")
 
 
@@ -50,10 +53,10 @@ def as_user(cluster: Cluster | None, name: str) -> Caller:
 def _index_tokens(cluster: Cluster | None) -> Mapping[str, tuple[Token, Caller]]:
     if cluster is None:
         return {}
-    users = {user.name: user.rights for user in cluster.users}
-    found = {}
+    rights_by_user = {user.name: user.rights for user in cluster.users}
+    by_digest = {}
     for token in cluster.tokens:
-        if rights := token.rights or users.get(token.user):
+        if rights := token.rights or rights_by_user.get(token.user):
             name = f"{token.user}(token={token.name})" if token.user else f"{token.name}(token)"
-            found[token.digest] = token, Caller(name=name, rights=rights, digest=token.digest)
-    return found
+            by_digest[token.digest] = token, Caller(name=name, rights=rights, digest=token.digest)
+    return by_digest

@@ -136,12 +136,12 @@ class Discovery:
 
     async def _network_list(self, question: Question) -> Response:
         filters = parse_filters(question.query.get("filters", ""))
-        here = await self._answer_locally(question)
-        if here.status != HTTPStatus.OK:
-            return here
+        local_answer = await self._answer_locally(question)
+        if local_answer.status != HTTPStatus.OK:
+            return local_answer
         local = [
             network
-            for network in listed(answered(here, list[msgspec.Raw]))
+            for network in listed(answered(local_answer, list[msgspec.Raw]))
             if network.seen.scope != "swarm"
         ]
         shared = [
@@ -152,28 +152,33 @@ class Discovery:
         return respond.json([network.document for network in (*shared, *local)])
 
     async def _network(self, question: Question) -> Response:
-        here = await self._answer_locally(question)
-        if here.status == HTTPStatus.OK and answered(here, Seen).scope != "swarm":
-            return here
-        found = resolve(question.id, await self._cluster_networks(question))
-        if found is None:
+        local_answer = await self._answer_locally(question)
+        if local_answer.status == HTTPStatus.OK and answered(local_answer, Seen).scope != "swarm":
+            return local_answer
+        network = resolve(question.id, await self._cluster_networks(question))
+        if network is None:
             raise NotFoundError("network", question.id)
-        return respond.json(found.document)
+        return respond.json(network.document)
 
     async def _cluster_networks(self, question: Question) -> list[Listed]:
         answer = await self._ask_cluster(Question(route="network_list", version=question.version))
         return listed(answered(answer, list[msgspec.Raw]))
 
     async def _events(self, question: Question) -> Response:
-        """This engine's events and the cluster's.  Past events are sorted only within each."""
-        here = await self._answer_locally(question)
-        if isinstance(here.body, bytes) or not _wants_cluster_events(question):
-            return here
-        there = await self._ask_cluster(question)
-        if isinstance(there.body, bytes):
-            return there
-        both = _interleave(here.body, there.body, is_endless=not question.query.get("until"))
-        return msgspec.structs.replace(here, body=both)
+        """Stream this engine's events together with the cluster's.
+
+        Past events are in order within each of the two sources, but not across them.
+        """
+        local_answer = await self._answer_locally(question)
+        if isinstance(local_answer.body, bytes) or not _wants_cluster_events(question):
+            return local_answer
+        cluster_answer = await self._ask_cluster(question)
+        if isinstance(cluster_answer.body, bytes):
+            return cluster_answer
+        all_events = _interleave(
+            local_answer.body, cluster_answer.body, is_endless=not question.query.get("until")
+        )
+        return msgspec.structs.replace(local_answer, body=all_events)
 
     async def _ask_cluster(self, question: Question) -> Response:
         if self._swarm.standing().is_manager:

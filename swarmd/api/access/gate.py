@@ -97,7 +97,9 @@ class Gate:
 
     def find_caller(self, digest: str) -> Caller:
         """The caller that has the token with this digest.  Raises SwarmError."""
-        return self._credentials.find(self._records.view().cluster, digest, self._records.now())[1]
+        cluster = self._records.view().cluster
+        _, caller = self._credentials.find(cluster, digest, self._records.now())
+        return caller
 
     def is_current(self, caller: Caller) -> bool:
         """Whether the caller's token is still valid, with the same rights.  Raises NotManagerError."""
@@ -112,9 +114,9 @@ class Gate:
 
         This manager may not know yet that the token was revoked.
         """
-        is_token = request.caller is not None and request.caller.digest
-        if not is_token or route in self._forwarded or route in _HARMLESS:
+        has_token = request.caller is not None and request.caller.digest
+        if not has_token or route in self._forwarded or route in _HARMLESS:
             return None
-        asked = replace(request, method="GET", target="/swarmd/caller", query={}, body=b"")
-        answer = await self._front.answer("caller", asked)
+        caller_request = replace(request, method="GET", target="/swarmd/caller", query={}, body=b"")
+        answer = await self._front.answer("caller", caller_request)
         return None if answer.status == HTTPStatus.OK else answer

@@ -34,7 +34,7 @@ def parse_grant(text: str) -> str:
     if kind in _PLAIN and not is_pair:
         return kind
     if kind == "port":
-        first, last = _range(value)
+        first, last = _parse_port_range(value)
         if not 0 < first <= last <= _LAST_PORT:
             raise BadRequestError(f"grant {text}: write port=8080 or port=8000-8099")
         return text
@@ -81,7 +81,7 @@ def _covers(grant: str, needed: str) -> bool:
     if kind != needed_kind:
         return False
     if kind == "port":
-        first, last = _range(granted)
+        first, last = _parse_port_range(granted)
         return first <= int(value) <= last
     if kind == "bind":
         # Paths below the granted one are not covered: a task could create a link to anywhere there,
@@ -92,6 +92,7 @@ def _covers(grant: str, needed: str) -> bool:
     return value.startswith(granted[:-1]) if granted.endswith("*") else value == granted
 
 
-def _range(text: str) -> tuple[int, int]:
-    found = _PORTS.fullmatch(text)
-    return (int(found[1]), int(found[2] or found[1])) if found else (0, 0)
+def _parse_port_range(text: str) -> tuple[int, int]:
+    """Return the first and the last port of `80` or `80-89`, or (0, 0) for any other text."""
+    match = _PORTS.fullmatch(text)
+    return (int(match[1]), int(match[2] or match[1])) if match else (0, 0)

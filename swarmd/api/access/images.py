@@ -1,7 +1,8 @@
-"""What a limited caller may pull with the swarm's logins: the repositories of its grants.  Pure.
+"""Decides which images a limited caller may pull with the swarm's registry logins.  Pure.
 
-A node pulls with a login for whichever spec names the image.  So no such caller may write that spec
-without the grant, and no login is added while such a spec exists.
+A node uses a login for any spec that names an image in the login's scope, whoever wrote the spec.
+Two rules follow.  A limited caller may write such a spec only with the grant `image=REPOSITORY`.
+And a login cannot be added while it would serve a spec whose deployer lacks that grant.
 """
 
 import re
@@ -18,7 +19,7 @@ from swarmd.model.names import STACK_IMAGE_LABEL, familiar_image, registry_of
 from swarmd.model.user import Rights, UserRole
 from swarmd.store.view import View
 
-_MAX_NAMED = 12
+_MAX_ADVISED_CALLERS = 12
 
 
 def may_be_id(image: str) -> bool:
@@ -62,11 +63,11 @@ def find_project_auth(view: View, rights: Rights, image: str) -> str:
             and rights.may_deploy
             and (rights.is_root or rights.owns(stack_of(spec)))
         ):
-            written = spec.labels.get(STACK_IMAGE_LABEL, "") if rights.is_root else ""
-            is_same = repository_of(image) in map(
-                repository_of, filter(None, (spec.image, written))
+            written_image = spec.labels.get(STACK_IMAGE_LABEL, "") if rights.is_root else ""
+            is_same_repository = repository_of(image) in map(
+                repository_of, filter(None, (spec.image, written_image))
             )
-            if is_same and (auth := login_for(view, service, registry_of(image))):
+            if is_same_repository and (auth := login_for(view, service, registry_of(image))):
                 return auth
     return ""
 
@@ -83,8 +84,10 @@ def check_deployers(view: View, scope: str) -> None:
     steps = []
     for name, rights in callers:
         if rights and rights.role is UserRole.DEPLOY:
-            owned = (grant for stack, grant in needs if grant and rights.owns(stack))
-            if lacking := sorted({grant for grant in owned if not covers(rights.grants, grant)}):
+            needed_grants = (grant for stack, grant in needs if grant and rights.owns(stack))
+            if lacking := sorted(
+                {grant for grant in needed_grants if not covers(rights.grants, grant)}
+            ):
                 step = advise_granting(name, lacking)
                 steps.append(step._replace(purpose=f"let {name} have those images"))
     if steps:
@@ -92,4 +95,6 @@ def check_deployers(view: View, scope: str) -> None:
             f"services of {len(steps)} limited callers would pull with a login for {scope}"
             if len(steps) > 1
             else f"services of a limited caller would pull with a login for {scope}"
-        ).with_steps(NextStep(f"log in for a path such as {scope}/TEAM"), *steps[:_MAX_NAMED])
+        ).with_steps(
+            NextStep(f"log in for a path such as {scope}/TEAM"), *steps[:_MAX_ADVISED_CALLERS]
+        )

@@ -1,6 +1,7 @@
-"""The fields of specs that `admission` has judged.  It refuses a value in any other.  Pure.
+"""Lists the fields of specs that `admission` knows how to check.  Pure.
 
-So a field that is added to the model is closed to limited callers until somebody decides on it.
+`admission` refuses a value in any other field.  So a field that is added to the model is closed to
+limited callers until somebody decides what it needs, and lists it here.
 """
 
 from collections.abc import Iterator, Mapping
@@ -75,16 +76,16 @@ def unknown_fields(value: object, path: str = "") -> Iterator[str]:
         for index, item in enumerate(value):
             yield from unknown_fields(item, f"{path}[{index}]")
     elif isinstance(value, msgspec.Struct):
-        known = KNOWN.get(type(value), "").split()
-        for name, encoded in zip(
+        known_names = KNOWN.get(type(value), "").split()
+        for name, json_name in zip(
             value.__struct_fields__, value.__struct_encode_fields__, strict=True
         ):
-            part = getattr(value, name)
-            below = f"{path}.{encoded}".removeprefix(".")
-            if name in known:
-                yield from unknown_fields(part, below)
-            elif without_empty(msgspec.to_builtins(part)):
-                yield below
+            field_value = getattr(value, name)
+            field_path = f"{path}.{json_name}".removeprefix(".")
+            if name in known_names:
+                yield from unknown_fields(field_value, field_path)
+            elif without_empty(msgspec.to_builtins(field_value)):
+                yield field_path
 
 
 def without_empty(value: object) -> object:

@@ -34,7 +34,8 @@ def wanted(view: View, cluster: Cluster) -> Wanted | None:
     secret = find_newest(view, Kind.SECRET, name) if name else None
     if name and secret is None:
         raise PreconditionError(f"there is no secret {name} with the API's certificate: create it")
-    if not (name or cluster.signing_root[1]):
+    _, signing_key = cluster.signing_root
+    if not (name or signing_key):
         raise PreconditionError(
             "the swarm's CA is external, so managers cannot sign a certificate for the API: name a "
             "secret that has one with --api-certificate"

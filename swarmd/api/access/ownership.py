@@ -44,9 +44,14 @@ def stack_of_name(view: View, name: str, own: tuple[str, ...] = ()) -> str:
     """
     prefixes = (name[:at] for at in range(min(len(name), 256) - 1, 0, -1) if name[at] == "_")
     known = known_stacks(view).union(own)
-    lowered = {stack.lower(): stack for stack in sorted(known)}  # names conflict in any case
-    found = (prefix if prefix in known else lowered.get(prefix.lower()) for prefix in prefixes)
-    if stack := next(filter(None, found), ""):
+    stack_by_lower_name = {
+        stack.lower(): stack for stack in sorted(known)
+    }  # names conflict in any case
+    matching_stacks = (
+        prefix if prefix in known else stack_by_lower_name.get(prefix.lower())
+        for prefix in prefixes
+    )
+    if stack := next(filter(None, matching_stacks), ""):
         return stack
     first, separator, _ = name.partition("_")
     return first if separator and match_stack(known, first) else ""
@@ -74,8 +79,8 @@ def sees_named(view: View, rights: Rights, kind: str, name: str) -> bool:
     """Like `sees`, for an object that may have been removed, or not be there yet."""
     if not rights.stacks or kind == Kind.NODE:
         return True
-    found = live(view, (kind, name)) if kind in KINDS else None
-    return rights.sees(found.stack if found else stack_of_name(view, name, rights.stacks))
+    member = live(view, (kind, name)) if kind in KINDS else None
+    return rights.sees(member.stack if member else stack_of_name(view, name, rights.stacks))
 
 
 def sees_volume(view: View, rights: Rights, name: str) -> bool:

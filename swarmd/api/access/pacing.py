@@ -21,13 +21,14 @@ AT_ONCE = 4
 
 
 class Pacer:
-    """One client's allowance."""
+    """Limits the rate and the concurrency of one client's requests."""
 
     def __init__(self) -> None:
-        #: The time on the event loop's clock up to which the allowance is used.
+        #: Each request moves this time, on the event loop's clock, 1 / REQUESTS_PER_S ahead.  While
+        #: it lies in the future, the client has to wait.
         self._used_until = float("-inf")
-        self._turns = asyncio.Semaphore(AT_ONCE)
-        self._open = 0
+        self._concurrency = asyncio.Semaphore(AT_ONCE)
+        self._open_responses = 0
 
     async def take(self, requests: float = 1) -> None:
         """Count requests, and wait until they are due."""
@@ -37,7 +38,7 @@ class Pacer:
 
     async def answer(self, ask: Callable[[], Awaitable[Response]]) -> Response:
         """Call `ask` when it is due.  A long answer is held back for its size."""
-        async with self._turns:
+        async with self._concurrency:
             await self.take()
             response = await ask()
             if isinstance(response.body, bytes):
@@ -47,10 +48,10 @@ class Pacer:
     @contextlib.contextmanager
     def holding(self, most: int) -> Iterator[None]:
         """Count an open response during the block.  Raises UnavailableError if `most` are open."""
-        if self._open >= most:
+        if self._open_responses >= most:
             raise UnavailableError(f"{most} requests are open: close one, then try again")
-        self._open += 1
+        self._open_responses += 1
         try:
             yield
         finally:
-            self._open -= 1
+            self._open_responses -= 1

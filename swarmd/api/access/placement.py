@@ -37,12 +37,15 @@ def confined(spec: ServiceSpec) -> ServiceSpec:
 def placement_needs(view: View, spec: ServiceSpec) -> Iterator[Need]:
     """Yield a need for the grant `managers` if the spec allows managers, or only managers."""
     managers = [node for node in view.nodes().values() if node.spec.role is Role.MANAGER]
-    chosen = {("node.role", "==", "manager"), ("node.role", "!=", "worker")}
+    manager_terms = {("node.role", "==", "manager"), ("node.role", "!=", "worker")}
     for node in managers:
-        chosen |= {("node.id", "==", node.id), ("node.hostname", "==", node.hostname.lower())}
+        manager_terms |= {
+            ("node.id", "==", node.id),
+            ("node.hostname", "==", node.hostname.lower()),
+        }
     if not is_confined(spec):
         yield Need(f"{_FIELD} (it lacks {ON_WORKERS})", MANAGERS)
-    elif not chosen.isdisjoint(_required_terms(spec)):
+    elif not manager_terms.isdisjoint(_required_terms(spec)):
         yield Need(_FIELD, MANAGERS)
     elif len(managers) == len(view.nodes()):
         yield Need(f"{_FIELD} (the swarm has no workers)", MANAGERS)
@@ -50,7 +53,7 @@ def placement_needs(view: View, spec: ServiceSpec) -> Iterator[Need]:
 
 def _required_terms(spec: ServiceSpec) -> set[tuple[str, str, str]]:
     """Return the constraints' terms that must hold, which excludes the alternatives of `||`."""
-    alone = (
+    sole_terms = (
         terms[0] for constraint in spec.constraints if len(terms := parse(constraint).terms) == 1
     )
-    return {(term.key.lower(), term.operator, term.value.lower()) for term in alone}
+    return {(term.key.lower(), term.operator, term.value.lower()) for term in sole_terms}

@@ -25,14 +25,14 @@ from swarmd.wire.events import TASK
 T = TypeVar("T")
 
 #: nginx-proxy takes its routes from these variables, as other proxies do from labels.
-_ROUTING = frozenset(
+_ROUTING_VARIABLES = frozenset(
     """ACME_HTTP_CHALLENGE_LOCATION CERT_NAME ENABLE_HTTP_ON_MISSING_CERT EXTERNAL_HTTP_PORT
     EXTERNAL_HTTPS_PORT HSTS HTTPS_METHOD NETWORK_ACCESS SERVER_TOKENS SSL_POLICY VIRTUAL_DEST
     VIRTUAL_HOST VIRTUAL_HOST_MULTIPORTS VIRTUAL_PATH VIRTUAL_PORT VIRTUAL_PROTO VIRTUAL_ROOT
     """.split()  # noqa: SIM905
 )
 #: The attributes of an event that are not labels of a container.
-_FACTS = frozenset({"name", "image", "exitCode", "signal", "container", "type"})
+_EVENT_ATTRIBUTES = frozenset({"name", "image", "exitCode", "signal", "container", "type"})
 _EVENT_TYPES = frozenset({"container", "network", "node", "service"})
 
 
@@ -41,11 +41,11 @@ class _Labels(dict[str, str]):
 
 
 class _Attributes(dict[str, str]):
-    """An event's attributes: `_FACTS`, and `_Labels`."""
+    """An event's attributes: `_EVENT_ATTRIBUTES`, and `_Labels`."""
 
 
 class _Variables(list[str]):
-    """The variables that the caller may see: at most `_ROUTING`."""
+    """The variables that the caller may see: at most `_ROUTING_VARIABLES`."""
 
 
 def _define_subset(whole: str, **parts: Any) -> Any:
@@ -54,7 +54,8 @@ def _define_subset(whole: str, **parts: Any) -> Any:
     The fields named in `whole` are kept unchanged, and those in `parts` are filtered by their
     types.
     """
-    fields = dict.fromkeys(whole.split(), msgspec.Raw) | {n: t | None for n, t in parts.items()}
+    filtered = {name: shape | None for name, shape in parts.items()}
+    fields = dict.fromkeys(whole.split(), msgspec.Raw) | filtered
     return TypedDict("Only", fields, total=False)  # type: ignore[operator]
 
 
@@ -183,17 +184,23 @@ def _shapes(*, with_reasons: bool) -> dict[str, Any]:
     }
 
 
-def _filter_entries(kind: type, found: Any, *, with_labels: bool) -> Any:
+def _filter_entries(kind: type, entries: Any, *, with_labels: bool) -> Any:
     """Return the labels, attributes or variables that the caller may see."""
     if kind is _Variables:
-        return kind(entry for entry in found if with_labels and entry.partition("=")[0] in _ROUTING)
+        return kind(
+            entry
+            for entry in entries
+            if with_labels and entry.partition("=")[0] in _ROUTING_VARIABLES
+        )
     if with_labels:
-        return kind(pair for pair in found.items() if not pair[0].startswith("swarmd."))
-    facts = _FACTS if kind is _Attributes else ()
+        return kind(
+            (name, text) for name, text in entries.items() if not name.startswith("swarmd.")
+        )
+    allowed_names = _EVENT_ATTRIBUTES if kind is _Attributes else ()
     return kind(
         (name, text)
-        for name, text in found.items()
-        if name.startswith("com.docker.") or name in facts
+        for name, text in entries.items()
+        if name.startswith("com.docker.") or name in allowed_names
     )
 
 
@@ -262,6 +269,6 @@ async def _redact_event_stream(
     rest = b""
     async with contextlib.aclosing(chunks):
         async for chunk in chunks:
-            whole, _, rest = (rest + chunk).rpartition(b"\n")
-            if shown := _redact_events(decoder, whole):
+            complete_lines, _, rest = (rest + chunk).rpartition(b"\n")
+            if shown := _redact_events(decoder, complete_lines):
                 yield shown

@@ -6,8 +6,9 @@ from swarmd.api.routes import BY_NAME, Scope
 from swarmd.errors import NotPermittedError
 from swarmd.model.user import UserRole
 
-#: The engine's documents describe the host, and containers that are not the swarm's.
-_OF_THE_HOST = frozenset({"info", "events", "container_list", "container_inspect"})
+#: The answers of these routes describe the host, and containers that are not the swarm's.  So they
+#: are redacted even for a caller who may see specs.
+_HOST_ROUTES = frozenset({"info", "events", "container_list", "container_inspect"})
 
 
 def check_role(name: str, request: Request) -> None:
@@ -36,6 +37,6 @@ def check_role(name: str, request: Request) -> None:
 async def shown(name: str, request: Request, response: Response) -> Response:
     """The response without what the caller's role may not see."""
     rights = request.rights
-    if rights.is_root or (rights.sees_specs and name not in _OF_THE_HOST):
+    if rights.is_root or (rights.sees_specs and name not in _HOST_ROUTES):
         return response
     return await redacted(name, response, with_labels=rights.role is not UserRole.READ)

@@ -15,12 +15,16 @@ def check_slot(view: View, rights: Rights, reference: str) -> None:
     """Raises NotFoundError if the slot, service or volume is one that the caller does not see."""
     if not rights.stacks:
         return
-    names = [split_slot(reference)[0]]
-    if service := view.service_named(names[0]):
-        names.append(home_slot(view.spec(service).labels, service.name, 1)[0])
+    # The caller must see the name that it gave, and also the service whose data that leads to.
+    given_name, _ = split_slot(reference)
+    names = [given_name]
+    if service := view.service_named(given_name):
+        home_owner, _ = home_slot(view.spec(service).labels, service.name, 1)
+        names.append(home_owner)
     else:
         with contextlib.suppress(SwarmError):
-            names.append(find_slot(view, reference)[0].name)
+            slot_service, _ = find_slot(view, reference)
+            names.append(slot_service.name)
     if not all(sees_named(view, rights, Kind.SERVICE, name) for name in names):
         raise NotFoundError(
             "slot",

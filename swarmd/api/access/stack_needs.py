@@ -29,12 +29,12 @@ class StackNeed(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
 
 def list_new_needs(before: View, after: View, stack: str) -> list[StackNeed]:
     """List what a token of this stack would need for it afterwards, and did not need before."""
-    old = set(_list_needs(before, stack))
-    granted = {need.grant for need in old if need.grant and "*" not in need.grant}
+    old_needs = set(_list_needs(before, stack))
+    granted = {need.grant for need in old_needs if need.grant and "*" not in need.grant}
     if not _is_kept_off_managers(before, after, stack):
         granted.add(MANAGERS)
     needs = _list_needs(after, stack)
-    return [need for need in needs if need not in old and not covers(granted, need.grant)]
+    return [need for need in needs if need not in old_needs and not covers(granted, need.grant)]
 
 
 def _is_kept_off_managers(before: View, after: View, stack: str) -> bool:

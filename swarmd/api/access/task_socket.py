@@ -63,14 +63,14 @@ class TaskSocket:
 
     async def run(self, listener: socket.socket) -> None:
         """Serve until cancelled."""
-        free_slots = asyncio.Semaphore(MOST_CONNECTIONS)
+        free_connections = asyncio.Semaphore(MOST_CONNECTIONS)
         async with asyncio.TaskGroup() as group:
             while True:
-                await free_slots.acquire()
+                await free_connections.acquire()
                 await self._connection_pacer.take()
                 connection, _ = await asyncio.get_running_loop().sock_accept(listener)
                 serving = group.create_task(self._serve(connection))
-                serving.add_done_callback(lambda _: free_slots.release())
+                serving.add_done_callback(lambda _: free_connections.release())
 
     async def _serve(self, connection: socket.socket) -> None:
         reader, writer = await asyncio.open_unix_connection(sock=connection, limit=MOST_HEAD_BYTES)
@@ -109,7 +109,7 @@ class TaskSocket:
 
     async def _parse_question(self, method: str, target: str) -> Question:
         raw_path, _, query = target.partition("?")
-        asked, path = split_version(raw_path)
+        asked_version, path = split_version(raw_path)
         match = routes.find(method, path)
         if match.name not in ROUTES:
             raise NotPermittedError(
@@ -117,18 +117,18 @@ class TaskSocket:
                 "services, tasks, nodes, networks, containers and events"
             )
         facts = self._upstream.facts
-        if not facts.server or (asked is not None and not facts.accepts(asked)):
+        if not facts.server or (asked_version is not None and not facts.accepts(asked_version)):
             await self._upstream.refresh(_VERSION_TIMEOUT_S)
         return Question(
             route=match.name,
-            version=agreed(asked, self._upstream.facts),
+            version=agreed(asked_version, self._upstream.facts),
             id=match.params.get("id", ""),
             query=dict(reversed(parse_qsl(query))),
         )
 
     def _encode_head(self, response: Response, framing: dict[str, str]) -> bytes:
-        given = {**self._upstream.facts.headers, **response.headers, **framing}
-        headers = {name.title(): value for name, value in given.items()}
+        merged_headers = {**self._upstream.facts.headers, **response.headers, **framing}
+        headers = {name.title(): value for name, value in merged_headers.items()}
         # nginx-proxy's client takes this header on a stream of events for a failure.
         if "Transfer-Encoding" not in headers:
             headers["Connection"] = "close"

@@ -191,7 +191,7 @@ class _Check:
 
     def changes(self, changes: Sequence[Change]) -> None:
         """Check each change."""
-        scratch = {
+        scratch_service_ids = {
             scratch_id(change.record)
             for change in changes
             if isinstance(change, entry.PutOperation)
@@ -200,7 +200,7 @@ class _Check:
             if not isinstance(change, entry.Delete):
                 self._check_put(change)
             elif change.kind in KINDS:
-                if change.id not in scratch and (
+                if change.id not in scratch_service_ids and (
                     old := by_id(self._before, change.kind, change.id)
                 ):
                     self._require_deploy(change.kind, old.spec)
@@ -249,8 +249,8 @@ class _Check:
         spec = stored.spec
         service = self._before.service(stored.service_id)
         if service is not None:
-            known = self._before.stored_spec(service.id, stored.version)
-            old = known.spec if known else self._before.spec(service)
+            known_version = self._before.stored_spec(service.id, stored.version)
+            old = known_version.spec if known_version else self._before.spec(service)
             if is_routine(old, spec) or self._is_restored(service, stored):
                 return
             self._require_deploy(Kind.SERVICE, old)
@@ -303,16 +303,17 @@ class _Check:
             return False
         view = self._before
         is_manual = not service.was_rolled_back
-        targets = (previous(view, old), last_good(view, old), way_back(view, old))
+        rollback_targets = (previous(view, old), last_good(view, old), way_back(view, old))
         return stored.version == service.spec_version and any(
-            restore_version(view, old, to, is_manual=is_manual) == stored
-            for to in filter(None, targets)
+            restore_version(view, old, target, is_manual=is_manual) == stored
+            for target in filter(None, rollback_targets)
         )
 
     def _check_service(self, service: Service) -> None:
         """Check a change of a service's record, such as a rollback.
 
-        A rollback may not bring back what the current spec has given up, nor end a protection.
+        If the earlier spec needs a grant that the current spec does not, the caller must have it.
+        A rollback that weakens the protection of the service's data needs the role `deploy`.
         """
         old = self._before.service(service.id)
         if old is None:
@@ -338,9 +339,8 @@ class _Check:
             self._refuse_stack(Kind.SERVICE, earlier.spec)
         view = self._after
         rights = self._rights
-        current_grants = {need.grant for need in admission.service_needs(view, rights, current)} - {
-            ""
-        }
+        current_needs = admission.service_needs(view, rights, current)
+        current_grants = {need.grant for need in current_needs if need.grant}
         needs = [
             need
             for need in admission.service_needs(view, rights, earlier.spec)
@@ -355,13 +355,15 @@ class _Check:
         view = self._before
         for service in view.services_in(stack):
             tasks = view.tasks_of(service.id).values()
-            good = last_good(view, service)
+            last_good_spec = last_good(view, service)
             versions = {
                 service.spec_version,
                 *(task.spec_version for task in tasks if not task.is_terminal),
             }
             versions.update(stored.version for stored in list_failed_releases(view, service))
-            for version in sorted(versions | ({good.version} if good else set())):
+            for version in sorted(
+                versions | ({last_good_spec.version} if last_good_spec else set())
+            ):
                 spec = view.specs_of(service.id)[version].spec
                 needs = [*admission.service_needs(view, self._rights, spec)]
                 if not placement.is_confined(spec):
@@ -390,23 +392,24 @@ class _Check:
         yield from admission.object_needs(self._before, self._rights, kind, spec)
         stack = stack_of(spec)
         is_file = is_upload(stack, (kind, spec.name))
-        most = MAX_UPLOADS if is_file else MOST_OBJECTS[kind]
+        limit = MAX_UPLOADS if is_file else MOST_OBJECTS[kind]
         if kind is Kind.SERVICE:  # with the one-off ones
             count = len(self._after.services_in(stack_of(spec)))
         else:
             keys = members(self._after, stack)
             count = sum(key[0] == kind and is_upload(stack, key) == is_file for key in keys)
-        if count > most:
-            yield Need(f"a stack with over {most} {kind}s", "")
+        if count > limit:
+            yield Need(f"a stack with over {limit} {kind}s", "")
 
     def _check_network(self, network: Network) -> None:
         old = self._before.network(network.id)
         if old is not None and old.spec == network.spec:
-            return  # the ingress network notes what was allocated last
+            return  # only the record of allocations changes, as in the ingress network
         self._require_deploy(Kind.NETWORK, network.spec)
-        named = self._new_object_needs(Kind.NETWORK, network.spec)
+        new_object_needs = self._new_object_needs(Kind.NETWORK, network.spec)
         self._require(
-            f"network {network.spec.name}", [*named, *admission.network_needs(network.spec)]
+            f"network {network.spec.name}",
+            [*new_object_needs, *admission.network_needs(network.spec)],
         )
 
     def _check_payload(self, kind: Kind, payload: Payload) -> None:
@@ -421,8 +424,10 @@ class _Check:
             self._require_deploy(kind, old.spec)
             self._check_removal(kind, old.spec)
         self._require_deploy(kind, spec)
-        users = {key[0] for identity in view.revisions(payload) for key in view.users(identity)}
-        for service in filter(None, map(view.service, sorted(users))):
+        service_ids = {
+            key[0] for identity in view.revisions(payload) for key in view.users(identity)
+        }
+        for service in filter(None, map(view.service, sorted(service_ids))):
             self._require_deploy(Kind.SERVICE, view.spec(service))
         self._check_secret_users(kind, spec)
         needs = [*self._new_object_needs(kind, spec), *admission.payload_needs(spec)]
@@ -440,13 +445,13 @@ class _Check:
             what = f"change secret {spec.name}, which the swarm's settings name"
             self._refuse(what, UserRole.ADMINISTER)
         for service in after.services().values():
-            found = (
+            resolved_secrets = (
                 find_secret(view, stack_of(stored.spec), name)
                 for stored in after.specs_of(service.id).values()
                 for _, name in named_secrets(stored.spec)
                 for view in (self._before, after)
             )
-            if any(member and member.spec.name == spec.name for member in found):
+            if any(member and member.spec.name == spec.name for member in resolved_secrets):
                 self._require_deploy(Kind.SERVICE, after.spec(service))
 
     def _check_removal(self, kind: Kind, spec: Spec) -> None:
@@ -461,11 +466,12 @@ class _Check:
             return
         for service in after.services_in(stack_of(spec)):
             for version, stored in after.specs_of(service.id).items():
-                had = set(needs_of(before, self._rights, stored.spec))
+                earlier_needs = set(needs_of(before, self._rights, stored.spec))
                 needs = [
                     need
                     for need in needs_of(after, self._rights, stored.spec)
-                    if need not in had and (version == service.spec_version or not need.is_dangling)
+                    if need not in earlier_needs
+                    and (version == service.spec_version or not need.is_dangling)
                 ]
                 what = f"service {service.name} without secret {spec.name}"
                 self._require(what, needs, "Remove that label first, or ask")
@@ -476,7 +482,7 @@ class _Check:
             self._refuse("change more of a node than its availability", UserRole.ADMINISTER)
 
     def _check_operation(self, operation: Operation) -> None:
-        view = self._after if operation.is_undo else self._before  # it may bring the service back
+        view = self._after if operation.is_undo else self._before  # an undo may restore it
         service = view.service_named(operation.service)
         if service is not None:
             self._require_deploy(Kind.SERVICE, view.spec(service))
@@ -565,9 +571,9 @@ class _Check:
 
     def _refuse_stack(self, kind: Kind, spec: Spec) -> NoReturn:
         stacks = self._rights.stacks
-        own = f"the stack {' or '.join(stacks)}" if stacks else "a stack"
+        allowed_stacks = f"the stack {' or '.join(stacks)}" if stacks else "a stack"
         raise NotPermittedError(
-            f"{self._name} may change only objects of {own}, and {kind} {spec.name} is not in it"
+            f"{self._name} may change only objects of {allowed_stacks}, and {kind} {spec.name} is not in it"
             + (
                 f": a new one needs --label {NAMESPACE_LABEL}={(*stacks, 'STACK')[0]}"
                 if not stack_of(spec)
@@ -585,17 +591,19 @@ class _Check:
         lacking = [need for need in needs if not covers(self._rights.grants, need.grant)]
         if len(set(lacking)) > _MAX_FIELDS:
             lacking = list({need.grant: need for need in lacking}.values())
-        worded = dict.fromkeys((describe_need(field, grant), grant) for field, grant, _ in lacking)
+        described_needs = dict.fromkeys(
+            (describe_need(field, grant), grant) for field, grant, _ in lacking
+        )
         lines = [
             f"\n  {subject} needs the grant {shlex.quote(grant)}"
             if grant
             else f"\n  {subject} needs the role administer"
-            for subject, grant in worded
+            for subject, grant in described_needs
         ]
         if lines:
             more = f"\n  and {len(lines) - _MAX_GRANTS} more" if len(lines) > _MAX_GRANTS else ""
-            named = [grant for _, grant in worded][:_MAX_GRANTS]
-            grants = list(filter(str.isprintable, filter(None, named)))
+            listed_grants = [grant for _, grant in described_needs][:_MAX_GRANTS]
+            grants = list(filter(str.isprintable, filter(None, listed_grants)))
             error = NotPermittedError(
                 f"{self._name} lacks rights for {what}:{''.join(lines[:_MAX_GRANTS])}{more}\n"
                 f"{remedy} for the grant."
