@@ -8,12 +8,12 @@ swarm              init, join, unlock and leave, which the local node answers
 swarm_settings     settings, join tokens, the unlock key, the root certificate
 external_ca        checks external CAs before a change of settings
 acme_dns           tries the credentials for DNS-01 before a change of settings
-floating_address   refuses one that could not work
-nodes services     list, inspect and change them
-_copy_warnings     what a service's backups and mirrors leave out
+floating_address   refuses a floating address that could not work
+nodes services     list, inspect and change nodes and services
+_copy_warnings     warns of the data that a service's backups and mirrors leave out
 payloads           secrets and configs
 networks           the cluster's part of `/networks`
 network_members    the members that `network inspect` shows
-tasks logs events  read only
+tasks logs events  list tasks, stream their logs, and report changes as events
 task_events        the changes of tasks, while a caller of `/events` asks for them
 """

@@ -35,13 +35,17 @@ def describe_copies(view: View, old: ServiceSpec | None, new: ServiceSpec) -> It
     else:
         yield from _list_sharers_gaps(view, new)
     yield from _describe_mirror(view, old, new)
-    is_new = failover_max_loss(new.labels) and not (old and failover_max_loss(old.labels))
-    if is_new and PROTECTED not in new.labels:  # the plan of `protect` has said it
+    enables_failover = failover_max_loss(new.labels) and not (old and failover_max_loss(old.labels))
+    if enables_failover and PROTECTED not in new.labels:  # else `protect` has warned already
         yield describe_failover_cost(new.name)
 
 
 def _list_sharers_gaps(view: View, spec: ServiceSpec) -> list[str]:
-    """What the backups of a shared home leave out, for whichever service is deployed later."""
+    """Warn of the mounts that the backups of a shared home leave out.
+
+    The home's owner and a service that shares it can be deployed in either order, so `spec` may be
+    either of them.
+    """
     if not (owner := spec.labels.get(SHARED_HOME)):
         return []
     # Consider only the services of the same stack, because the caller may see no other.

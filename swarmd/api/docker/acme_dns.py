@@ -52,9 +52,9 @@ async def check_dns_settings(
     zones = call.cluster.dns_zones
     try:
         async with asyncio.timeout(_TIMEOUT_S):
-            tried = await _try_logins(zones, settings, value(old, ACME_DNS) or ())
+            tested_providers = await _try_logins(zones, settings, value(old, ACME_DNS) or ())
             for name in list_provider_names(value(new, ACME_DNS)):
-                if name not in tried:
+                if name not in tested_providers:
                     await zones.check_installed(name)
     except AcmeError as error:
         raise InvalidArgumentError(str(error)) from error
@@ -67,18 +67,20 @@ async def check_dns_settings(
         raise InvalidArgumentError(settings.problem)
 
 
-async def _try_logins(zones: DnsZones, settings: DnsSettings, known: Collection[str]) -> set[str]:
+async def _try_logins(
+    zones: DnsZones, settings: DnsSettings, old_domains: Collection[str]
+) -> set[str]:
     """Test the logins for the first few domains, and return the providers that were tested.
 
-    Domains that are not `known` yet come first.
+    Domains that are not among `old_domains` come first.
     """
-    tried = set[str]()
+    tested_providers = set[str]()
     if settings.problem:
-        return tried
-    domains = sorted(settings.providers, key=lambda domain: domain in known)
+        return tested_providers
+    domains = sorted(settings.providers, key=lambda domain: domain in old_domains)
     for domain in domains[:_MAX_TRIED_DOMAINS]:
         zone = await zones.find_zone(domain, settings.resolvers)
         if provider := settings.providers[domain]:
             await zones.check_login(provider, zone)
-            tried.add(provider.name)
-    return tried
+            tested_providers.add(provider.name)
+    return tested_providers

@@ -78,7 +78,7 @@ class EventLog:
         self._store: Followed | None = None
         self._task_listeners: dict[Listener, None] = {}
         #: None while nobody listens to tasks
-        self._tasks: TaskEvents | None = None
+        self._task_events: TaskEvents | None = None
 
     # ---- feeding it
 
@@ -86,7 +86,7 @@ class EventLog:
         """Take events from this store from now on, instead of the previous one."""
         self._stop_following()
         self._store = store
-        self._tasks = None
+        self._task_events = None
         self._track_tasks()
         started_at = store.now()
         self._facts = dict(_all_facts(store.glance()))
@@ -95,8 +95,8 @@ class EventLog:
             nonlocal started_at
             if store.now() < started_at:  # this manager's time was corrected
                 started_at = store.now() - FAR_OFF_NS
-            if self._tasks is not None:
-                events = self._tasks.advance(store.glance(), touched)
+            if self._task_events is not None:
+                events = self._task_events.advance(store.glance(), touched)
                 self._publish_tasks(event for event in events if event.time >= started_at)
             if touched is None:
                 self._facts = dict(_all_facts(store.glance()))
@@ -113,13 +113,13 @@ class EventLog:
         self._stop_following = store.watch(changed)
 
     def _track_tasks(self) -> None:
-        """Start with the first listener, and stop with the last."""
+        """Track the changes of tasks only while somebody listens for them."""
         if self._store is None or not self._task_listeners:
-            self._tasks = None
-        elif self._tasks is None:
+            self._task_events = None
+        elif self._task_events is None:
             from swarmd.api.docker.task_events import TaskEvents  # noqa: PLC0415 - seldom needed
 
-            self._tasks = TaskEvents(self._store.glance())
+            self._task_events = TaskEvents(self._store.glance())
 
     def _publish_tasks(self, events: Iterable[Event]) -> None:
         """Pass task events to their listeners.
@@ -139,8 +139,8 @@ class EventLog:
             is_news = is_news and not (before and _has_successor(view, kind, before))
         else:
             self._facts[kind, identity] = after
-            for older in after.older:
-                self._facts.pop((kind, older), None)
+            for superseded_id in after.older:
+                self._facts.pop((kind, superseded_id), None)
         event = _make_event(kind, identity, before, after, view.time)
         if is_news and event is not None:
             self.tell(event)
@@ -209,19 +209,19 @@ def _make_event(
     )
 
 
-def _has_successor(view: View, kind: Kind, gone: Facts) -> bool:
+def _has_successor(view: View, kind: Kind, removed: Facts) -> bool:
     """Whether a later revision has the name of the removed object."""
-    now = _FACT_READERS[kind](view, view.id_by_name(kind, gone.name) or "")
-    return now is not None and now.revision > gone.revision
+    current = _FACT_READERS[kind](view, view.id_by_name(kind, removed.name) or "")
+    return current is not None and current.revision > removed.revision
 
 
 def _differences(before: Labels, after: Labels) -> Iterator[tuple[str, str]]:
-    for what, new in after.items():
-        old = before.get(what)
+    for attribute, new in after.items():
+        old = before.get(attribute)
         if old != new:
-            yield f"{what}.new", new
+            yield f"{attribute}.new", new
             if old is not None:
-                yield f"{what}.old", old
+                yield f"{attribute}.old", old
 
 
 # ---- the facts of each kind of object
@@ -294,8 +294,8 @@ def _all_facts(view: View) -> Iterator[tuple[tuple[Kind, str], Facts]]:
         Kind.SECRET: view.secrets(),
         Kind.CONFIG: view.configs(),
     }
-    for kind, found in ids.items():
-        for identity in found:
+    for kind, identities in ids.items():
+        for identity in identities:
             facts = _FACT_READERS[kind](view, identity)
             if facts is not None:
                 yield (kind, identity), facts

@@ -24,8 +24,9 @@ async def prepared(call: Call, cluster: Cluster, wish: Wish, crypto: Crypto) -> 
     # The user may have made the certificate after the swarm's last change.
     now = await call.time() if wish.certificate else call.view.time
     root = crypto.own_root(wish.certificate, wish.key, now) if wish.certificate else ("", "")
+    certificate, key = root
     if not cluster.root_key:
-        if root[1] and is_same(root[0], cluster.root_certificate):
+        if key and is_same(certificate, cluster.root_certificate):
             return wish  # the CA's key is the swarm's from now on
         await _require_reachable_ca(call, cluster, cluster.root_certificate, "current")
     elif _has_new_external_cas(call, cluster):
@@ -33,16 +34,17 @@ async def prepared(call: Call, cluster: Cluster, wish: Wish, crypto: Crypto) -> 
         # node can join.
         await _require_reachable_ca(call, cluster, cluster.root_certificate, "current")
     if wish.certificate and not wish.key:
-        await _require_reachable_ca(call, cluster, root[0], "desired")
+        await _require_reachable_ca(call, cluster, certificate, "desired")
     elif not wish.certificate and cluster.rotation is not None and not cluster.rotation.key:
         await _require_reachable_ca(call, cluster, cluster.rotation.certificate, "next")
-    if cluster.root_key or not _starts_rotation(cluster, wish, root[0]):
+    if cluster.root_key or not _starts_rotation(cluster, wish, certificate):
         return wish
     if wish.certificate and not wish.key:
         raise InvalidArgumentError(_ONE_TO_ANOTHER)
     root = root if wish.certificate else crypto.new_root(cluster.id, now)
     cross_signed = await _request_cross_signature(call, cluster, root, crypto)
-    return Wish(certificate=root[0], key=root[1], cross_signed=cross_signed)
+    certificate, key = root
+    return Wish(certificate=certificate, key=key, cross_signed=cross_signed)
 
 
 def _has_new_external_cas(call: Call, cluster: Cluster) -> bool:
@@ -86,20 +88,22 @@ async def _request_cross_signature(
     reason = ""
     for url in external_urls(cluster, cluster.root_certificate):
         try:
-            found = certificate_in(await call.cluster.ask_ca(url, cluster.root_certificate, body))
+            cross_signed = certificate_in(
+                await call.cluster.ask_ca(url, cluster.root_certificate, body)
+            )
         except UnavailableError as error:
             reason = str(error)
         else:
-            if crypto.issuer(found, cluster.root_certificate) is None:
+            if crypto.issuer(cross_signed, cluster.root_certificate) is None:
                 reason = f"the answer of {printable_url(url)} is not signed by the swarm's root"
-            elif problem := crypto.profile_problem(found, is_ca=True):
+            elif problem := crypto.profile_problem(cross_signed, is_ca=True):
                 # Without the profile, cfssl silently signs an ordinary certificate.
                 reason = (
                     f"{printable_url(url)} returned no usable CA certificate: {problem} in its "
                     f'signing profile "{CROSS_SIGN_PROFILE}"'
                 )
-            elif crypto.can_sign_as(found, root[0]):
-                return found
+            elif crypto.can_sign_as(cross_signed, root[0]):
+                return cross_signed
             else:  # cfssl orders a name's parts, and computes the identifier, in its own way
                 reason = (
                     f"{printable_url(url)} changed the new root's name or key identifier: run "

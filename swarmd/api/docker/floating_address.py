@@ -44,7 +44,7 @@ async def check_floating_address(
     if refusals := sorted(
         (nodes[node_id].hostname, text) for node_id, text in answers.items() if text
     ):
-        reason = refusals[0][1]
+        _, reason = refusals[0]
         names = ", ".join(name for name, text in refusals if text == reason)
         raise PreconditionError(f"on {names}, {one_line(reason[:MAX_DETAIL_CHARS])}")
 

@@ -45,7 +45,7 @@ NODE_IS_GONE = "the node with this task's log is no longer in the swarm"
 
 
 class Asked(msgspec.Struct, frozen=True, kw_only=True):
-    """What a client of logs asked for."""
+    """The options of a client's request for logs."""
 
     options: LogOptions
     timestamps: bool
@@ -120,8 +120,8 @@ async def any_logs(call: Call) -> Response:
         follows = asked.options.follow and end > await call.time()
         options = msgspec.structs.replace(asked.options, follow=follows)
         asked = msgspec.structs.replace(asked, options=options, until=end)
-    reading = _LogReader(call, asked, _choose_source(call.view, call.rights, query))
-    return respond.stream(reading.pieces(is_tty=False), wire.MULTIPLEXED)
+    reader = _LogReader(call, asked, _choose_source(call.view, call.rights, query))
+    return respond.stream(reader.pieces(is_tty=False), wire.MULTIPLEXED)
 
 
 def read_tasks(
@@ -131,8 +131,8 @@ def read_tasks(
 
     `reasons` explain what is already known to be missing.
     """
-    reading = _LogReader(call, asked, _Source(lambda _: tasks, lambda _: False), reasons)
-    return reading.pieces(is_tty=False)
+    reader = _LogReader(call, asked, _Source(lambda _: tasks, lambda _: False), reasons)
+    return reader.pieces(is_tty=False)
 
 
 def incomplete(reasons: Iterable[str]) -> bytes:
@@ -190,8 +190,10 @@ def _stack_source(view: View, stack: str) -> _Source:
     """The tasks of a stack's services, also of those that a later deployment adds."""
 
     def services(view: View) -> list[Service]:
-        found = view.services().values()
-        return [entry for entry in found if view.spec(entry).labels.get(NAMESPACE_LABEL) == stack]
+        all_services = view.services().values()
+        return [
+            entry for entry in all_services if view.spec(entry).labels.get(NAMESPACE_LABEL) == stack
+        ]
 
     def select(view: View) -> Iterable[Task]:
         return (task for service in services(view) for task in view.tasks_of(service.id).values())
@@ -206,12 +208,12 @@ def _had_container(task: Task) -> bool:
     return task.status.container is not None or task.running_at > 0
 
 
-def _stream(call: Call, reading: "_LogReader", spec: ServiceSpec) -> Response:
+def _stream(call: Call, reader: "_LogReader", spec: ServiceSpec) -> Response:
     container = spec.task_template.container_spec
     is_tty = container is not None and container.tty
-    names_frames = not is_tty and call.request.version >= wire.MULTIPLEXED_SINCE
-    content_type = wire.MULTIPLEXED if names_frames else wire.RAW
-    return respond.stream(reading.pieces(is_tty=is_tty), content_type)
+    announces_frames = not is_tty and call.request.version >= wire.MULTIPLEXED_SINCE
+    content_type = wire.MULTIPLEXED if announces_frames else wire.RAW
+    return respond.stream(reader.pieces(is_tty=is_tty), content_type)
 
 
 class _LogReader:
@@ -222,7 +224,7 @@ class _LogReader:
     ) -> None:
         self._call = call
         self._cluster = call.cluster
-        self._asked = asked
+        self._log_request = asked
 
         def select(view: View) -> Iterable[Task]:
             return (task for task in source.select(view) if sees_task(view, call.rights, task))
@@ -234,7 +236,7 @@ class _LogReader:
         ]
         self._select: SelectTasks = select if asked.options.follow else lambda _: initial_tasks
         self._may_grow = source.may_grow
-        self._if_gone = source.if_gone
+        self._node_gone_reason = source.if_gone
         self._ended: set[TaskID] = set()
         #: Why lines are missing, in the order of discovery.
         self._reasons = dict.fromkeys(reasons)
@@ -245,7 +247,7 @@ class _LogReader:
         """Yield the body: frames, or plain lines if the task has a terminal."""
         try:
             if not self._is_done():
-                batches = self._cluster.read_logs(self._select, self._asked.options)
+                batches = self._cluster.read_logs(self._select, self._log_request.options)
                 async with contextlib.aclosing(batches):
                     async for batch in batches:
                         if messages := self._filter_until(batch):
@@ -263,7 +265,7 @@ class _LogReader:
 
     def _filter_until(self, batch: LogBatch) -> Sequence[LogMessage]:
         """Return the lines up to `until`.  A task that wrote a later line counts as ended."""
-        until = self._asked.until
+        until = self._log_request.until
         if until is None:
             return batch.messages
         self._ended.update(
@@ -273,13 +275,13 @@ class _LogReader:
 
     async def _is_past_until(self) -> bool:
         """Whether a follower's `until` has passed."""
-        until = self._asked.until
-        follows = self._asked.options.follow
+        until = self._log_request.until
+        follows = self._log_request.options.follow
         return follows and until is not None and await self._call.time() > until + _UNTIL_GRACE
 
     def _encode_message(self, message: LogMessage, *, is_tty: bool) -> bytes:
         task = self._tasks.get(message.task_id) or self._cluster.view().task(message.task_id)
-        asked = self._asked
+        asked = self._log_request
         line = wire.line(message, task, timestamps=asked.timestamps, details=asked.options.details)
         return line if is_tty else wire.frame(message.stream, line)
 
@@ -289,7 +291,7 @@ class _LogReader:
             task = self._cluster.view().task(task_id) or self._tasks.get(task_id)
             if task is None or _had_container(task) or not task.is_terminal:
                 self._reasons[error] = None
-        if self._asked.options.follow and not (batch.messages or batch.ended):
+        if self._log_request.options.follow and not (batch.messages or batch.ended):
             # No node is asked for a removed task, and after this pause its last lines are here.
             view = self._cluster.view()
             self._ended.update(task_id for task_id in self._tasks if view.task(task_id) is None)
@@ -301,9 +303,9 @@ class _LogReader:
         for task in self._tasks.values():
             if task.id not in self._ended and is_node_gone(view, task):
                 self._ended.add(task.id)
-                if self._if_gone:
-                    self._reasons[self._if_gone] = None
-        if self._asked.options.follow:
+                if self._node_gone_reason:
+                    self._reasons[self._node_gone_reason] = None
+        if self._log_request.options.follow:
             may_grow = self._may_grow is not None and self._may_grow(view)
             return not may_grow and self._tasks.keys() <= self._ended
         for task in self._tasks.values():

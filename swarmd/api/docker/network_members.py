@@ -53,15 +53,17 @@ def build_status(view: View, network: Network) -> dict[str, Any]:
 
     An IPv6 address is derived from an IPv4 address, so just as many are left.
     """
-    taken = view.holders(network.id)
+    used_addresses = view.holders(network.id)
     ipv4 = [config for config in network.subnets if ":" not in config.subnet]
-    counts = {config.subnet: count_addresses(network, config, taken) for config in ipv4}
+    counts = {config.subnet: count_addresses(network, config, used_addresses) for config in ipv4}
     available = sum(left for _, left in counts.values())
     for config in network.subnets:
         if config not in ipv4:
             reserved = 1 + bool(config.gateway) + len(config.auxiliary)  # with its first address
             is_used = network.spec.enable_ipv6 and config.subnet in network.bridge_subnets
-            counts[config.subnet] = (reserved + len(taken), available) if is_used else (reserved, 0)
+            counts[config.subnet] = (
+                (reserved + len(used_addresses), available) if is_used else (reserved, 0)
+            )
     subnets = {
         subnet: {"IPsInUse": in_use, "DynamicIPsAvailable": left}
         for subnet, (in_use, left) in counts.items()

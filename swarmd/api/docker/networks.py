@@ -35,13 +35,13 @@ async def list_(call: Call) -> Response:
         for network in call.view.networks().values()
         if sees(call.rights, "network", network.spec)
     )
-    found = (encode(network, version, _members(call, network)) for network in networks)
+    encoded_networks = (encode(network, version, _members(call, network)) for network in networks)
     cluster = call.view.cluster
     if cluster is None or call.request.query.get("scope") != "swarm":
-        return await encoded_list(found)
+        return await encoded_list(encoded_networks)
     created_at = cluster.meta.created_at
     predefined = (encode_predefined(name, created_at, version) for name in LISTED_NETWORKS)
-    return await encoded_list((*found, *predefined))
+    return await encoded_list((*encoded_networks, *predefined))
 
 
 def _members(call: Call, network: Network) -> Mapping[str, Any]:
@@ -104,10 +104,10 @@ class ForwardedNetworks:
         try:
             answer = await self._forwarder.run("cluster_network_list", _without_body(request))
         except NotManagerError:
-            here = self._local_networks()
-            if not here or request.rights.stacks:
+            local_networks = self._local_networks()
+            if not local_networks or request.rights.stacks:
                 raise
-            return [encode(as_told(network), request.version) for network in here]
+            return [encode(as_told(network), request.version) for network in local_networks]
         assert isinstance(answer.body, bytes)
         return [bytes(raw) for raw in msgspec.json.decode(answer.body, type=list[msgspec.Raw])]
 
@@ -117,8 +117,8 @@ class ForwardedNetworks:
 
     async def remove(self, network_id: str, request: Request) -> Response:
         """As `ClusterNetworks.remove`."""
-        asked = msgspec.structs.replace(_without_body(request), params={"id": network_id})
-        return await self._forwarder.run("cluster_network_remove", asked)
+        removal = msgspec.structs.replace(_without_body(request), params={"id": network_id})
+        return await self._forwarder.run("cluster_network_remove", removal)
 
 
 def _without_body(request: Request) -> Request:
@@ -127,13 +127,13 @@ def _without_body(request: Request) -> Request:
     It is sent on behalf of another request, possibly several times, so it must not carry that
     request's id.
     """
-    kept = {name: value for name, value in request.headers.items() if name == DEPLOYMENT_HEADER}
-    return msgspec.structs.replace(request, body=b"", headers=kept)
+    headers = {name: value for name, value in request.headers.items() if name == DEPLOYMENT_HEADER}
+    return msgspec.structs.replace(request, body=b"", headers=headers)
 
 
 def as_told(network: PlaneNetwork) -> Network:
     """Build a network record from the data plane, which lacks the user's labels and most options."""
-    more = (segment.subnets[0] for segment in network.segments[1:])
+    further_subnets = (segment.subnets[0] for segment in network.segments[1:])
     return Network(
         id=network.id,
         spec=NetworkSpec(
@@ -148,5 +148,5 @@ def as_told(network: PlaneNetwork) -> Network:
         ),
         vni=network.vni,
         more_vnis=tuple(segment.vni for segment in network.segments[1:]),
-        subnets=tuple(IPAMConfig(subnet=subnet) for subnet in (*network.subnets, *more)),
+        subnets=tuple(IPAMConfig(subnet=subnet) for subnet in (*network.subnets, *further_subnets)),
     )

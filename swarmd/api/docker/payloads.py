@@ -61,9 +61,9 @@ class Payloads:
 
     async def _create(self, call: Call) -> Response:
         """Create a secret or config (201).  Its id derives from the request id."""
-        asked = self._read_spec(call)
-        decide_payload.check(self._kind, asked)
-        created = self._build_payload(call, asked)
+        requested = self._read_spec(call)
+        decide_payload.check(self._kind, requested)
+        created = self._build_payload(call, requested)
         await self._write(call, created, partial(decide_payload.create, self._kind))
         return respond.json({"ID": created.id}, status=201)
 
@@ -75,28 +75,32 @@ class Payloads:
     async def _update(self, call: Call) -> Response:
         """Change the labels, or store new data under the same name."""
         version = self._read_version(call)
-        asked = self._read_spec(call)
-        decide_payload.check_update(self._kind, asked)
-        wanted = self._build_payload(call, asked)
+        requested = self._read_spec(call)
+        decide_payload.check_update(self._kind, requested)
+        new_revision = self._build_payload(call, requested)
         reference = call.request.params["id"]
         update = partial(decide_payload.update, self._kind, reference, version, crypto=self._crypto)
-        await self._write(call, wanted, update)
+        await self._write(call, new_revision, update)
         return respond.empty()
 
     async def _remove(self, call: Call) -> Response:
         """Remove a secret or config (204), unless a service uses it."""
         reference = call.request.params["id"]
-        force = call.request.flag("force") and call.rights.is_root  # others do not see all data
+        # Only root may force it: a limited caller cannot see all data that depends on a secret.
+        force = call.request.flag("force") and call.rights.is_root
         await call.write(decide_payload.remove(self._kind, reference, force=force))
         return respond.empty(204)
 
-    async def _write(self, call: Call, wanted: Payload, store: Callable[[Payload], Decide]) -> None:
-        """Commit `store(wanted)`, with generated data if the client asks for that."""
+    async def _write(
+        self, call: Call, payload: Payload, make_write: Callable[[Payload], Decide]
+    ) -> None:
+        """Commit `make_write(payload)`, with generated data if the client asks for that."""
 
         def decide(view: View, now: Timestamp) -> Sequence[Change]:
-            if isinstance(wanted, Secret) and wanted.spec.generator and not has_data(wanted):
-                return store(fill_secret(view, wanted, self._crypto, call.cluster.token))(view, now)
-            changes = store(wanted)(view, now)
+            if isinstance(payload, Secret) and payload.spec.generator and not has_data(payload):
+                generated = fill_secret(view, payload, self._crypto, call.cluster.token)
+                return make_write(generated)(view, now)
+            changes = make_write(payload)(view, now)
             if not call.rights.is_root:
                 check_limited_replacement(view, changes)
             return changes
@@ -111,21 +115,21 @@ class Payloads:
             raise BadRequestError(f"invalid {self._kind} version") from error
 
     def _read_spec(self, call: Call) -> Asked:
-        nothing = Asked(spec=PayloadSpec(name="", labels={}))
-        asked = read_json(call.request, decode_spec, nothing)
+        empty_request = Asked(spec=PayloadSpec(name="", labels={}))
+        requested = read_json(call.request, decode_spec, empty_request)
         version = call.request.version
-        if asked.spec.templating is not None and version < _TEMPLATING_SINCE:
+        if requested.spec.templating is not None and version < _TEMPLATING_SINCE:
             raise BadRequestError(
                 f"{self._kind} templating is not supported on the specified API version: {version}"
             )
-        if generator := asked.spec.generator:
-            spec = replace(asked.spec, generator=str(parse_generator(generator)))
-            return replace(asked, spec=spec)
-        return asked
+        if generator := requested.spec.generator:
+            spec = replace(requested.spec, generator=str(parse_generator(generator)))
+            return replace(requested, spec=spec)
+        return requested
 
-    def _build_payload(self, call: Call, asked: Asked) -> Payload:
+    def _build_payload(self, call: Call, requested: Asked) -> Payload:
         identity = decide_payload.payload_id(self._kind, call.request_id)
-        return build_payload(self._kind, identity, asked, self._crypto, call.cluster.token)
+        return build_payload(self._kind, identity, requested, self._crypto, call.cluster.token)
 
 
 def build_payload(

@@ -140,9 +140,12 @@ def _as_written(call: Call, spec: ServiceSpec) -> ServiceSpec:
 
 
 def _check_swap_version(request: Request, stored: ServiceSpec | None, spec: ServiceSpec) -> None:
-    """A client of an older API may only send back the settings that it has read."""
-    known = (None, stored.swap_settings if stored else None)
-    if request.version < SWAP_SINCE and spec.swap_settings not in known:
+    """Refuse new swap settings from a client whose API version does not have them.
+
+    Such a client may still send back the stored settings that it has read.
+    """
+    allowed_settings = (None, stored.swap_settings if stored else None)
+    if request.version < SWAP_SINCE and spec.swap_settings not in allowed_settings:
         refuse_swap(parse(request.body))
 
 
@@ -183,9 +186,11 @@ def _describe_forward_auth(call: Call, spec: ServiceSpec) -> Iterator[str]:
 def _list_limitations(view: View, old: ServiceSpec | None, new: ServiceSpec) -> Iterator[str]:
     """Warnings about a route, or more replicas, that will do less than they seem to."""
     if new.labels.get(ROUTE):
-        # Without their names: the caller may not see those services.
-        others = (view.spec(other) for other in find_route_blockers(view) if other.name != new.name)
-        for port in (port for spec in (*others, new) for port in list_route_ports(spec)):
+        # The warnings do not name the blocking services, because the caller may not see them.
+        blockers = (
+            view.spec(other) for other in find_route_blockers(view) if other.name != new.name
+        )
+        for port in (port for spec in (*blockers, new) for port in list_route_ports(spec)):
             yield (
                 f"the routes of {new.name} are not answered on port {port} while a service "
                 "publishes that port: see `swarmd route ls`"
@@ -208,14 +213,14 @@ def _describe_first_run(call: Call, identity: str) -> list[str]:
     """Tell the client of a scheduled job when it first runs, since nothing runs before then."""
     view = call.view
     service = view.service(identity)
-    plan = None if service is None else schedule_of(view.spec(service).labels)
-    if service is None or service.job is None or plan is None:
+    schedule = None if service is None else schedule_of(view.spec(service).labels)
+    if service is None or service.job is None or schedule is None:
         return []
-    due = plan.next_after(service.job.started_at)
+    due = schedule.next_after(service.job.started_at)
     if due is None:  # the zone's rules have changed, so that it skips all the times
-        return [f"no run of {service.name} is due any more in {plan.zone}: choose another hour"]
+        return [f"no run of {service.name} is due any more in {schedule.zone}: choose another hour"]
     return [
-        f"the first run of {service.name} is due at {plan.told(due)}{_docker_wait_hint(call.request)}"
+        f"the first run of {service.name} is due at {schedule.told(due)}{_docker_wait_hint(call.request)}"
     ]
 
 
@@ -300,12 +305,12 @@ async def update(call: Call) -> Response:
         if is_rollback
         else [*pitfalls(spec), *_describe_ignored_replicas(view, service, spec), *kept_warnings]
     )
-    before = previous(view, service) if service and is_rollback else None
+    rollback_target = previous(view, service) if service and is_rollback else None
     new = with_traefik(spec, view.cluster)
-    if service and before:
-        new = restore_version(view, service, before, is_manual=True).spec
-        warnings += list_data_warnings(view, service, before)
-        warnings += describe_kept_data_settings(before.spec, new)
+    if service and rollback_target:
+        new = restore_version(view, service, rollback_target, is_manual=True).spec
+        warnings += list_data_warnings(view, service, rollback_target)
+        warnings += describe_kept_data_settings(rollback_target.spec, new)
         warnings += describe_unchanged_files(view, view.spec(service), new)
     image_return = judge_image_return(view, service, spec) if replaces_tasks else None
     if image_return:
@@ -382,13 +387,15 @@ def _describe_untried_previous(view: View, service: Service | None) -> list[str]
     """A warning for a client that rolls back to a spec which has never worked."""
     if service is None:
         return []
-    before = previous(view, service)
-    good = last_good(view, service)
-    if not (before and good and before.is_untried) or is_scheduled(before.spec.labels):
+    previous_version = previous(view, service)
+    good_version = last_good(view, service)
+    if not (previous_version and good_version and previous_version.is_untried) or is_scheduled(
+        previous_version.spec.labels
+    ):
         return []
     warning = (
         f"the previous spec of {service.name} has never worked. To return to the last one that did "
-        f"({short_image(good.spec.image)}): swarmd service rollback --last-good {service.name}"
+        f"({short_image(good_version.spec.image)}): swarmd service rollback --last-good {service.name}"
     )
     return [warning]
 
@@ -397,12 +404,12 @@ async def roll_back(call: Call) -> Response:
     """Return a service to its last good version."""
     version = read_object_version(call.request, "service")
     service = find_service(call.view, call.request.params["id"])
-    good = last_good(call.view, service)
-    warnings = describe_openings(call.view.spec(service), good.spec) if good else []
-    warnings += list_data_warnings(call.view, service, good)
-    if good:
-        restored = restore_version(call.view, service, good, is_manual=True).spec
-        warnings += describe_kept_data_settings(good.spec, restored)
+    good_version = last_good(call.view, service)
+    warnings = describe_openings(call.view.spec(service), good_version.spec) if good_version else []
+    warnings += list_data_warnings(call.view, service, good_version)
+    if good_version:
+        restored = restore_version(call.view, service, good_version, is_manual=True).spec
+        warnings += describe_kept_data_settings(good_version.spec, restored)
         warnings += describe_lost_protection(call.view.spec(service), restored)
         warnings += describe_displaced_routes(call.view, restored)
         warnings += describe_unchanged_files(call.view, call.view.spec(service), restored)
@@ -426,12 +433,14 @@ async def versions(call: Call) -> Response:
     """A service's current, previous and last good version; null for one that it lacks."""
     view = call.view
     service = find_service(view, call.request.params["id"])
-    found = {
+    stored_versions = {
         "Current": view.current(service),
         "Previous": previous(view, service),
         "LastGood": last_good(view, service),
     }
-    shown_versions = {name: stored and _describe_version(stored) for name, stored in found.items()}
+    shown_versions = {
+        name: stored and _describe_version(stored) for name, stored in stored_versions.items()
+    }
     return respond.json(shown_versions | show_following(service))
 
 
@@ -517,12 +526,13 @@ def _registry_auth(request: Request) -> str:
 
 
 def _show_service(view: View, service: Service, *, fill_defaults: bool = False) -> ShownService:
-    spec = scaled(service, view.spec(service))  # also if it is stopped: clients send it back
-    before = previous(view, service)
+    # A stopped service still shows its replicas, because clients send this spec back in updates.
+    spec = scaled(service, view.spec(service))
+    previous_version = previous(view, service)
     return shown(
         service,
         with_defaults(spec) if fill_defaults else spec,
-        None if before is None else before.spec,
+        None if previous_version is None else previous_version.spec,
         view.networks(),
     )
 
@@ -531,8 +541,8 @@ def counted(view: View, service: Service) -> ServiceCounts:
     """Count a service's running and desired tasks, and a job's completed slots."""
     if service.job is None:
         return _count_serving(view, service)
-    clean = Cleanliness(view, service)
-    tasks = [task for task in view.tasks_of(service.id).values() if clean.is_clean(task)]
+    cleanliness = Cleanliness(view, service)
+    tasks = [task for task in view.tasks_of(service.id).values() if cleanliness.is_clean(task)]
     done = {key_of(task) for task in tasks if task.has_completed}
     remaining = {key_of(task) for task in tasks if task.is_wanted} - done
     failed = {key_of(task) for task in tasks if task.has_failed}
@@ -545,11 +555,11 @@ def counted(view: View, service: Service) -> ServiceCounts:
     )
 
 
-def _job_state(view: View, service: Service, failed: set[SlotKey], left: set[SlotKey]) -> str:
+def _job_state(view: View, service: Service, failed: set[SlotKey], remaining: set[SlotKey]) -> str:
     if is_before_its_first_run(view, service):
         return "not run yet"
     if failed:
-        return "retrying" if failed <= left else "failed"
+        return "retrying" if failed <= remaining else "failed"
     return ""
 
 
@@ -558,18 +568,19 @@ def _count_serving(view: View, service: Service) -> ServiceCounts:
 
     A global service desires those of its tasks whose nodes may serve.
     """
-    running = wanted = 0
+    running = 0
+    on_serving_nodes = 0
     for task in view.tasks_of(service.id).values():
         if task.desired_state is not TaskState.RUNNING:
             continue
         running += task.is_running
         node = view.node(task.node_id)
-        wanted += node is not None and node.may_serve
+        on_serving_nodes += node is not None and node.may_serve
     slots = view.scaled_spec(service).slots
     share = canary_share(view, service)
     return ServiceCounts(
         running_tasks=running,
-        desired_tasks=wanted if slots is None else slots,
+        desired_tasks=on_serving_nodes if slots is None else slots,
         missing_metric=(service.scaling and service.scaling.problem) or msgspec.UNSET,
         canary_share=msgspec.UNSET if share is None else share,
     )

@@ -65,8 +65,8 @@ _DATA_PATH_PORTS = range(1024, 49152)
 _MAX_SUBNET_SIZE = 29
 #: How long a leave waits for a demotion that this manager knows of.
 _DEMOTION_TIMEOUT_S = 15.0
-#: How long it waits for one that it may have missed.  The leader can remove a follower from Raft
-#: before the follower has applied its own demotion.
+#: How long a leave waits for a demotion that this manager may have missed.  The leader can remove a
+#: follower from Raft before the follower has applied its own demotion.
 _MISSED_DEMOTION_TIMEOUT_S = 3.0
 _POLL_INTERVAL_S = 0.1
 
@@ -96,21 +96,21 @@ class SwarmHandlers:
 
     async def init(self, request: Request) -> Response:
         """Create a swarm, or recover this manager's swarm.  Responds with this node's id."""
-        asked, change = read_json(request, decode_init, decode_init(b"{}"))
+        init_request, change = read_json(request, decode_init, decode_init(b"{}"))
         is_in_swarm = self._cluster.standing().state != "inactive"
-        if not asked.force_new_cluster:
+        if not init_request.force_new_cluster:
             self._require_no_swarm()
         elif is_in_swarm and not self._cluster.standing().has_log:
             self._cluster.require_manager()
-        _check_settings(asked.spec)
-        if asked.data_path_port and asked.data_path_port not in _DATA_PATH_PORTS:
+        _check_settings(init_request.spec)
+        if init_request.data_path_port and init_request.data_path_port not in _DATA_PATH_PORTS:
             raise BadRequestError(
-                f"Datapath port number is not in valid range (1024-49151) : {asked.data_path_port}"
+                f"Datapath port number is not in valid range (1024-49151) : {init_request.data_path_port}"
             )
-        _check_pools(asked.default_addr_pool, asked.subnet_size)
+        _check_pools(init_request.default_addr_pool, init_request.subnet_size)
         if not is_in_swarm:
-            _check_root(asked)
-        node_id = await self._cluster.init(asked)
+            _check_root(init_request)
+        node_id = await self._cluster.init(init_request)
         if is_in_swarm:
             await self._change_settings(request, change)
         return respond.json(node_id)
@@ -128,15 +128,15 @@ class SwarmHandlers:
 
     async def join(self, request: Request) -> Response:
         """Join the swarm of the managers named, in the role that the token is for."""
-        asked = read_json(request, lambda body: decode(body, JoinRequest), JoinRequest())
+        join_request = read_json(request, lambda body: decode(body, JoinRequest), JoinRequest())
         self._require_no_swarm()
-        if not asked.remote_addrs:
+        if not join_request.remote_addrs:
             raise BadRequestError("at least 1 RemoteAddr is required to join")
-        if not asked.join_token:
+        if not join_request.join_token:
             raise BadRequestError("A valid join token is necessary to join this cluster").with_code(
                 ErrorCode.INVALID_JOIN_TOKEN
             )
-        await self._cluster.join(asked)
+        await self._cluster.join(join_request)
         return respond.empty()
 
     async def leave(self, request: Request) -> Response:
@@ -152,8 +152,8 @@ class SwarmHandlers:
         departure = await self._prepare_leave(request, "")
         return respond.json({"Moves": departure.moves, "Warnings": departure.warnings})
 
-    async def _prepare_leave(self, request: Request, run: str) -> Departure:
-        """Raise if the node may not leave.  For `run`, see `Depart`."""
+    async def _prepare_leave(self, request: Request, leave_id: str) -> Departure:
+        """Raise if the node may not leave.  For `leave_id`, see `Depart`."""
         force = request.flag("force")
         if not force:
             await self._await_demotion()
@@ -162,7 +162,10 @@ class SwarmHandlers:
             raise UnavailableError(_NOT_IN_SWARM)
         if standing.state == "locked" and not force:
             raise UnavailableError(_LOCKED)
-        departure = await self._depart(run if force else "") if self._depart else Departure()
+        if self._depart:
+            departure = await self._depart(leave_id if force else "")
+        else:
+            departure = Departure()
         if force:
             return departure
         if standing.is_manager or standing.has_log:
@@ -200,11 +203,13 @@ class SwarmHandlers:
 
     async def unlock(self, request: Request) -> Response:
         """Unlock this manager with the unlock key."""
-        asked = read_json(request, lambda body: decode(body, UnlockRequest), UnlockRequest())
+        unlock_request = read_json(
+            request, lambda body: decode(body, UnlockRequest), UnlockRequest()
+        )
         if self._cluster.standing().state != "locked":
             self._cluster.require_manager()
             raise ConflictError("swarm is not locked")
-        await self._cluster.unlock(parse_unlock_key(asked.unlock_key))
+        await self._cluster.unlock(parse_unlock_key(unlock_request.unlock_key))
         return respond.empty()
 
     def _require_no_swarm(self) -> None:
@@ -220,7 +225,7 @@ class SwarmHandlers:
             return _CONSENSUS
         if len(statuses) <= 1:
             return _LAST_MANAGER
-        if reachable - 2 <= unreachable:
+        if reachable - 2 <= unreachable:  # Docker's formula for the loss of the quorum
             return (
                 f"Removing this node leaves {reachable - 1} managers out of {len(statuses)}. "
                 "Without a Raft quorum your swarm will be inaccessible. " + _RESTORE
@@ -228,11 +233,13 @@ class SwarmHandlers:
         return _CONSENSUS
 
 
-def _check_root(asked: InitRequest) -> None:
+def _check_root(init_request: InitRequest) -> None:
     """Raise unless a new swarm can sign its first certificate itself."""
-    if asked.spec.ca_config.external_cas or (asked.root_certificate and not asked.root_key):
+    if init_request.spec.ca_config.external_cas or (
+        init_request.root_certificate and not init_request.root_key
+    ):
         raise UnsupportedError(_EXTERNAL_CA_LATER)
-    if asked.root_key and not asked.root_certificate:
+    if init_request.root_key and not init_request.root_certificate:
         raise InvalidArgumentError(KEY_ALONE)
 
 

@@ -62,12 +62,14 @@ class Settings:
             rotates_unlock_key=request.flag("rotateManagerUnlockKey"),
         )
         cluster = _cluster(call)
-        wanted = msgspec.structs.replace(cluster, spec=change.over(cluster.spec))
-        decide_swarm.check_spec(wanted.spec)
-        await check_dns_settings(call, cluster.spec.labels, wanted.spec.labels, self._crypto)
-        await check_floating_address(call.view, wanted.spec.labels, self._get_calls)
+        updated_cluster = msgspec.structs.replace(cluster, spec=change.over(cluster.spec))
+        decide_swarm.check_spec(updated_cluster.spec)
+        await check_dns_settings(
+            call, cluster.spec.labels, updated_cluster.spec.labels, self._crypto
+        )
+        await check_floating_address(call.view, updated_cluster.spec.labels, self._get_calls)
         wish = decide_swarm.wish_of(change, cluster)
-        wish = await prepared(call, wanted, wish, self._crypto)
+        wish = await prepared(call, updated_cluster, wish, self._crypto)
         await call.write(decide_swarm.update(version, change, renewal, wish, self._crypto))
         return respond.empty()
 

@@ -15,37 +15,39 @@ from swarmd.store.view import View
 from swarmd.wire.events import TASK, Event
 
 #: A task with its spec.  The spec is kept here because the store may drop it with its last task.
-_Known: TypeAlias = tuple[Task, ServiceSpec]
+_TaskWithSpec: TypeAlias = tuple[Task, ServiceSpec]
 
 
 class TaskEvents:
     """Compares tasks with their records as last seen."""
 
     def __init__(self, view: View) -> None:
-        self._known: dict[str, _Known] = {
+        self._last_seen: dict[str, _TaskWithSpec] = {
             task.id: (task, view.spec_of(task)) for task in view.tasks()
         }
 
     def advance(self, view: View, touched: Sequence[Touched] | None) -> list[Event]:
         """The events of one batch of changes; None means that any task may have changed."""
         if touched is None:
-            task_ids = [*self._known, *(task.id for task in view.tasks())]
+            task_ids = [*self._last_seen, *(task.id for task in view.tasks())]
         else:
             task_ids = [change.id for change in touched if change.kind is Kind.TASK]
         return [event for key in dict.fromkeys(task_ids) for event in self._compare(view, key)]
 
     def _compare(self, view: View, task_id: str) -> Iterator[Event]:
-        before = self._known.pop(task_id, None)
+        before = self._last_seen.pop(task_id, None)
         task = view.task(task_id)
         if task is None:
             if before:
                 yield _make_event(view, "remove", before, {})
             return
-        after = self._known[task_id] = task, view.spec_of(task)
+        after = (task, view.spec_of(task))
+        self._last_seen[task_id] = after
         if before is None:
             yield _make_event(view, "create", after, {})
             return
-        old = _describe_state(before[0])
+        old_task, _ = before
+        old = _describe_state(old_task)
         new = _describe_state(task)
         changes = {
             f"{key}.{age}": values[key]
@@ -65,8 +67,10 @@ def _describe_state(task: Task) -> dict[str, str]:
     }
 
 
-def _make_event(view: View, action: str, known: _Known, changes: dict[str, str]) -> Event:
-    task, spec = known
+def _make_event(
+    view: View, action: str, task_with_spec: _TaskWithSpec, changes: dict[str, str]
+) -> Event:
+    task, spec = task_with_spec
     node = view.node(task.node_id)
     container = task.status.container
     attributes = {

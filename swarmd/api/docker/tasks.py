@@ -62,11 +62,11 @@ HANDLERS: Mapping[str, CallHandler] = {
 
 def _encode_matching(view: View, rights: Rights, filters: Filters) -> Iterator[bytes | None]:
     encoder = TaskEncoder(view.networks())
-    clean = _UpToDateFilter(view) if wants_up_to_date(filters) else None
+    up_to_date = _UpToDateFilter(view) if wants_up_to_date(filters) else None
     for task in _candidates(view, rights, filters):
         spec = view.spec_of(task)
         is_shown = sees(rights, "service", spec) and task_matches(task, spec, filters)
-        if is_shown and (clean is None or clean.shows(task)):
+        if is_shown and (up_to_date is None or up_to_date.shows(task)):
             yield encoder.encode(task, spec)
         else:
             yield None
@@ -79,15 +79,15 @@ def _candidates(view: View, rights: Rights, filters: Filters) -> Iterator[Task]:
         for reference in filters.get("service", ())
     ]
     nodes = {find_node(view, reference).id for reference in filters.get("node", ())}
-    pools: Iterable[Iterable[Task]]
+    task_groups: Iterable[Iterable[Task]]
     if services:
-        pools = [view.tasks_of(service_id).values() for service_id in dict.fromkeys(services)]
+        task_groups = [view.tasks_of(service_id).values() for service_id in dict.fromkeys(services)]
     elif nodes:
-        pools = [view.tasks_on(node_id).values() for node_id in sorted(nodes)]
+        task_groups = [view.tasks_on(node_id).values() for node_id in sorted(nodes)]
     else:
-        pools = [view.tasks()]
-    for pool in pools:
-        for task in pool:
+        task_groups = [view.tasks()]
+    for task_group in task_groups:
+        for task in task_group:
             if not nodes or task.node_id in nodes:
                 yield task
 

@@ -12,9 +12,11 @@ handlers keep each JSON field raw, so that fields which swarmd does not know sur
 
 *Merged* handlers combine the cluster's data with the engine's, which they get through `upstream`:
 
-    system info        ping, version, info, volumes
-    containers events  those of the engine and of the cluster
-    networks           both kinds, using the pure `network_views` and `documents`
+    system info        answer ping, version and info, and the calls for volumes
+    containers events  list containers, and merge the engine's events with the cluster's
+    networks           serves the engine's and the cluster's networks under the same paths
+    network_views      finds and filters networks in such a merged list
+    documents          reads and extends the engine's JSON without losing unknown fields
     network_names      replaces bridge names with the names of cluster networks
-    network_connect    standalone containers that join networks
+    network_connect    connects standalone containers to cluster networks
 """

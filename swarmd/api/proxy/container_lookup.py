@@ -21,8 +21,9 @@ from swarmd.store.view import View
 _HEX = re.compile(r"[0-9a-f]{1,64}")
 #: A task's name consists of its service, its slot or node id, and optionally its own id.
 _TASK_NAME = re.compile(r"([^.]+)\.([0-9]+|[0-9a-z]{25})(\.[^.]+)?")
-_SHORT_ID = 12
-#: In a large swarm, a name such as `db` is always the prefix of some id.
+_SHORT_ID_CHARS = 12
+#: A shorter reference is not matched against all ids, because in a large swarm a name such as `db`
+#: is always the prefix of some id.
 _SHORTEST_PREFIX = 3
 _MAX_NAMED = 5
 
@@ -84,7 +85,7 @@ def _match_prefix(view: View, inventory: Inventory, prefix: str) -> Iterator[Mat
 
 
 def _is_id(reference: str) -> bool:
-    return len(reference) >= _SHORT_ID and _HEX.fullmatch(reference) is not None
+    return len(reference) >= _SHORT_ID_CHARS and _HEX.fullmatch(reference) is not None
 
 
 def choose(view: View, inventory: Inventory, reference: str, found: Sequence[Match]) -> Match:
@@ -118,8 +119,8 @@ def other_kind(view: View, reference: str) -> str:
     }
     for kind, finder in finders.items():
         with contextlib.suppress(NotFoundError, AmbiguousError):
-            found = finder(view, reference)
-            if len(reference) > _SHORTEST_PREFIX or not found.id.startswith(reference):
+            record = finder(view, reference)
+            if len(reference) > _SHORTEST_PREFIX or not record.id.startswith(reference):
                 return kind
     return ""
 
@@ -141,7 +142,8 @@ def task_advice(view: View, reference: str) -> str:
 def describe(view: View, found: Iterable[Match]) -> str:
     """Return the short ids of the matches, each with its node."""
     return _join_first(
-        f"{match.container_id[:_SHORT_ID]} on {_hostname(view, match.node_id)}" for match in found
+        f"{match.container_id[:_SHORT_ID_CHARS]} on {_hostname(view, match.node_id)}"
+        for match in found
     )
 
 
@@ -158,5 +160,5 @@ def _hostname(view: View, node_id: NodeID) -> str:
 
 def _join_first(texts: Iterable[str]) -> str:
     ordered = sorted(texts)
-    more = f" and {len(ordered) - _MAX_NAMED} more" if ordered[_MAX_NAMED:] else ""
+    more = f" and {len(ordered) - _MAX_NAMED} more" if len(ordered) > _MAX_NAMED else ""
     return one_line(", ".join(ordered[:_MAX_NAMED]) + more)

@@ -52,34 +52,40 @@ class MergedContainers:
 
     async def list(self, request: Request) -> Response:
         """List containers.  `is-task` uses swarmd's label, because the engine knows no tasks."""
-        given = parse_filters(request.query.get("filters", ""))
-        filters = dict(self._networks.asked(given))
-        is_task = _parse_task_filter(given.get("is-task", ()))
+        client_filters = parse_filters(request.query.get("filters", ""))
+        filters = dict(self._networks.asked(client_filters))
+        is_task = _parse_task_filter(client_filters.get("is-task", ()))
         if is_task is not None:
             del filters["is-task"]
         if is_task:
             filters["label"] = (*filters.get("label", ()), TASK_ID_LABEL)
         query = {**request.query, "filters": filters_text(filters)}
-        count = ""
+        limit = ""
         if is_task is False:
             # The engine cannot filter by an absent label, so the limit is applied here too.
-            count = query.pop("limit", "")
-        target = request.target if filters == given else f"{request.path}?{urlencode(query)}"
+            limit = query.pop("limit", "")
+        target = (
+            request.target if filters == client_filters else f"{request.path}?{urlencode(query)}"
+        )
         answer = await self._upstream.forward(request, target=target)
         if answer.status != HTTPStatus.OK:
             return answer
-        listed = self._networks.containers(answered(answer, list[msgspec.Raw]))
-        if not listed and request.rights.is_root:
-            await self._refuse_compose(request, given.get("label", ()))
+        containers = self._networks.containers(answered(answer, list[msgspec.Raw]))
+        if not containers and request.rights.is_root:
+            await self._refuse_compose(request, client_filters.get("label", ()))
         if is_task is False:
-            listed = [container for container in listed if TASK_ID_LABEL not in _labels(container)]
+            containers = [
+                container for container in containers if TASK_ID_LABEL not in _labels(container)
+            ]
         if (rights := request.rights).stacks:
-            listed = [
+            containers = [
                 container
-                for container in listed
+                for container in containers
                 if rights.sees(_labels(container).get(NAMESPACE_LABEL, ""))
             ]
-        return respond.json(listed[: int(count)] if count.isdecimal() and int(count) else listed)
+        if limit.isdecimal() and int(limit):
+            containers = containers[: int(limit)]
+        return respond.json(containers)
 
     async def _refuse_compose(self, request: Request, labels: Sequence[str]) -> None:
         """Raises ConflictError if Compose looks for a project that only `swarmd up` has deployed.
@@ -87,7 +93,7 @@ class MergedContainers:
         Compose would find nothing, and report success.  It can still list its own containers.
         """
         label = next((text for text in labels if text.startswith(f"{COMPOSE_PROJECT_LABEL}=")), "")
-        project = label.partition("=")[2]
+        _, _, project = label.partition("=")
         if not (project and _CONFIG_HASH_LABEL in labels and self._is_deployed(project)):
             return
         query = urlencode({"all": "1", "filters": filters_text({"label": (label,)})})
@@ -106,13 +112,13 @@ class MergedContainers:
         return any(is_compose(view.spec(service)) for service in view.services_in(project))
 
 
-def _parse_task_filter(asked: Sequence[str]) -> bool | None:
+def _parse_task_filter(values: Sequence[str]) -> bool | None:
     """Return True if only tasks are wanted, and False if only other containers are.
 
     Return None if both are wanted, or if the value is invalid and left to the engine.
     """
-    wanted = {_BOOLEANS.get(value.lower()) for value in asked}
-    return wanted.pop() if len(wanted) == 1 else None
+    parsed_values = {_BOOLEANS.get(value.lower()) for value in values}
+    return parsed_values.pop() if len(parsed_values) == 1 else None
 
 
 def _labels(container: msgspec.Raw) -> Mapping[str, str]:

@@ -88,8 +88,8 @@ class MergedEvents:
         first = min(span.first, span.now)
         last = span.now if span.until is None else min(span.until, span.now)
         filters = parse_filters(request.query.get("filters", ""))
-        if (asked := self._networks.asked(filters)) != filters:
-            query = {**request.query, "filters": filters_text(asked)}
+        if (engine_filters := self._networks.asked(filters)) != filters:
+            query = {**request.query, "filters": filters_text(engine_filters)}
             request = msgspec.structs.replace(request, query=query)
         past = await self._upstream.forward(request, target=_build_target(request, first, last))
         if past.status != HTTPStatus.OK:
@@ -115,12 +115,12 @@ class MergedEvents:
             ]
             shown = self._filter_engine_events(request, past) if span.first <= span.now else b""
             lines = shown.splitlines(keepends=True)
-            for line in heapq.merge(
+            for _, line in heapq.merge(
                 _add_times(lines),
                 ((event.time, encode(event)) for event in cluster_events),
                 key=_time_of,
             ):
-                yield line[1]
+                yield line
             if not span.is_past:
                 async with contextlib.aclosing(self._stream_live(request, span, inbox)) as live:
                     async for chunk in live:
@@ -138,8 +138,8 @@ class MergedEvents:
             if answer.status != HTTPStatus.OK:
                 raise EngineError(answer.status, "the engine ended its event stream")
             while (chunk := await inbox.interrupted(answer.content.readany)) != b"":
-                whole, end, rest = (rest + (chunk or b"")).rpartition(b"\n")
-                lines = self._filter_engine_events(request, whole + end) + inbox.take()
+                complete_lines, newline, rest = (rest + (chunk or b"")).rpartition(b"\n")
+                lines = self._filter_engine_events(request, complete_lines + newline) + inbox.take()
                 if lines:
                     yield lines
         yield (b"" if request.rights.stacks else rest) + inbox.take()
@@ -154,26 +154,26 @@ class _Inbox:
 
     def __init__(self, wants: Callable[[Event], bool]) -> None:
         self._wants = wants
-        self._waiting: deque[Event] = deque()
+        self._queued: deque[Event] = deque()
         #: The timeout that interrupts the current read, or None if there is no read to interrupt.
-        self._reading: asyncio.Timeout | None = None
+        self._read_timeout: asyncio.Timeout | None = None
 
     def put(self, event: Event) -> None:
         """Queue the event if it is wanted, and interrupt the current read."""
-        if self._wants(event) and len(self._waiting) <= _MAX_QUEUED:
-            self._waiting.append(event)
+        if self._wants(event) and len(self._queued) <= _MAX_QUEUED:
+            self._queued.append(event)
             self._interrupt_read()
 
     def _interrupt_read(self) -> None:
-        expire(self._reading)
-        self._reading = None
+        expire(self._read_timeout)
+        self._read_timeout = None
 
     def take(self) -> bytes:
         """Remove and return the queued events as lines.  Raises UnavailableError on overflow."""
-        if len(self._waiting) > _MAX_QUEUED:
+        if len(self._queued) > _MAX_QUEUED:
             raise UnavailableError("the client reads its events too slowly")
-        lines = b"".join(map(encode, self._waiting))
-        self._waiting.clear()
+        lines = b"".join(map(encode, self._queued))
+        self._queued.clear()
         return lines
 
     async def interrupted(self, read: Callable[[], Awaitable[bytes]]) -> bytes | None:
@@ -181,15 +181,15 @@ class _Inbox:
 
         `read` must lose no data when it is cancelled.
         """
-        if self._waiting:
+        if self._queued:
             return None
         try:
-            async with asyncio.timeout(None) as self._reading:
+            async with asyncio.timeout(None) as self._read_timeout:
                 return await read()
         except TimeoutError:
             return None
         finally:
-            self._reading = None
+            self._read_timeout = None
 
 
 def _time_of(dated: tuple[Timestamp, bytes]) -> Timestamp:
@@ -209,10 +209,10 @@ def _parse_span(request: Request, now: Timestamp) -> _Span | None:
     moments = []
     for name in ("since", "until"):
         text = request.query.get(name, "")
-        found = _UNIX_TIME.fullmatch(text)
-        if text and found is None:
+        match = _UNIX_TIME.fullmatch(text)
+        if text and match is None:
             return None
-        moments.append(None if found is None else _to_timestamp(*found.groups(default="")))
+        moments.append(None if match is None else _to_timestamp(*match.groups(default="")))
     since, until = moments
     if since is not None and until is not None and since > until:
         return None

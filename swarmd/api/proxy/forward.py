@@ -50,8 +50,10 @@ async def forward_port(request: web.BaseRequest, engine: Upstream, name: str) ->
         raise NotFoundError("container", name)
     container = answered(answer, _Container)
     failures = []
-    own = [endpoint.address for endpoint in (container.network_settings.networks or {}).values()]
-    for address in filter(None, ("127.0.0.1", *own, "::1")):
+    network_addresses = [
+        endpoint.address for endpoint in (container.network_settings.networks or {}).values()
+    ]
+    for address in filter(None, ("127.0.0.1", *network_addresses, "::1")):
         target = ProbeRequest(
             container_id=container.id,
             pid=container.state.pid,

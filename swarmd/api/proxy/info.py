@@ -35,8 +35,8 @@ class SwarmInfo:
             return info_section(standing, None, (0, 0))
         nodes = view.nodes().values()
         managers = sum(node.spec.role is Role.MANAGER for node in nodes)
-        short = [f"WARNING: {text}"] if (text := shortage(view)) else []
-        warnings = (*standing.warnings, *short, *self.more_warnings())
+        shortage_warnings = [f"WARNING: {text}"] if (text := shortage(view)) else []
+        warnings = (*standing.warnings, *shortage_warnings, *self.more_warnings())
         standing = msgspec.structs.replace(standing, warnings=warnings)
         info = cluster_info(view.cluster, self._cluster.root_facts())
         return info_section(standing, info, (len(nodes), managers))

@@ -132,12 +132,12 @@ class Attaching:
     async def create(self, request: Request) -> Response:
         """Create a container in the engine, with a manager's addresses for cluster networks."""
         wishes = create_wishes(request.body)
-        named = [
+        custom_networks = [
             name
             for name in wishes.networks
             if name not in PREDEFINED_NETWORKS and not name.startswith("container:")
         ]
-        cluster_names = await self._list_unknown_to_engine(request, named)
+        cluster_names = await self._list_unknown_to_engine(request, custom_networks)
         if not cluster_names or (node := self._get_node()) is None:
             return await self._upstream.forward(request)
         attached: dict[str, Attached] = {}
@@ -159,7 +159,9 @@ class Attaching:
                 name: _find_endpoint(networks, endpoint.network_id)
                 for name, endpoint in attached.items()
             }
-            joined = [endpoints[name].network if name in endpoints else name for name in named]
+            joined = [
+                endpoints[name].network if name in endpoints else name for name in custom_networks
+            ]
             await self._check_encryption(request, joined)
             version = (request.version.major, request.version.minor)
             body = create_body(wishes, endpoints, networks, version)
@@ -171,9 +173,9 @@ class Attaching:
     async def connect(self, request: Request) -> Response:
         """Connect an existing container, with a manager's address for a cluster network."""
         if self._encrypted_segments() and (name := connect_wishes(request.body).container):
-            found = await self._inspect(request, name)
-            if found.status == HTTPStatus.OK:  # for a network of the engine
-                joined = answered(found, _Inspected).networks
+            inspection = await self._inspect(request, name)
+            if inspection.status == HTTPStatus.OK:  # for a network of the engine
+                joined = answered(inspection, _Inspected).networks
                 await self._check_encryption(request, [*joined, request.params["id"]])
         return await self._change_membership(request, self._connect_container)
 
@@ -188,10 +190,10 @@ class Attaching:
         wishes = connect_wishes(request.body)
         if not wishes.container:
             return await self._upstream.forward(request)
-        found = await self._inspect(request, wishes.container)
-        if found.status != HTTPStatus.OK:
-            return found
-        container = answered(found, _Inspected)
+        inspection = await self._inspect(request, wishes.container)
+        if inspection.status != HTTPStatus.OK:
+            return inspection
+        container = answered(inspection, _Inspected)
         if TASK_ID_LABEL in (container.config.labels or {}):
             raise NotPermittedError(
                 f"container {wishes.container} belongs to a task: change the networks of its "
@@ -243,15 +245,17 @@ class Attaching:
             return await self._upstream.forward(request, target=target, body=body)
 
         body = connect_body(container.id, endpoint, wishes.end)
-        old = (container.network_settings.networks or {}).get(endpoint.network)
-        if old is None or container.state.running or not has_settings(wishes.end):
+        old_settings = (container.network_settings.networks or {}).get(endpoint.network)
+        if old_settings is None or container.state.running or not has_settings(wishes.end):
             return await ask("connect", body)
         answer = await ask("disconnect", msgspec.json.encode({"Container": container.id}))
         if answer.status >= HTTPStatus.BAD_REQUEST:
             return answer
         answer = await ask("connect", body)
         if answer.status >= HTTPStatus.BAD_REQUEST:
-            await ask("connect", connect_body(container.id, endpoint, msgspec.json.decode(old)))
+            await ask(
+                "connect", connect_body(container.id, endpoint, msgspec.json.decode(old_settings))
+            )
         return answer
 
     async def _disconnect_container(
@@ -263,9 +267,11 @@ class Attaching:
             network_ids = [network.id for network in node.networks if network.id.startswith(name)]
         if len(network_ids) != 1:
             return await self._upstream.forward(request)
-        first = engine_name(network_ids[0])
+        first_bridge = engine_name(network_ids[0])
         joined = container.networks
-        bridge = next((name for name in joined if without_segment(name) == first), first)
+        bridge = next(
+            (name for name in joined if without_segment(name) == first_bridge), first_bridge
+        )
         target = f"/networks/{bridge}/disconnect"
         answer = await self._upstream.forward(request, target=target)
         await node.settle()
@@ -321,11 +327,11 @@ class Attaching:
         if answer.status != HTTPStatus.OK:
             return []
         local: Sequence[Listed] = listed(answered(answer, list[msgspec.Raw]))
-        found = {name: resolve(name, local) for name in names}
-        for network in found.values():
+        network_by_name = {name: resolve(name, local) for name in names}
+        for network in network_by_name.values():
             if network is not None and network.is_hidden:
                 raise NotPermittedError(is_bridge(network))
-        return [name for name, network in found.items() if network is None]
+        return [name for name, network in network_by_name.items() if network is None]
 
 
 def _describe_not_found(name: str, error: NotFoundError) -> str:
@@ -350,5 +356,5 @@ def _with_network_names(answer: Response, node: PlainNode) -> Response:
         return answer
     names = {network.id: network.name for network in node.networks}
     text = answer.body.decode(errors="replace")
-    text = _BRIDGE.sub(lambda found: names.get(NetworkID(found[1]), found[0]), text)
+    text = _BRIDGE.sub(lambda match: names.get(NetworkID(match[1]), match[0]), text)
     return msgspec.structs.replace(answer, body=text.encode())

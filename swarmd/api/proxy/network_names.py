@@ -45,21 +45,25 @@ class KnownNetworks:
 
     def bridges(self) -> Bridges:
         """The networks by bridge name, including some that were removed recently."""
-        now = {
+        current = {
             name: Known(network.id, network.name, network.driver)
             for network in self._local_networks()
             for name in engine_names(network)
         }
-        gone = [item for item in self._bridges.items() if item[0] not in now]
-        self._bridges = {**dict(gone[-_MAX_REMEMBERED:]), **now}
+        removed = [(name, known) for name, known in self._bridges.items() if name not in current]
+        self._bridges = {**dict(removed[-_MAX_REMEMBERED:]), **current}
         return self._bridges
 
     def asked(self, filters: Filters) -> Filters:
         """The filters for the engine, with the bridge added for each cluster network named."""
-        wanted = filters.get("network", ())
-        bridges = self.bridges().items() if wanted else ()
-        more = [bridge for bridge, known in bridges if known.name in wanted or known.id in wanted]
-        return {**filters, "network": (*wanted, *more)} if more else filters
+        requested = filters.get("network", ())
+        bridges = self.bridges().items() if requested else ()
+        extra_bridges = [
+            bridge
+            for bridge, network in bridges
+            if network.name in requested or network.id in requested
+        ]
+        return {**filters, "network": (*requested, *extra_bridges)} if extra_bridges else filters
 
     def containers(self, listed: Sequence[msgspec.Raw]) -> Sequence[msgspec.Raw]:
         """Replace bridges with cluster networks in the engine's container documents."""
@@ -99,15 +103,15 @@ def _strip_own_settings(container: msgspec.Raw, is_resolver: Callable[[str], boo
     host = read(document.get("HostConfig"), Document) or {}
     servers = read(host.get("Dns"), list[str])
     if servers and is_resolver(servers[0]):
-        own = servers[1:] if OWN_SERVERS_LABEL in labels else []
-        document = merged(document, HostConfig=merged(host, Dns=own))
+        user_servers = servers[1:] if OWN_SERVERS_LABEL in labels else []
+        document = merged(document, HostConfig=merged(host, Dns=user_servers))
     if mac := read(config.get("MacAddress"), str):
         settings = read(document.get("NetworkSettings"), Document) or {}
         endpoints = read(settings.get("Networks"), dict[str, Document]) or {}
-        given = (
+        ipam_configs = (
             read(endpoint.get("IPAMConfig"), Document) or {} for endpoint in endpoints.values()
         )
-        addresses = filter(None, (read(entry.get("IPv4Address"), str) for entry in given))
+        addresses = filter(None, (read(entry.get("IPv4Address"), str) for entry in ipam_configs))
         if any(mac == mac_of((address,)) for address in addresses):
             document = merged(document, Config=merged(config, MacAddress=""))
     return document
@@ -123,30 +127,32 @@ def _rename_in_container(document: Document, bridges: Bridges) -> msgspec.Raw:
         )
         document = merged(document, NetworkSettings=merged(settings, Networks=shown))
     host = read(document.get("HostConfig"), Document) or {}
-    known = bridges.get(read(host.get("NetworkMode"), str) or "")
-    if known is not None:
-        document = merged(document, HostConfig=merged(host, NetworkMode=known.name))
+    network = bridges.get(read(host.get("NetworkMode"), str) or "")
+    if network is not None:
+        document = merged(document, HostConfig=merged(host, NetworkMode=network.name))
     return msgspec.Raw(msgspec.json.encode(document))
 
 
-def _rename_endpoint(bridge: str, endpoint: Document, known: Known | None) -> tuple[str, Document]:
+def _rename_endpoint(
+    bridge: str, endpoint: Document, network: Known | None
+) -> tuple[str, Document]:
     """Return the network's name and a container's endpoint in it, with only the user's links."""
-    if known is None:
+    if network is None:
         return bridge, endpoint
     links = read(endpoint.get("Links"), list[str])
     if links:
-        own = [link for link in links if not link.startswith(f"{NOBODY}:")]
-        endpoint = merged(endpoint, Links=own or None)
-    return known.name, merged(endpoint, NetworkID=known.id)
+        user_links = [link for link in links if not link.startswith(f"{NOBODY}:")]
+        endpoint = merged(endpoint, Links=user_links or None)
+    return network.name, merged(endpoint, NetworkID=network.id)
 
 
 def _rename_in_event(line: bytes, bridges: Bridges) -> bytes:
     document = read(line, Document) or {}
     actor = read(document.get("Actor"), Document) or {}
     attributes = read(actor.get("Attributes"), dict[str, str]) or {}
-    known = bridges.get(attributes.get("name", ""))
-    if known is None or read(document.get("Type"), str) != "network":
+    network = bridges.get(attributes.get("name", ""))
+    if network is None or read(document.get("Type"), str) != "network":
         return line
-    shown = {**attributes, "name": known.name, "type": known.driver}
-    actor = merged(actor, ID=known.id, Attributes=shown)
+    shown = {**attributes, "name": network.name, "type": network.driver}
+    actor = merged(actor, ID=network.id, Attributes=shown)
     return msgspec.json.encode(merged(document, Actor=actor)) + b"\n"

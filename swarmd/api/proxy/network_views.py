@@ -80,11 +80,11 @@ def resolve(reference: str, networks: Sequence[Listed]) -> Listed | None:
     hidden = [
         network for network in networks if network.is_hidden and network.seen.name == reference
     ]
-    for found in (by_name, by_prefix if reference else [], hidden):
-        if len(found) > 1:
-            raise AmbiguousError("network", reference, len(found))
-        if found:
-            return found[0]
+    for candidates in (by_name, by_prefix if reference else [], hidden):
+        if len(candidates) > 1:
+            raise AmbiguousError("network", reference, len(candidates))
+        if candidates:
+            return candidates[0]
     return None
 
 

@@ -121,37 +121,38 @@ class MergedNetworks:
 
     async def inspect(self, request: Request) -> Response:
         """Inspect a network.  For a cluster network, add this engine's containers."""
-        if not request.rights.is_root and (found := await self._find_for_limited_caller(request)):
-            return respond.json(found.document)
+        if not request.rights.is_root and (match := await self._find_for_limited_caller(request)):
+            return respond.json(match.document)
         scope = request.query.get("scope", "")
         local = [] if scope == "swarm" else await self._list_engine_networks(request)
         in_scope = [network for network in local if scope in ("", network.seen.scope)]
         if scope in ("", "swarm"):
-            found = await self._find(request, in_scope)
+            match = await self._find(request, in_scope)
         else:
-            found = await self._find_outside_swarm(request, in_scope)
-        if found is None or found.seen.scope != "swarm":
+            match = await self._find_outside_swarm(request, in_scope)
+        if match is None or match.seen.scope != "swarm":
             target = request.target
-            if found is not None:
-                target = target.replace(request.path, f"/networks/{found.seen.id}", 1)
+            if match is not None:
+                target = target.replace(request.path, f"/networks/{match.seen.id}", 1)
             return await self._upstream.forward(request, target=target)
         answers = [
             await self._upstream.ask("GET", f"/v{request.version}/networks/{bridge.seen.id}")
             for bridge in local
-            if bridge.seen.stands_for == found.seen.id
+            if bridge.seen.stands_for == match.seen.id
         ]
         bridges = [
             answered(answer, Document) for answer in answers if answer.status == HTTPStatus.OK
         ]
         if not bridges:
-            return respond.json(found.document)
+            return respond.json(match.document)
         members = (read(bridge.get("Containers"), Document) or {} for bridge in bridges)
         containers = {key: member for of_bridge in members for key, member in of_bridge.items()}
-        document = read(found.document, Document) or {}
-        if found.seen.driver != "overlay":
+        document = read(match.document, Document) or {}
+        if match.seen.driver != "overlay":
             # Each node creates such a network by itself, so only the engine knows these details.
-            kept, ipam = (read(part.get("IPAM"), Document) or {} for part in (document, bridges[0]))
-            if options := read(kept.get("Options"), dict[str, str]):
+            cluster_ipam = read(document.get("IPAM"), Document) or {}
+            ipam = read(bridges[0].get("IPAM"), Document) or {}
+            if options := read(cluster_ipam.get("Options"), dict[str, str]):
                 ipam = merged(ipam, Options=options)
             document = merged(document, IPAM=ipam, Options=bridges[0].get("Options"))
         return respond.json(merged(document, Containers=containers))
@@ -162,13 +163,13 @@ class MergedNetworks:
         Return None if the name means one of the engine's networks, and the caller may see it.
         """
         reference = request.params["id"]
-        found = resolve(reference, listed(await self._cluster.list(request)))
+        network = resolve(reference, listed(await self._cluster.list(request)))
         may_be_local = request.method == "GET" and not request.rights.stacks
-        if found is None and not (
+        if network is None and not (
             may_be_local and resolve(reference, await self._list_user_networks(request))
         ):
             raise NotFoundError("network", reference)
-        return found
+        return network
 
     async def create(self, request: Request) -> Response:
         """Create a cluster or engine network, depending on scope and driver.
@@ -197,8 +198,8 @@ class MergedNetworks:
             others = await self._list_user_networks(request)
         else:
             others = await self._list_cluster_networks(request)
-        if taken := next((other.seen for other in others if other.seen.name == spec.name), None):
-            raise ConflictError(describe_taken_network(spec.name, taken.labels or {}))
+        if namesake := next((other.seen for other in others if other.seen.name == spec.name), None):
+            raise ConflictError(describe_taken_network(spec.name, namesake.labels or {}))
         if not is_cluster_network:
             if not request.rights.is_root:
                 raise NotPermittedError(
@@ -218,17 +219,17 @@ class MergedNetworks:
     async def remove(self, request: Request) -> Response:
         """Remove a network from the cluster or the engine, whichever owns it."""
         if request.rights.is_root:
-            found = await self._find(request, await self._list_engine_networks(request))
+            network = await self._find(request, await self._list_engine_networks(request))
         else:
-            found = await self._find_for_limited_caller(request)
-        if found is None:
+            network = await self._find_for_limited_caller(request)
+        if network is None:
             return await self._upstream.forward(request)
-        if found.is_hidden:
-            raise NotPermittedError(is_bridge(found))
-        if found.seen.scope == "swarm":
+        if network.is_hidden:
+            raise NotPermittedError(is_bridge(network))
+        if network.seen.scope == "swarm":
             await self._settle()
-            return await self._cluster.remove(found.seen.id, request)
-        return await self._upstream.forward(request, target=f"/networks/{found.seen.id}")
+            return await self._cluster.remove(network.seen.id, request)
+        return await self._upstream.forward(request, target=f"/networks/{network.seen.id}")
 
     async def prune(self, request: Request) -> Response:
         """Remove the unused networks of the engine and the cluster, except swarmd's bridges."""
@@ -236,8 +237,8 @@ class MergedNetworks:
         if filters.get("label!"):
             local = await self._prune_engine(request, filters)
         else:
-            spared = {**filters, "label!": (NETWORK_LABEL,)}
-            query = urlencode({**request.query, "filters": filters_text(spared)})
+            filters_sparing_bridges = {**filters, "label!": (NETWORK_LABEL,)}
+            query = urlencode({**request.query, "filters": filters_text(filters_sparing_bridges)})
             answer = await self._upstream.forward(request, target=f"{request.path}?{query}")
             if answer.status != HTTPStatus.OK:
                 return answer
@@ -281,8 +282,8 @@ class MergedNetworks:
         except LockedError as error:
             if request.query.get("scope") == "swarm":
                 raise
-            if found := resolve(request.params["id"], local):
-                return found
+            if local_network := resolve(request.params["id"], local):
+                return local_network
             # Still 404: Compose creates its local networks only after that status.
             raise NotFoundError("network", request.params["id"], hint=str(error)) from error
         except NotManagerError:
@@ -290,10 +291,10 @@ class MergedNetworks:
         except UnavailableError:
             # The engine's networks need no leader.  A short prefix may be a cluster network's name.
             reference = request.params["id"]
-            found = resolve(reference, local)
-            if found is None or reference not in _list_exact_names(found):
+            local_network = resolve(reference, local)
+            if local_network is None or reference not in _list_exact_names(local_network):
                 raise
-            return found
+            return local_network
         return resolve(request.params["id"], [*cluster, *local])
 
     async def _find_outside_swarm(self, request: Request, local: Sequence[Listed]) -> Listed | None:

@@ -90,7 +90,7 @@ class RemoteContainers:
         #: The full ids of this host's containers, including removed ones.
         self._local_ids: dict[str, None] = {}
         #: The node of each exec instance that was created on another node.
-        self._commands: dict[str, NodeID] = {}
+        self._exec_nodes: dict[str, NodeID] = {}
 
     async def find(self, path: str) -> Target | None:
         """Where to send a request; None if it needs no rerouting.
@@ -102,39 +102,37 @@ class RemoteContainers:
             return None
         reference = unquote(rest[0])
         if noun == "exec":
-            node_id = self._commands.get(reference)
-            return (
-                None
-                if node_id is None
-                else Target(path=path, upstream=await self._connect_to_node(node_id))
-            )
+            node_id = self._exec_nodes.get(reference)
+            if node_id is None:
+                return None
+            return Target(path=path, upstream=await self._connect_to_node(node_id))
         if rest[1] not in _REMOTE_CALLS or not reference:
             return None
         return await self._find(reference, rest[1:])
 
-    async def _find(self, reference: str, asked: Sequence[str]) -> Target | None:
+    async def _find(self, reference: str, call_segments: Sequence[str]) -> Target | None:
         try:
             view = self._swarm.view()
         except SwarmError:
-            return None  # no manager: it knows no tasks but its own
+            return None  # this node is not a manager, so it knows only its own containers
         try:
             if reference in self._local_ids or await self._is_local(reference):
                 return None
         except EngineError:
             # The name may be a local container's, so only tasks are looked up.
-            found = lookup.of_task(find_container(view, reference))
+            match = lookup.of_task(find_container(view, reference))
         else:
-            found = await self._resolve(view, reference)
-            if found is None and (advice := lookup.task_advice(view, reference)):
+            match = await self._resolve(view, reference)
+            if match is None and (advice := lookup.task_advice(view, reference)):
                 raise _make_not_found_error(reference, advice)
-        if found is None:
+        if match is None:
             return None
-        path = "/".join(("", "containers", quote(found.container_id, safe=""), *asked))
-        if found.node_id == self._swarm.own_id():
+        path = "/".join(("", "containers", quote(match.container_id, safe=""), *call_segments))
+        if match.node_id == self._swarm.own_id():
             return Target(path=path)
-        command_at = found.node_id if asked[0] == "exec" else None
-        task = find_container(view, reference) if command_at and found.is_task else None
-        upstream = await self.api_of(found.node_id)
+        command_at = match.node_id if call_segments[0] == "exec" else None
+        task = find_container(view, reference) if command_at and match.is_task else None
+        upstream = await self.api_of(match.node_id)
         task_id = task.id if task else ""
         return Target(path=path, upstream=upstream, command_at=command_at, task_id=task_id)
 
@@ -158,20 +156,20 @@ class RemoteContainers:
         if lookup.is_task_name(view, reference):
             return lookup.of_task(find_container(view, reference))
         inventory = await self._swarm.inventory()
-        found = lookup.matches(view, inventory, reference)
-        if not found:
+        matches = lookup.matches(view, inventory, reference)
+        if not matches:
             if inventory.silent:
                 raise _make_not_found_error(reference, lookup.silence(view, inventory))
             return None
-        if len(found) == 1 and found[0].is_task:
-            return found[0]
+        if len(matches) == 1 and matches[0].is_task:
+            return matches[0]
         # `docker inspect` tries containers first, and other kinds only after a 404.
         if kind := lookup.other_kind(view, reference) or await self._engine_kind(reference):
-            advice = f"Use the container's id: {lookup.describe(view, found)}"
+            advice = f"Use the container's id: {lookup.describe(view, matches)}"
             raise _make_not_found_error(
                 reference, f"On this manager, that name means the {kind}. {advice}"
             )
-        return lookup.choose(view, inventory, reference, found)
+        return lookup.choose(view, inventory, reference, matches)
 
     async def _engine_kind(self, reference: str) -> str:
         for kind, path in _ENGINE_OBJECTS.items():
@@ -186,7 +184,8 @@ class RemoteContainers:
         )
         if answer.status == HTTPStatus.NOT_FOUND:
             return False
-        if len(reference) == _FULL_ID_CHARS:  # names, and the beginnings of ids, are given again
+        # Only a full id is remembered: a name or a prefix may later mean another container.
+        if len(reference) == _FULL_ID_CHARS:
             _remember(self._local_ids, reference, None)
         return True
 
@@ -208,10 +207,10 @@ class RemoteContainers:
     def remember(self, there: Target, answer: Response) -> None:
         """Record the node of a new exec instance, because later requests give only its id."""
         if there.command_at is not None and answer.status == HTTPStatus.CREATED:
-            made = answered(answer, _CreatedExec)
-            if self._commands.get(made.id, there.command_at) != there.command_at:
+            created = answered(answer, _CreatedExec)
+            if self._exec_nodes.get(created.id, there.command_at) != there.command_at:
                 raise ConflictError("the container's node answered with another node's exec id")
-            _remember(self._commands, made.id, there.command_at)
+            _remember(self._exec_nodes, created.id, there.command_at)
 
     async def close(self) -> None:
         """Ends all requests under way."""
@@ -224,8 +223,8 @@ def _make_not_found_error(reference: str, why: str) -> EngineError:
     return EngineError(HTTPStatus.NOT_FOUND, f"No such container: {reference}. {why}")
 
 
-def _remember(known: dict[str, T], key: str, value: T) -> None:
+def _remember(entries: dict[str, T], key: str, value: T) -> None:
     """Add an entry, and evict the oldest if there is no room."""
-    while len(known) >= _MAX_REMEMBERED:
-        del known[next(iter(known))]
-    known[key] = value
+    while len(entries) >= _MAX_REMEMBERED:
+        del entries[next(iter(entries))]
+    entries[key] = value

@@ -59,9 +59,9 @@ class SecretGuard:
         container = answered(_require_ok(answer), _Container)
         paths = _Paths(self._engine, container.id)
         for mount in filter(self._is_secret, container.mounts or ()):
-            asked = await paths.resolved(path)
-            secret = await paths.resolved(mount.destination)
-            if posixpath.commonpath((asked, secret)) == asked:
+            copied_path = await paths.resolved(path)
+            secret_path = await paths.resolved(mount.destination)
+            if posixpath.commonpath((copied_path, secret_path)) == copied_path:
                 raise EngineError(
                     HTTPStatus.FORBIDDEN,
                     f"this copy would include {mount.destination}, which may hold a secret. Copy "
@@ -82,23 +82,25 @@ class _Paths:
     def __init__(self, engine: Upstream, container_id: str) -> None:
         self._engine = engine
         self._container_id = container_id
-        self._known: dict[str, str | None] = {}
+        #: The result of `_follow_link` for each path that was looked up.
+        self._link_targets: dict[str, str | None] = {}
 
     async def resolved(self, path: str) -> str:
         """The path without links.  What follows a missing directory stays as it is."""
-        found = "/"
+        current = "/"
         exists = True
         for name in filter(None, posixpath.normpath(f"/{path}").split("/")):
-            found = posixpath.join(found, name)
+            current = posixpath.join(current, name)
             if exists:
-                if found not in self._known:
-                    self._known[found] = await self._follow_link(found)
-                target = self._known[found]
-                found = target or found
+                if current not in self._link_targets:
+                    self._link_targets[current] = await self._follow_link(current)
+                target = self._link_targets[current]
+                current = target or current
                 exists = target is not None
-        return found
+        return current
 
     async def _follow_link(self, path: str) -> str | None:
+        """Return the link's target, the path itself if it is no link, or None if it is missing."""
         target = f"/containers/{self._container_id}/archive?{_encode_query(path)}"
         answer = await self._engine.ask("HEAD", target)
         if answer.status == HTTPStatus.NOT_FOUND:

@@ -119,7 +119,8 @@ class Merged:
 
     async def info(self, request: Request) -> Response:
         """The engine's `/info`, with swarmd's `Swarm` field."""
-        if request.query.get("only") == "swarm":  # an engine runs programs for its part
+        # This spares the engine, which runs several programs to answer `/info`.
+        if request.query.get("only") == "swarm":
             return respond.json({"Swarm": self._swarm.section()})
         document = await self._fetch_document("info", request)
         if isinstance(document, Response):
@@ -128,14 +129,14 @@ class Merged:
         reported = section.get("Warnings")
         warnings = [*(reported if isinstance(reported, list) else ()), *self._limit_warnings()]
         if warnings:
-            known = read(document.get("Warnings"), list[str]) or []
-            document = merged(document, Warnings=[*known, *warnings])
+            engine_warnings = read(document.get("Warnings"), list[str]) or []
+            document = merged(document, Warnings=[*engine_warnings, *warnings])
         return respond.json(merged(document, Swarm=section))
 
     def _limit_warnings(self) -> list[str]:
         return [
-            f"WARNING: {found.text}" + (found.remedy and f" Run: {found.remedy}")
-            for found in near_limits(self._limits())
+            f"WARNING: {finding.text}" + (finding.remedy and f" Run: {finding.remedy}")
+            for finding in near_limits(self._limits())
         ]
 
     async def _fetch_document(self, name: str, request: Request) -> Document | Response:
@@ -143,9 +144,9 @@ class Merged:
         try:
             answer = await self._upstream.forward(request)
         except EngineError as error:
-            known = self._seen.get(name, {})
-            warnings = read(known.get("Warnings"), list[str]) or []
-            return merged(known, Warnings=[*warnings, f"WARNING: {error}"])
+            last_seen = self._seen.get(name, {})
+            warnings = read(last_seen.get("Warnings"), list[str]) or []
+            return merged(last_seen, Warnings=[*warnings, f"WARNING: {error}"])
         if answer.status != HTTPStatus.OK:
             return answer
         self._seen[name] = answered(answer, Document)
@@ -153,8 +154,8 @@ class Merged:
 
     async def volume_create(self, request: Request) -> Response:
         """Forward to the engine, but refuse cluster volumes: its error for them would mislead."""
-        asked = read(request.body, _VolumeCreate)
-        if asked is not None and asked.cluster is not None:
+        volume_spec = read(request.body, _VolumeCreate)
+        if volume_spec is not None and volume_spec.cluster is not None:
             raise UnsupportedError(
                 "volumes of the swarm (cluster volumes) are not supported: leave out --type, "
                 "--scope, --sharing and similar flags, and each node creates its own volume"
@@ -166,7 +167,9 @@ class Merged:
 
         The engine answers for any other volume, and for one that cannot be removed.
         """
-        if (kept := self._get_kept()) and await kept.remove_if_kept(request.params["id"]):
+        if (kept_volumes := self._get_kept()) and await kept_volumes.remove_if_kept(
+            request.params["id"]
+        ):
             return respond.empty()
         return await self._upstream.forward(request)
 
@@ -175,8 +178,8 @@ class Merged:
 
         `system prune` has just removed those containers.
         """
-        if kept := self._get_kept():
-            await kept.restore_holders()
+        if kept_volumes := self._get_kept():
+            await kept_volumes.restore_holders()
         return await self._upstream.forward(request)
 
 

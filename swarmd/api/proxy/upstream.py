@@ -49,13 +49,13 @@ _OWN_HEADERS = frozenset({"content-length", "api-version"})
 
 def end_to_end(headers: Mapping[str, str]) -> list[tuple[str, str]]:
     """The headers without hop-by-hop ones.  Order and repetitions are kept."""
-    named = {
+    connection_options = {
         word.strip().lower()
         for name, value in headers.items()
         if name.lower() == "connection"
         for word in value.split(",")
     }
-    dropped = _HOP_BY_HOP | named
+    dropped = _HOP_BY_HOP | connection_options
     return [(name, value) for name, value in headers.items() if name.lower() not in dropped]
 
 
@@ -134,12 +134,12 @@ class Upstream:
                 data = await up_to(self._most_bytes + 1, answer.content.iter_any())
                 if len(data) > self._most_bytes:
                     raise EngineError(0, f"the answer of unix://{self.socket_path} is too long")
-                kept = {
+                answer_headers = {
                     name: value
                     for name, value in end_to_end(answer.headers)
                     if name.lower() not in _OWN_HEADERS
                 }
-                return Response(status=answer.status, headers=kept, body=data)
+                return Response(status=answer.status, headers=answer_headers, body=data)
         except TimeoutError as error:
             message = f"the engine at unix://{self.socket_path} does not answer"
             raise EngineError(0, message) from error
@@ -183,7 +183,7 @@ def _parse_oldest_version(answer: Response) -> ApiVersion:
     """Read the oldest supported API version from the response to `/version`."""
     assert isinstance(answer.body, bytes)
     try:
-        said = msgspec.json.decode(answer.body, type=_Version).min_api_version
+        reported = msgspec.json.decode(answer.body, type=_Version).min_api_version
     except msgspec.DecodeError:
-        said = ""
-    return parse_version(said) or EngineFacts().oldest
+        reported = ""
+    return parse_version(reported) or EngineFacts().oldest
