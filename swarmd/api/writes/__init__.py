@@ -7,30 +7,30 @@ run the same code. `transaction` lets each step of a larger write see the steps 
 `policies` adds the checks and effects that all writes share.
 
 swarm node service network  the writes of one kind of object
-payload                     those of secrets and configs
-payload_refs                checks a spec's references to them
+payload                     the writes of secrets and configs
+payload_refs                checks a spec's references to secrets and configs
 generated                   makes the data of generated secrets
 swarm_secrets               finds the secrets that the swarm's settings name
 backups                     lets a home and its backups follow a renamed service
-_backup_keys                gives the swarm's repository other keys
+_backup_keys                stores new keys for the swarm's backup repository
 _data_guards                refuses another stack's volume, and a database's second server
 subnet_checks               checks the subnets of a new network
-quota                       sets a stack's quota, and holds writes to it
+quota                       sets a stack's quota, and refuses writes that exceed it
 ttl                         decides which stack may get a TTL, and counts it down
 expired                     decides what is deleted with an expired stack
 steering                    pauses, resumes, promotes and aborts an update
-following                   refuses to follow an image that cannot change; warns of one that was taken back
-route_options               refuses options of routes that lack another, or that a node is too old for
-_stored_files               decides whose files the console may deploy again
+following                   checks and shows the services that follow an image's tag
+route_options               refuses options of routes that could not take effect
+_stored_files               keeps the console from deploying files of a caller who lacks grants
 _protection                 begins, changes or ends a stack's protection, and gives its data homes
-_deployments                what differs when an update comes from a stack's files
+_deployments                keeps manual settings when an update comes from a stack's files
 route_guards                refuses what would leave a route open by mistake
 traefik                     updates services when the swarm begins or ceases to read Traefik's labels
 rollback                    returns a whole stack to one of its revisions
 saves                       saves a stack's data before a release
 undo                        returns a stack to a revision together with its saved data
-verdict                     promotes or aborts a canary by its figures; fails an update by its answers
-atomic                      ends an atomic deployment, or takes it back
+verdict                     judges canaries and updates by the HTTP responses of their tasks
+atomic                      ends an atomic deployment, or rolls it back
 cleanup                     deletes old plans, revisions and retired networks
 arrival                     imports the objects of a Docker swarm, with their ids
 handovers                   the stages of a take-over or a hand-back

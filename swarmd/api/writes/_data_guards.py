@@ -69,7 +69,9 @@ def _count_servers(spec: ServiceSpec) -> int:
 
 
 def _check_servers(old: ServiceSpec | None, spec: ServiceSpec) -> None:
-    if (count := _count_servers(spec)) > max(_count_servers(old) if old else 0, 1):
+    count = _count_servers(spec)
+    old_count = _count_servers(old) if old else 0
+    if count > max(old_count, 1):
         raise PreconditionError(
             f"{spec.name} is a database, and {count} servers on volume "
             f"{find_database_volumes(spec)[0]} would damage it: keep one replica"

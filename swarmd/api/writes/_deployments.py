@@ -32,10 +32,16 @@ class ServiceDeployment:
         self.sent = sent
         self._cluster = view.cluster
         self._stored = view.spec(service)
-        self._kept = find_kept_settings(view, service, with_traefik(sent, view.cluster))
+        self._kept_settings = find_kept_settings(view, service, with_traefik(sent, view.cluster))
         manual = list_manual_settings(view, service)
-        self._dropped = [label for label in manual if label not in {**sent.labels, **self._kept}]
-        self._spec = replace(sent, labels={**sent.labels, **self._kept}) if self._kept else sent
+        self._dropped_labels = [
+            label for label in manual if label not in {**sent.labels, **self._kept_settings}
+        ]
+        self._spec = (
+            replace(sent, labels={**sent.labels, **self._kept_settings})
+            if self._kept_settings
+            else sent
+        )
 
     def complete(self, check: Callable[[ServiceSpec, ServiceSpec], None]) -> ServiceSpec:
         """Return the sent spec together with the settings that were made by hand.
@@ -45,7 +51,7 @@ class ServiceDeployment:
         try:
             check(self._spec, self._stored)
         except InvalidArgumentError as error:
-            if not self._kept:
+            if not self._kept_settings:
                 raise
             check(self.sent, self._stored)
             raise InvalidArgumentError(f"{error}. {self._describe_kept()}") from error
@@ -53,19 +59,19 @@ class ServiceDeployment:
 
     def describe_kept(self) -> Iterator[str]:
         """Warn of settings that the files lack.  The plan of `swarmd up` lists the kept ones itself."""
-        if self._kept and not is_compose(self.sent):
+        if self._kept_settings and not is_compose(self.sent):
             yield self._describe_kept()
         yield from self._describe_dropped()
 
     def _describe_dropped(self) -> Iterator[str]:
-        if labels := ", ".join(self._dropped):
+        if labels := ", ".join(self._dropped_labels):
             yield (
                 f"{self.sent.name} loses {labels}, set by hand, with its last route: set that "
                 "again when it gets a route"
             )
 
     def _describe_kept(self) -> str:
-        return describe_kept_settings(self.sent.name, self._kept)
+        return describe_kept_settings(self.sent.name, self._kept_settings)
 
     def list_risks(self) -> list[str]:
         """Return the warnings that make an unattended deployment wait for a person."""

@@ -75,7 +75,8 @@ def check_protectable(view: View, name: str) -> None:
 
 def check_not_deploying(view: View, name: str) -> None:
     """Raise ConflictError during an atomic deployment, whose rollback would undo these writes."""
-    if open_deployment(view, stack := find_stack(view, name)):
+    stack = find_stack(view, name)
+    if open_deployment(view, stack):
         raise ConflictError(f"a deployment of {stack} is under way: try again when it has ended")
 
 
@@ -94,9 +95,13 @@ def give_homes(name: str, homes: Sequence[NewHome]) -> Decide:
                 raise _make_stale_plan_error(name)
             owner = home.services[0]
             for service in (services[member] for member in home.services):
-                named = [v for v in home.named_volumes if v.service == service.name]
+                named_volumes = [
+                    volume for volume in home.named_volumes if volume.service == service.name
+                ]
                 spec = add_labels(view.spec(service), {NAMESPACE_LABEL: stack})
-                spec = add_named_volumes(spec, [_make_mount(stack, volume) for volume in named])
+                spec = add_named_volumes(
+                    spec, [_make_mount(stack, volume) for volume in named_volumes]
+                )
                 spec = put_at_home(spec, owner if home.is_shared else "")
                 if service.name != owner:  # it may have owned a protected home until now
                     spec = replace(spec, labels=strip_added_settings(spec.labels))
@@ -121,7 +126,8 @@ def _is_current(view: View, services: Mapping[str, Service], home: NewHome) -> b
         if explain_obstacle(view.spec(service)):
             return False
         for task in list_placed_tasks(view, service):
-            if task.node_id != nodes.get(1 if home.is_shared else task.slot):
+            home_slot = 1 if home.is_shared else task.slot
+            if task.node_id != nodes.get(home_slot):
                 return False
     return True
 
@@ -164,11 +170,11 @@ def set_protection(stack: str, settings: Settings) -> Decide:
         if settings.policies and not services:
             raise _make_stale_plan_error(stack)
         specs = {service.name: view.spec(service) for service in services}
-        wanted = protect_specs(specs, _choose_protection(view, stack, specs, settings))
+        new_specs = protect_specs(specs, _choose_protection(view, stack, specs, settings))
         write = Transaction(view, now)
         for service in services:
-            if wanted[service.name] != specs[service.name]:
-                write.add(list(_relabel(write.view, service, wanted[service.name], now)))
+            if new_specs[service.name] != specs[service.name]:
+                write.add(list(_relabel(write.view, service, new_specs[service.name], now)))
         if write.changes:
             check_not_deploying(view, stack)
         return write.changes
@@ -183,10 +189,10 @@ def _choose_protection(
 
     If `name` names one service, the other services of its stack stay as they are.
     """
-    chosen = {service.name for service in list_services(view, name)}
+    selected_names = {service.name for service in list_services(view, name)}
     protection = {}
     for member, spec in specs.items():
-        if member not in chosen:
+        if member not in selected_names:
             protection[member] = {PROTECTED: NO_POLICY, **spec.labels}
         elif member in settings.policies or not settings.policies:
             policy = settings.policies.get(member, NO_POLICY)

@@ -1,7 +1,8 @@
-"""Keeps a caller from leaving files that somebody with more rights would deploy.  Pure.
+"""Keeps a limited caller from storing files that somebody with more rights would deploy.  Pure.
 
-The console deploys a revision's files again, if they have inputs.  A deployment that changes nothing
-needs no grant, yet it stores files.
+The console can deploy a revision's files again, if they are stored with their inputs.  A deployment
+that changes no object needs no grant, yet it stores its files.  Without this check, a caller could
+store files that it may not deploy, and wait for an administrator to deploy them.
 """
 
 from collections.abc import Iterator, Sequence
@@ -29,9 +30,9 @@ def strip_untrusted_inputs(
         if isinstance(change, PutStackRevision) and _is_untrusted(view, change.record, caller):
             revision = change.record
             files = tuple(replace(file, inputs=None) for file in revision.files)
-            for kept in revisions(view, revision.stack):
-                if kept.number == revision.number and kept.files:
-                    files = kept.files
+            for stored in revisions(view, revision.stack):
+                if stored.number == revision.number and stored.files:
+                    files = stored.files
             yield replace(change, record=replace(revision, files=files))
         else:
             yield change
@@ -40,10 +41,12 @@ def strip_untrusted_inputs(
 def _is_untrusted(view: View, revision: StackRevision, caller: Caller) -> bool:
     if not any(file.inputs for file in revision.files):
         return False
-    if any(kept.files == revision.files for kept in revisions(view, revision.stack)):
+    if any(stored.files == revision.files for stored in revisions(view, revision.stack)):
         return False
     # Whoever may remove the services has all the grants that they need.
-    removal = [Delete(kind=Kind.SERVICE, id=item.id) for item in view.services_in(revision.stack)]
+    removal = [
+        Delete(kind=Kind.SERVICE, id=service.id) for service in view.services_in(revision.stack)
+    ]
     try:
         check_changes(view, removal, view.time, caller)
     except NotPermittedError:

@@ -152,9 +152,9 @@ def _add_payloads(
 ) -> None:
     for payload in payloads:
         if _is_new(write.view, kind, payload.id):
-            asked = payload_wire.decode_spec(msgspec.json.encode(payload.spec))
-            payload_writes.check(kind, asked)
-            create = payload_writes.create(kind, build(kind, payload.id, asked))
+            requested = payload_wire.decode_spec(msgspec.json.encode(payload.spec))
+            payload_writes.check(kind, requested)
+            create = payload_writes.create(kind, build(kind, payload.id, requested))
             write.add(create(write.view, write.now))
 
 
@@ -212,8 +212,8 @@ def _add_service(write: Transaction, arriving: ArrivingService) -> None:
     if previous:
         write.add([PutSpec(record=previous)])
     write.add([PutSpec(record=stored), PutService(record=service)])
-    for slot in arriving.tasks:
-        task = _build_task(write.view, service, slot, write.now)
+    for arriving_task in arriving.tasks:
+        task = _build_task(write.view, service, arriving_task, write.now)
         write.add([PutTask(record=task), *record_former_run(write.view, service, task, write.now)])
 
 
@@ -277,4 +277,5 @@ def _build_task(view: View, service: Service, arriving: ArrivingTask, now: Times
         return task
     policy = view.spec(service).task_template.restart_policy
     attempts = (policy.max_attempts or 0) if policy else 0
+    # The task counts as having used up its restart attempts.
     return replace(task.asked_to(TaskState.SHUTDOWN), restarts=(now - 1,) * attempts)

@@ -52,8 +52,11 @@ def conclude(view: View, stack: str, now: Timestamp) -> Sequence[Change]:
     if atomic.state is AtomicState.FAILED:
         return _roll_back(view, revision, atomic, now) if atomic.failed_at + _GRACE <= now else ()
     if atomic.state is AtomicState.SENDING:
-        is_gone = revision.changed_at + ABANDONED <= now or 0 < atomic.deadline <= now
-        return [failed(revision, "its client did not send all changes", now)] if is_gone else ()
+        is_abandoned = revision.changed_at + ABANDONED <= now
+        is_overdue = 0 < atomic.deadline <= now
+        if is_abandoned or is_overdue:
+            return [failed(revision, "its client did not send all changes", now)]
+        return ()
     return _judge(view, revision, atomic, now)
 
 
@@ -72,26 +75,26 @@ def _judge(view: View, revision: StackRevision, atomic: Atomic, now: Timestamp) 
     if failures and atomic.is_guarded:
         failures = select_triggers(view, revision.stack, atomic.to, failures)
     if failures:
-        first = next((service for service in failures if service.task_id), failures[0])
+        culprit = next((service for service in failures if service.task_id), failures[0])
         if any(service.has_bad_answers for service in failures):
             revision = guarded
-        return [failed(revision, f"{first.name}: {first.cause}", now)]
-    working = [service for service in progress if service.state is not State.DONE]
-    if not working:
+        return [failed(revision, f"{culprit.name}: {culprit.cause}", now)]
+    unfinished = [service for service in progress if service.state is not State.DONE]
+    if not unfinished:
         changed_names = {member.name for member in changed_in(view, revision) if member.service}
         is_superseded = changed_names.intersection(
             list_superseded(view, revision.stack, revision.number)
         )
         return [_put(revision, AtomicState.SUCCEEDED, SUPERSEDED if is_superseded else CONVERGED)]
-    if atomic.is_guarded and not any(service.state is State.WORKING for service in working):
+    if atomic.is_guarded and not any(service.state is State.WORKING for service in unfinished):
         # The rest is up to the services' own failure actions, or to a user.
         return [PutStackRevision(record=replace(revision, atomic=None))]
     # A power cut may have used up the time.  A new leader gives the services a moment to come back.
     earliest_timeout = view.contact.since + min(PATIENCE, atomic.deadline - revision.created_at)
     if atomic.deadline and max(atomic.deadline, earliest_timeout) <= now:
-        if all(find_pending_check(view, view.services()[service.id]) for service in working):
+        if all(find_pending_check(view, view.services()[service.id]) for service in unfinished):
             revision = guarded
-        return [failed(revision, f"timed out; {working[0].name}: {working[0].text}", now)]
+        return [failed(revision, f"timed out; {unfinished[0].name}: {unfinished[0].text}", now)]
     return []
 
 
@@ -124,16 +127,19 @@ def _roll_back(
         return _record(view, revision, full_rollback, AtomicState.UNDONE, now)
     atomic = replace(atomic, is_guarded=True)  # clients look for a partial rollback only then
     revision = replace(revision, atomic=atomic)
-    reason = f"not taken back, because {next(iter(risks.values()))[:_OUTCOME_CHARS]}"
-    split = PartialRollback(view, after, revision.stack, now)
-    kept = split.select_kept(risks)
-    if undone := tuple(sorted(split.changed - kept)):
+    first_risk = next(iter(risks.values()))
+    reason = f"not taken back, because {first_risk[:_OUTCOME_CHARS]}"
+    rollback_split = PartialRollback(view, after, revision.stack, now)
+    kept_services = rollback_split.select_kept(risks)
+    if undone := tuple(sorted(rollback_split.changed - kept_services)):
         with suppress(ConflictError):  # a kept service has the port of a former one, for example
-            partial_rollback = _plan_rollback(view, revision, atomic.to, now, kept)
+            partial_rollback = _plan_rollback(view, revision, atomic.to, now, kept_services)
             if not find_risks_in(forked(view, partial_rollback.changes, now)):
-                outcome = f"{revision.outcome}; {', '.join(sorted(kept))} {reason}"
-                in_part = replace(revision, atomic=replace(atomic, undone=undone), outcome=outcome)
-                return _record(view, in_part, partial_rollback, AtomicState.KEPT, now)
+                outcome = f"{revision.outcome}; {', '.join(sorted(kept_services))} {reason}"
+                partly_undone = replace(
+                    revision, atomic=replace(atomic, undone=undone), outcome=outcome
+                )
+                return _record(view, partly_undone, partial_rollback, AtomicState.KEPT, now)
     return [_put(revision, AtomicState.KEPT, f"{revision.outcome}; {reason}")]
 
 
@@ -157,11 +163,13 @@ def _plan_rollback(
     view: View, revision: StackRevision, to: int, now: Timestamp, kept: Collection[str] = ()
 ) -> _Rollback:
     """Plan the rollback of all but the `kept` services.  Raises ConflictError."""
-    nothing = StackRevision(stack=revision.stack, number=0, created_at=now, changed_at=now)
-    known = {former.number: former for former in (nothing, *revisions(view, revision.stack))}
-    if to not in known:
+    empty_revision = StackRevision(stack=revision.stack, number=0, created_at=now, changed_at=now)
+    revision_by_number = {
+        former.number: former for former in (empty_revision, *revisions(view, revision.stack))
+    }
+    if to not in revision_by_number:
         raise ConflictError(f"revision {to} is no longer kept")
-    target = known[to]
+    target = revision_by_number[to]
     request_id = RequestID(id_from("undo", revision.stack, revision.deployment))
 
     def plan(*, keeps_secrets: bool) -> _Rollback:
@@ -188,7 +196,8 @@ def _plan_rollback(
         ]
         return _Rollback(changes, author, notes)
 
-    # The former data of a secret that no service used is destroyed.  That must not stop the rest.
+    # A secret's former data is destroyed once no service uses it, and then cannot be restored.
+    # The rest of the stack is rolled back all the same.
     with suppress(ConflictError):
         return plan(keeps_secrets=False)
     return plan(keeps_secrets=True)

@@ -36,8 +36,11 @@ def cleanup(view: View, now: Timestamp) -> Sequence[Change]:
     expired = [stack for _, stack in removed if revisions(view, stack)[-1].action == EXPIRE]
     if expired and len(removed) > REMOVED_STACKS:
         return purged(view, expired[0])  # previews must not push out a stack that a user removed
-    if removed and (len(removed) > REMOVED_STACKS or removed[0][0] + REMOVED_FOR <= now):
-        return purged(view, removed[0][1])
+    if not removed:
+        return ()
+    removed_at, oldest_stack = removed[0]
+    if len(removed) > REMOVED_STACKS or removed_at + REMOVED_FOR <= now:
+        return purged(view, oldest_stack)
     return ()
 
 

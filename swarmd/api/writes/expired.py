@@ -63,7 +63,9 @@ def list_node_data(view: View, stack: str, node: Node) -> list[str]:
 def is_busy(view: View, stack: str) -> bool:
     """Return whether a task or an operation of the expired stack may still create a volume."""
     operations = view.open_operations().values()
-    return any(_is_stack_name(view, stack, operation.service) for operation in operations) or any(
+    if any(_is_stack_name(view, stack, operation.service) for operation in operations):
+        return True
+    return any(
         task.takes_room and stack_of(view.spec_of(task)) == stack
         for service_id, tasks in view.services_with_tasks().items()
         if view.service(service_id) is None
@@ -104,11 +106,12 @@ def is_disposable(
     if not is_created or volume.driver != "local" or volume.options or not view.node(node_id):
         return False
     names = (volume.name, name.removesuffix(STORE_SUFFIX))
-    if any(fnmatchcase(own, shared) for own in names for shared in expiry.shared):
+    if any(fnmatchcase(candidate, shared) for candidate in names for shared in expiry.shared):
         return False
+    # The second volume names no containers, so its use follows from the services' specs alone.
     without_containers = Volume(name=volume.name, driver=volume.driver)
-    actual, by_specs = node_volumes(view, {node_id: [volume, without_containers]})
-    return not (actual.foreign_containers or by_specs.used_by)
+    actual_use, use_by_specs = node_volumes(view, {node_id: [volume, without_containers]})
+    return not (actual_use.foreign_containers or use_by_specs.used_by)
 
 
 def _has_unlisted_data(view: View, stack: str, inventory: Inventory) -> bool:
@@ -135,12 +138,14 @@ def remove_members(
 ) -> Sequence[Change]:
     """Return the removal of any stack's objects that nothing else uses, except those `kept`."""
     write = Transaction(view, now)
-    own = [
+    stack_members = [
         (Kind(key[0]), member)
         for key, member in everything(view)
         if member.stack == stack and key not in kept
     ]
-    for kind, member in sorted(own, key=lambda item: -KINDS.index(item[0])):  # services first
+    for kind, member in sorted(
+        stack_members, key=lambda item: -KINDS.index(item[0])
+    ):  # services first
         if kind is Kind.SERVICE:
             decide = service.remove(member.id)
         elif kind is Kind.NETWORK:
@@ -162,18 +167,18 @@ def finish(
     stack = expiry.id
     if view.expiries().get(stack) != expiry:
         return []
-    if (kept := _list_kept(view, expiry, inventory)) is None:
+    if (kept_data := _list_kept(view, expiry, inventory)) is None:
         return []
     if mirrors := list(list_data_labels(view, stack, view.mirrors())):
         return [Delete(kind=Kind.MIRROR, id=label) for label in mirrors]
     if any(_is_removed_service(view, stack, slot.rpartition(".")[0]) for slot in mirrored):
         return []
     changes = remove_objects(
-        view, expiry, now, keeps_generated=bool(kept) or expiry.has_outside_data
+        view, expiry, now, keeps_generated=bool(kept_data) or expiry.has_outside_data
     )
-    if kept:
-        more = " and more" if kept[_MAX_NAMED_VOLUMES:] else ""
-        event = f"was removed, except for {', '.join(kept[:_MAX_NAMED_VOLUMES])}{more}"
+    if kept_data:
+        more = " and more" if len(kept_data) > _MAX_NAMED_VOLUMES else ""
+        event = f"was removed, except for {', '.join(kept_data[:_MAX_NAMED_VOLUMES])}{more}"
         return [*changes, end_expiry(stack, event)]
     return [
         *changes,

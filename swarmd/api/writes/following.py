@@ -32,7 +32,7 @@ def check_followable(spec: ServiceSpec) -> None:
 
 def describe_retry(service: Service | None, spec: ServiceSpec) -> list[str]:
     """Return a warning if a client deploys an image that was rolled back before."""
-    digest = spec.image.partition("@")[2]
+    _, _, digest = spec.image.partition("@")
     if not (service and service.following and digest in service.following.rejected):
         return []
     return [

@@ -24,7 +24,8 @@ def fill_secret(
 ) -> Secret:
     """Return `wanted` with generated data, or without any if the stored data must stay.
 
-    Only a token that the swarm has signed is made again, since its key or claims may have changed.
+    Existing data always stays, except for a JWT that the swarm has generated.  That is signed
+    again, since its key or claims may have changed.
     """
     generator = parse_generator(wanted.spec.generator)
     stored = find_newest(view, Kind.SECRET, wanted.spec.name)

@@ -30,17 +30,23 @@ def guard_handovers(
 
     A deployment with a `source` comes from the planner, which has looked for Compose.
     """
-    written = [change.record.id for change in changes if isinstance(change, PutService)]
-    if not (written and view.handovers()) or any(isinstance(c, PutHandover) for c in changes):
+    written_service_ids = [change.record.id for change in changes if isinstance(change, PutService)]
+    if not (written_service_ids and view.handovers()) or any(
+        isinstance(c, PutHandover) for c in changes
+    ):
         return changes
     after = forked(view, changes, now)
-    stacks = {stack_of(after.spec(service)) for service in map(after.service, written) if service}
+    stacks = {
+        stack_of(after.spec(service))
+        for service in map(after.service, written_service_ids)
+        if service
+    }
     for record in filter(None, map(view.handovers().get, sorted(stacks))):
         if record.order:
-            is_free = record.stage is Stage.STARTING or author.deployment == name_request(record)
+            may_write = record.stage is Stage.STARTING or author.deployment == name_request(record)
         else:
-            is_free = record.stage is Stage.REVERTING
-        if not is_free:
+            may_write = record.stage is Stage.REVERTING
+        if not may_write:
             check_idle(view, record.id)
         if record.is_returned and not source:
             raise ConflictError(f"Docker Compose has the data of {record.id}").with_steps(

@@ -99,13 +99,13 @@ def _list_placed_tasks(view: View, stack: str) -> Iterator[Task]:
 def check_hand_back(view: View, record: Handover) -> None:
     """Raise PreconditionError unless all tasks can stop, and the planned copies are current."""
     tasks = list(_list_placed_tasks(view, record.id))
-    copying = {record.node_id, *(item.move.source for item in record.returns)}
-    for node_id in sorted(copying | {task.node_id for task in tasks}):
+    copying_node_ids = {record.node_id, *(item.move.source for item in record.returns)}
+    for node_id in sorted(copying_node_ids | {task.node_id for task in tasks}):
         if (node := view.node(node_id)) is None:
             raise PreconditionError("a node with its data was removed")
         if problem := absence(node):
             raise PreconditionError(f"{name_of(node)} {problem}: bring it back, or remove it")
-        if node_id in copying and node.feature_level < HANDOVER_LEVEL:
+        if node_id in copying_node_ids and node.feature_level < HANDOVER_LEVEL:
             raise PreconditionError(f"{name_of(node)} runs an older swarmd: upgrade it")
     for item in record.returns:
         current = find_record_on(view, item.volume, item.move.source)
@@ -129,9 +129,9 @@ def _check_at_rest(view: View, record: Handover, tasks: Sequence[Task]) -> None:
     services = view.services_in(record.id)
     names = {item.volume for item in record.returns}
     for operation in view.open_operations().values():
-        is_own = view.service_named(operation.service) in services
+        is_of_stack = view.service_named(operation.service) in services
         if operation.action in _SWITCHING and (
-            is_own or names & {v.name for v in operation.volumes}
+            is_of_stack or names & {volume.name for volume in operation.volumes}
         ):
             raise PreconditionError(f"the {operation.title} is under way: wait for its end")
     for service in services:
@@ -149,8 +149,8 @@ def _check_at_rest(view: View, record: Handover, tasks: Sequence[Task]) -> None:
 def stop_services(view: View, record: Handover, now: Timestamp) -> list[Change]:
     """Stop the next group of a hand-back's services, or go on if no task is left."""
     running = {task.service_id for task in _list_placed_tasks(view, record.id)}
-    rest = [service.name for service in view.services_in(record.id)]
-    for group in (*record.services, rest):
+    all_services = [service.name for service in view.services_in(record.id)]
+    for group in (*record.services, all_services):
         services = list(filter(None, map(view.service_named, group)))
         if any(service.id in running or not service.is_stopped for service in services):
             return [

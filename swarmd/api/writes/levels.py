@@ -11,11 +11,13 @@ from swarmd.store.view import View
 
 def check_nodes(view: View, needed: int, what: str) -> None:
     """Like `check_level`, but for the feature levels that all nodes report."""
-    old = sorted(n.hostname or n.id for n in view.nodes().values() if n.feature_level < needed)
-    if old:
+    outdated_nodes = sorted(
+        node.hostname or node.id for node in view.nodes().values() if node.feature_level < needed
+    )
+    if outdated_nodes:
         raise PreconditionError(
             f"the swarmd of these nodes is too old for {what}, or has not reported its version "
-            f"yet: {', '.join(old)}. Upgrade it there, or remove the nodes, then try again"
+            f"yet: {', '.join(outdated_nodes)}. Upgrade it there, or remove the nodes, then try again"
         ).with_code(ErrorCode.TOO_OLD)
 
 
@@ -26,14 +28,14 @@ def check_level(view: View, needed: int, what: str) -> None:
     """
     if level_of(view.cluster) >= needed:
         return
-    old = sorted(
+    outdated_managers = sorted(
         node.hostname or node.id
         for node in view.nodes().values()
         if node.member is not None and node.member.feature_level < needed
     )
-    if old:
+    if outdated_managers:
         raise PreconditionError(
-            f"the swarmd of these managers is too old for {what}: {', '.join(old)}. Upgrade it "
+            f"the swarmd of these managers is too old for {what}: {', '.join(outdated_managers)}. Upgrade it "
             "there, then try again"
         ).with_code(ErrorCode.TOO_OLD)
     raise PreconditionError(

@@ -139,13 +139,13 @@ def _check_families(spec: NetworkSpec) -> None:
         raise InvalidArgumentError("an IPv6 subnet needs --ipv6")
 
 
-def _check_mtu(text: str, possible: range) -> None:
+def _check_mtu(text: str, valid_mtus: range) -> None:
     """Refuse an invalid MTU at once.  Docker instead fails each task that joins the network."""
-    is_number = text.isascii() and text.isdecimal() and len(text) <= len(str(possible.stop))
-    if text and not (is_number and int(text) in possible):
+    is_number = text.isascii() and text.isdecimal() and len(text) <= len(str(valid_mtus.stop))
+    if text and not (is_number and int(text) in valid_mtus):
         raise InvalidArgumentError(
-            f"invalid value {text!r} of {MTU_OPTION}: it must be a number from {possible.start} to "
-            f"{possible[-1]}{' in a network with IPv6' if possible is _IPV6_MTUS else ''}"
+            f"invalid value {text!r} of {MTU_OPTION}: it must be a number from {valid_mtus.start} to "
+            f"{valid_mtus[-1]}{' in a network with IPv6' if valid_mtus is _IPV6_MTUS else ''}"
         )
 
 
@@ -155,16 +155,23 @@ def create(request_id: RequestID, spec: NetworkSpec) -> Decide:
     def decide(view: View, now: Timestamp) -> Sequence[Change]:
         if view.id_by_name("network", spec.name) is not None:
             raise ConflictError(f"network with name {spec.name} already exists")
-        ingress = next((n for n in view.networks().values() if n.is_ingress), None)
+        ingress = next(
+            (
+                other_network
+                for other_network in view.networks().values()
+                if other_network.is_ingress
+            ),
+            None,
+        )
         if spec.ingress and ingress is not None:
             raise OnlyOneError(f"ingress network ({ingress.id}) is already present")
-        wanted = [ipaddress.ip_network(config.subnet) for config in spec.ipam_configs]
+        requested_subnets = [ipaddress.ip_network(config.subnet) for config in spec.ipam_configs]
         for subnet in _list_used_subnets(view):
-            if any(subnet.overlaps(other) for other in wanted):
+            if any(subnet.overlaps(other) for other in requested_subnets):
                 raise NotPermittedError("Pool overlaps with other one on this address space")
         check_new(view, Kind.NETWORK, network_id(request_id))
         _check_vni(view, spec)
-        _check_hosts(view, () if spec.is_node_local else wanted, now)
+        _check_hosts(view, () if spec.is_node_local else requested_subnets, now)
         network = _build_network(view, request_id, spec)
         if spec.enable_ipv6:
             check_level(view, IPV6_LEVEL, "IPv6 in networks of the swarm")
@@ -208,16 +215,14 @@ def _check_levels(view: View, spec: NetworkSpec) -> None:
 
 
 def _build_network(view: View, request_id: RequestID, spec: NetworkSpec) -> Network:
-    can_join = not spec.is_node_local and level_of(view.cluster) >= SUPERNET_LEVEL
-    supernet = supernet_of(spec) if can_join else ""
+    can_merge_subnets = not spec.is_node_local and level_of(view.cluster) >= SUPERNET_LEVEL
+    supernet = supernet_of(spec) if can_merge_subnets else ""
     network = Network(
         id=network_id(request_id), spec=_apply_default_encryption(view, spec), supernet=supernet
     )
-    return (
-        segmented(network)
-        if unused_subnets(network) and not _explain_single_bridge(view, spec)
-        else network
-    )
+    if unused_subnets(network) and not _explain_single_bridge(view, spec):
+        return segmented(network)
+    return network
 
 
 def _explain_single_bridge(view: View, spec: NetworkSpec) -> str:
@@ -253,12 +258,14 @@ def _check_hosts(view: View, subnets: Sequence[_IPNetwork], now: Timestamp) -> N
     if not subnets or view.cluster is None:
         return
     live = (node for node in view.nodes().values() if node.status.state is not NodeState.DOWN)
-    users = {used: node.hostname or node.id for node in live for used in node.host_subnets()}
-    for used in avoidable(users, view.cluster.default_addr_pool):
+    node_by_range = {
+        host_range: node.hostname or node.id for node in live for host_range in node.host_subnets()
+    }
+    for host_range in avoidable(node_by_range, view.cluster.default_addr_pool):
         for subnet in subnets:
-            if subnet.overlaps(ipaddress.ip_network(used, strict=False)):
+            if subnet.overlaps(ipaddress.ip_network(host_range, strict=False)):
                 raise NotPermittedError(
-                    f"subnet {subnet} overlaps {used}, which node {users[used]} uses for an "
+                    f"subnet {subnet} overlaps {host_range}, which node {node_by_range[host_range]} uses for an "
                     "interface, a route or a name server: choose another subnet, or give none"
                 )
     for node in view.nodes().values():
@@ -300,11 +307,11 @@ def _apply_default_encryption(view: View, spec: NetworkSpec) -> NetworkSpec:
 
 def _check_vni(view: View, spec: NetworkSpec) -> None:
     """Raise ConflictError if the VXLAN id that the user chose is another network's."""
-    chosen = wished_vnis(spec)
+    requested_vnis = wished_vnis(spec)
     for other in view.networks().values():
-        if wished := next((vni for vni in chosen if vni in other.vnis), 0):
+        if conflicting_vni := next((vni for vni in requested_vnis if vni in other.vnis), 0):
             raise ConflictError(
-                f"VXLAN id {wished} is in use by network {other.spec.name}: choose another, or leave "
+                f"VXLAN id {conflicting_vni} is in use by network {other.spec.name}: choose another, or leave "
                 f"{VXLAN_IDS} out"
             )
 

@@ -70,11 +70,11 @@ def update(reference: str, version: int, spec: NodeSpec, managers: Managers) -> 
 
 def put_spec(view: View, node: Node, spec: NodeSpec, now: Timestamp) -> list[Change]:
     """Return the changes that store a user's spec of a node, and apply its labels to homes."""
-    wanted = msgspec.structs.replace(relabelled(view, node, spec.labels, now), spec=spec)
-    losses = list(record_relabelling(view, node, wanted.homes, now))
-    tasks = list(evict_slots(view, node, list_switched_homes(view, node, wanted.homes), now))
+    updated = msgspec.structs.replace(relabelled(view, node, spec.labels, now), spec=spec)
+    losses = list(record_relabelling(view, node, updated.homes, now))
+    tasks = list(evict_slots(view, node, list_switched_homes(view, node, updated.homes), now))
     volumes = list(record_requests(view, node, spec.labels))
-    return [PutNode(record=wanted), *losses, *volumes, *tasks]
+    return [PutNode(record=updated), *losses, *volumes, *tasks]
 
 
 def lacks_managers(view: View, reference: str, spec: NodeSpec, managers: Managers) -> bool:
@@ -195,13 +195,13 @@ def _check_data(view: View, node: Node, now: Timestamp, *, force: bool) -> None:
     """Raise PreconditionError if removing the node would give up data without consent."""
     name = name_of(node)
     slots = list_stranded_slots(view, node)
-    saved = [slot for slot in slots if find_newest_copy(view, slot)]
+    slots_with_copy = [slot for slot in slots if find_newest_copy(view, slot)]
     condition = f", if {name} is lost for good"
-    if saved and level_of(view.cluster) < LOSSES_LEVEL:
+    if slots_with_copy and level_of(view.cluster) < LOSSES_LEVEL:
         raise PreconditionError(
             f"{name} has data that cannot wait for its restore until all managers are "
             "upgraded: move or restore it first"
-        ).with_steps(*advise_restoring(view, saved, now, condition=condition).steps)
+        ).with_steps(*advise_restoring(view, slots_with_copy, now, condition=condition).steps)
     services = filter(None, (view.service_named(service) for service, _ in slots))
     if force or all(move_after(view.spec(service).labels) is not None for service in services):
         return
@@ -212,8 +212,8 @@ def _check_data(view: View, node: Node, now: Timestamp, *, force: bool) -> None:
             *outlook.advice.steps
         )
     remarks, restores = advise_restoring(view, slots, now, condition=condition)
-    fate = "waits for a restore" if saved else "starts elsewhere with empty volumes"
-    if saved and saved != slots:
+    fate = "waits for a restore" if slots_with_copy else "starts elsewhere with empty volumes"
+    if slots_with_copy and slots_with_copy != slots:
         fate += ", or starts empty without a backup"
     raise PreconditionError(". ".join(filter(None, (cause, remarks)))).with_steps(
         advise_joining(name, ", before you remove this node"),

@@ -51,19 +51,19 @@ def check_update(kind: Kind, asked: Asked) -> None:
     _check_content(kind, asked, needs_data=False)
 
 
-def _check_content(kind: Kind, asked: Asked, *, needs_data: bool) -> None:
-    if kind is Kind.SECRET and asked.driver is not None:
-        if not asked.driver.name:
+def _check_content(kind: Kind, requested: Asked, *, needs_data: bool) -> None:
+    if kind is Kind.SECRET and requested.driver is not None:
+        if not requested.driver.name:
             raise InvalidArgumentError("secret driver must have a name")
         raise UnsupportedError(
             "secret drivers are not supported: create the secret with its data and without a driver"
         )
-    if asked.spec.generator and (kind is not Kind.SECRET or asked.spec.templating):
+    if requested.spec.generator and (kind is not Kind.SECRET or requested.spec.templating):
         raise InvalidArgumentError("a config or a template cannot have a generator: remove it")
-    problem = payload_problem(kind, len(asked.data))
-    if problem and (asked.data or needs_data):
+    problem = payload_problem(kind, len(requested.data))
+    if problem and (requested.data or needs_data):
         raise InvalidArgumentError(problem)
-    if asked.spec.templating is not None and asked.spec.templating.name != "golang":
+    if requested.spec.templating is not None and requested.spec.templating.name != "golang":
         raise InvalidArgumentError("unrecognized template type")
 
 
@@ -125,18 +125,18 @@ def update(kind: Kind, reference: str, version: int, wanted: Payload, crypto: Cr
     return decide
 
 
-def _check_stack(kind: Kind, present: PayloadSpec, wanted: PayloadSpec) -> None:
+def _check_stack(kind: Kind, stored_spec: PayloadSpec, new_spec: PayloadSpec) -> None:
     """Raise InvalidArgumentError if a stack changes the data of an object that is not its own.
 
     Names can collide: `eu_key` of stack `shop` and `key` of stack `shop_eu` are the same.
     """
-    stack = wanted.labels.get(NAMESPACE_LABEL)
-    maker = present.labels.get(NAMESPACE_LABEL)
-    if not stack or stack == maker:
+    stack = new_spec.labels.get(NAMESPACE_LABEL)
+    owning_stack = stored_spec.labels.get(NAMESPACE_LABEL)
+    if not stack or stack == owning_stack:
         return
-    made = f"belongs to stack {maker}" if maker else "was not made by a stack"
+    origin = f"belongs to stack {owning_stack}" if owning_stack else "was not made by a stack"
     raise InvalidArgumentError(
-        f"{kind} '{wanted.name}' {made}, so stack {stack} cannot change its data: give this one "
+        f"{kind} '{new_spec.name}' {origin}, so stack {stack} cannot change its data: give this one "
         "another name, or declare it as external"
     )
 
@@ -148,17 +148,17 @@ def put(payload: Payload) -> Change:
     return PutConfig(record=payload)
 
 
-def _check_up_to_date(view: View, found: Payload, version: int, wanted: Payload) -> Payload:
-    """Return `found` if it is the newest revision and the client has seen its version.
+def _check_up_to_date(view: View, stored: Payload, version: int, new_revision: Payload) -> Payload:
+    """Return `stored` if it is the newest revision and the client has seen its version.
 
     Raises SequenceError otherwise, and InvalidArgumentError if the client changes the name.
     """
-    if found.spec.name != wanted.spec.name:
+    if stored.spec.name != new_revision.spec.name:
         raise InvalidArgumentError("only updates to Labels are allowed")
-    if view.newest(found).id != found.id:
+    if view.newest(stored).id != stored.id:
         raise SequenceError
-    check_version(view, found.meta.spec_version, version)
-    return found
+    check_version(view, stored.meta.spec_version, version)
+    return stored
 
 
 def remove(kind: Kind, reference: str, *, force: bool = False) -> Decide:

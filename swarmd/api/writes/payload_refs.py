@@ -67,8 +67,8 @@ def check_there(view: View, spec: ServiceSpec) -> None:
     for kind in _KINDS:
         missing = []
         for reference in _list_references(spec, kind):
-            found = ROW_OF[kind].find(view, reference.id)
-            if found is None or found.spec.name != reference.name:
+            payload = ROW_OF[kind].find(view, reference.id)
+            if payload is None or payload.spec.name != reference.name:
                 missing.append(reference.name)
         if missing:
             nouns = kind if len(missing) == 1 else f"{kind}s"
@@ -76,5 +76,5 @@ def check_there(view: View, spec: ServiceSpec) -> None:
 
 
 def _list_references(spec: ServiceSpec, kind: Kind) -> Iterator[PayloadReference]:
-    named = payload_references(spec.task_template.container_spec)
-    return (reference for reference in named if reference.kind == kind)
+    references = payload_references(spec.task_template.container_spec)
+    return (reference for reference in references if reference.kind == kind)

@@ -1,4 +1,4 @@
-"""Sets the quota of a stack, and holds the writes of clients to it.  Pure.
+"""Sets the quota of a stack, and refuses the writes of clients that exceed it.  Pure.
 
 The leader's own writes are not checked, so nothing here blocks an automatic rollback.
 """
@@ -111,10 +111,8 @@ def with_default_limits(view: View, spec: ServiceSpec) -> ServiceSpec:
     limits = limits_of(spec)
     size = size_of(spec)
     defaults = Amount.default_of(quota)
-    cpus, memory = (
-        defaults[resource] and max(defaults[resource], size[resource])
-        for resource in (CPUS, MEMORY)
-    )
+    cpus = defaults[CPUS] and max(defaults[CPUS], size[CPUS])
+    memory = defaults[MEMORY] and max(defaults[MEMORY], size[MEMORY])
     filled = replace(
         limits, nano_cpus=limits.nano_cpus or cpus, memory_bytes=limits.memory_bytes or memory
     )
@@ -130,9 +128,8 @@ def _asks_no_more(old: ServiceSpec, new: ServiceSpec) -> bool:
     Such a write passes even if the service is older than its quota and exceeds it.
     """
     # A client names networks, where a stored spec has their ids.
-    old_work, new_work = (
-        replace(spec, task_template=replace(spec.task_template, networks=())) for spec in (old, new)
-    )
+    old_work = replace(old, task_template=replace(old.task_template, networks=()))
+    new_work = replace(new, task_template=replace(new.task_template, networks=()))
     return (
         stack_of(old) == stack_of(new)
         and is_same_work(old_work, new_work)
@@ -154,14 +151,14 @@ def check_quotas(view: View, changes: Sequence[Change], now: Timestamp) -> None:
     """Raise ConflictError if a write takes a stack beyond its quota, or further beyond it."""
     if view.cluster is None or not view.cluster.quotas:
         return
-    written = dict.fromkeys(
+    written_service_ids = dict.fromkeys(
         change.record.id for change in changes if isinstance(change, PutService)
     )
-    if not written:
+    if not written_service_ids:
         return
     after = forked(view, changes, now)
     stacks: dict[str, list[Service]] = {}
-    for service in filter(None, map(after.service, written)):
+    for service in filter(None, map(after.service, written_service_ids)):
         scope = find_quota_scope(view, stack_of(after.spec(service)))
         stacks.setdefault(scope, []).append(service)
     for stack, services in stacks.items():
@@ -191,7 +188,8 @@ def _check_room(quota: Quota, before: View, after: View, services: Sequence[Serv
     stack = find_quota_scope(before, stack_of(after.spec(services[0])))
     old_usage = booked(before, stack)
     new_usage = booked(after, stack)
-    for resource in exceeded(quota, total([new_usage, old_usage.times(-1)]), new_usage):
+    growth = total([new_usage, old_usage.times(-1)])
+    for resource in exceeded(quota, growth, new_usage):
         shares = {service.name: booking(after, service) for service in services}
         name = max(shares, key=lambda service_name: shares[service_name][resource])
         is_changing = any(

@@ -45,12 +45,9 @@ def rehearse(specs: StackSpecs) -> None:
         _decide_network({"Name": "ingress", "Driver": "overlay", "Ingress": True})(draft.after, 0)
     )
     external = specs.external_networks.keys() - {"ingress", *PREDEFINED_NETWORKS}
+    external_bodies = {name: {"Name": name, "Driver": "overlay"} for name in external}
     for kind, decider, bodies in (
-        (
-            "network",
-            _decide_network,
-            {name: {"Name": name, "Driver": "overlay"} for name in external},
-        ),
+        ("network", _decide_network, external_bodies),
         ("network", _decide_network, specs.networks),
         ("service", _decide_service, specs.services),
     ):
@@ -81,7 +78,7 @@ def _decide_service(body: Mapping[str, object]) -> Decide:
     assert template.container_spec is not None  # `check_service`
     container = template.container_spec
 
-    def having(**payloads: object) -> ServiceSpec:
+    def with_payloads(**payloads: object) -> ServiceSpec:
         changed = replace(template, container_spec=replace(container, **payloads))
         return replace(spec, task_template=changed)
 
@@ -91,5 +88,5 @@ def _decide_service(body: Mapping[str, object]) -> Decide:
     configs = tuple(
         replace(reference, config_id=reference.config_name) for reference in container.configs
     )
-    payload_refs.check_form(having(secrets=secrets, configs=configs))
-    return service.create(RequestID(spec.name), having(secrets=(), configs=()), "")
+    payload_refs.check_form(with_payloads(secrets=secrets, configs=configs))
+    return service.create(RequestID(spec.name), with_payloads(secrets=(), configs=()), "")

@@ -93,23 +93,23 @@ class RollbackDecision:
         self._target = target
         self._request_id = request_id
         self._keeps_secrets = keeps_secrets
-        self._wanted = dict(content_at(view, target.stack, target.number))
+        self._target_objects = dict(content_at(view, target.stack, target.number))
         self.warnings: list[str] = []
         self._is_automatic = avoids_untried
         self._has_older_versions = False
         if avoids_untried:
             self._avoid_untried(view, kept)
-        for key in self._wanted.keys() - find_mounted(self._wanted):
+        for key in self._target_objects.keys() - find_mounted(self._target_objects):
             if is_upload(target.stack, key) and live(view, key) is None:
-                del self._wanted[key]  # it was left over from an earlier revision
-        self._extra = {
+                del self._target_objects[key]  # it was left over from an earlier revision
+        self._surplus_objects = {
             key: member
             for key, member in members(view, target.stack).items()
-            if key not in self._wanted
+            if key not in self._target_objects
         }
         for key in _list_used_objects(view, kept):
-            self._wanted.pop(key, None)
-            self._extra.pop(key, None)
+            self._target_objects.pop(key, None)
+            self._surplus_objects.pop(key, None)
         self._write = Transaction(view, now)
         self._before = view
         self._view = self._write.view
@@ -121,10 +121,10 @@ class RollbackDecision:
 
     def _avoid_untried(self, view: View, kept: Collection[str]) -> None:
         changed = written_since(view, self._target.stack, self._target.number)
-        for key, member in self._wanted.items():
+        for key, member in self._target_objects.items():
             is_restored = member.object_id in changed and member.name not in kept
             if is_restored and (good := _choose_working(view, member)) is not member:
-                self._wanted[key] = good
+                self._target_objects[key] = good
                 self._has_older_versions = True
                 self.warnings.append(f"{member.name} gets its last good version instead")
 
@@ -135,7 +135,7 @@ class RollbackDecision:
             self._check_data()
             self._remove_services()
             self._restore_networks()
-            for member in self._wanted.values():
+            for member in self._target_objects.values():
                 if payload := member.config or (None if self._keeps_secrets else member.secret):
                     self._restore_payload(Kind(member.kind), payload)
             specs = self._list_specs()
@@ -161,7 +161,7 @@ class RollbackDecision:
         A service that is only a database's client is mentioned if there is no other risk.
         """
         risks = find_risks(self._before, self._view, self._target.stack)
-        by_client = ""
+        client_risk = ""
         for service in self._before.services_in(self._target.stack):
             restored = self._view.service_named(service.name)
             if restored is None or service.name in risks:
@@ -169,8 +169,8 @@ class RollbackDecision:
             former = self._view.current(restored)
             if risk := describe_completed_job(self._before, service, former):
                 risks[service.name] = f"{risk}, on which its former image runs again"
-            by_client = by_client or describe_database_client(self._before, service, former)
-        return [by_client] if by_client and not risks else list(risks.values())
+            client_risk = client_risk or describe_database_client(self._before, service, former)
+        return [client_risk] if client_risk and not risks else list(risks.values())
 
     def _warn_of_migration(self, risk: str) -> None:
         advice = advise_undo(self._before, self._target.stack, self._target.number)
@@ -184,7 +184,7 @@ class RollbackDecision:
         by_age = sorted(versions, key=lambda version: version.number)
         # These include the services that `down` has removed, whose volumes have stayed.
         latest = {version.name: version.service for version in by_age if version.service}
-        for former in filter(None, (member.service for member in self._wanted.values())):
+        for former in filter(None, (member.service for member in self._target_objects.values())):
             name = former.spec.name
             if why := explain_empty_start(latest[name], former):
                 self._problems.append(why)
@@ -196,7 +196,7 @@ class RollbackDecision:
         return RequestID(id_from(self._request_id, member.kind, member.name))
 
     def _check_names(self) -> None:
-        for key, member in self._wanted.items():
+        for key, member in self._target_objects.items():
             present = None if member.secret and self._keeps_secrets else live(self._view, key)
             if present is not None and present.stack != member.stack:
                 self._problems.append(
@@ -204,12 +204,12 @@ class RollbackDecision:
                 )
 
     def _remove_services(self) -> None:
-        for (kind, _), member in self._extra.items():
+        for (kind, _), member in self._surplus_objects.items():
             if kind == Kind.SERVICE:
                 self._write.add(decide_service.remove(member.id)(self._view, self._write.now))
 
     def _restore_networks(self) -> None:
-        for key, member in self._wanted.items():
+        for key, member in self._target_objects.items():
             if member.network is None:
                 continue
             present = live(self._view, key)
@@ -265,7 +265,7 @@ class RollbackDecision:
 
     def _list_specs(self) -> list[tuple[StackObject, ServiceSpec]]:
         """Return the former specs, with the homes and the protection that their data has now."""
-        former = [member for member in self._wanted.values() if member.service]
+        former = [member for member in self._target_objects.values() if member.service]
         specs = {member.name: self._restore_spec(member) for member in former}
         replaced = list_last_specs(self._before, self._target.stack)
         restored = keep_data_settings(specs, replaced, self._find_protection())
@@ -317,10 +317,10 @@ class RollbackDecision:
 
         Otherwise a rollback could open a route or end a backup.
         """
-        if not (kept := find_kept_settings(self._view, service, spec)):
+        if not (manual_settings := find_kept_settings(self._view, service, spec)):
             return spec
-        self.warnings.append(describe_kept_settings(service.name, kept))
-        return replace(spec, labels={**spec.labels, **kept})
+        self.warnings.append(describe_kept_settings(service.name, manual_settings))
+        return replace(spec, labels={**spec.labels, **manual_settings})
 
     def _find_network_id(self, name: str) -> str:
         identity = name if name in SERVICE_NETWORKS else self._view.id_by_name(Kind.NETWORK, name)
@@ -334,13 +334,17 @@ class RollbackDecision:
         kind = Kind(reference.kind)
         name = reference.name
         newest = find_newest(view, kind, name)
-        if (kind, name) not in self._wanted or (kind is Kind.SECRET and self._keeps_secrets):
+        if (kind, name) not in self._target_objects or (
+            kind is Kind.SECRET and self._keeps_secrets
+        ):
             if newest is None:
                 self._problems.append(f"{kind} {name} was removed: create it again")
             return newest.id if newest else ""
         if view.secret(reference.id) is None and view.config(reference.id) is None:
             versions = view.stack_objects(self._target.stack).values()
-            older = next((v.config for v in versions if v.object_id == reference.id), None)
+            older = next(
+                (version.config for version in versions if version.object_id == reference.id), None
+            )
             if older is None or newest is None:
                 self._note_destroyed_payload(kind, name)
             else:
@@ -430,11 +434,13 @@ class RollbackDecision:
                     stored.spec.task_template, container_spec=spec.task_template.container_spec
                 )
                 # A job's run continues with the files that it has.
-                exact = (
+                former_spec = (
                     stored.spec if spec.mode.kind.is_job else replace(spec, task_template=template)
                 )
-                exact = with_traefik(exact, self._view.cluster)
-                restored = _restore_image_and_proof(replace(stored, spec=exact), member.service)
+                former_spec = with_traefik(former_spec, self._view.cluster)
+                restored = _restore_image_and_proof(
+                    replace(stored, spec=former_spec), member.service
+                )
                 yield PutSpec(record=_without_canary(self._view, restored))
             elif isinstance(change, PutService):
                 yield PutService(record=replace(change.record, declined=declined))
@@ -442,7 +448,7 @@ class RollbackDecision:
                 yield change
 
     def _remove_others(self) -> None:
-        for (kind, name), member in self._extra.items():
+        for (kind, name), member in self._surplus_objects.items():
             if kind == Kind.NETWORK:
                 self._remove_network(member.id, name)
             elif isinstance(member.spec, PayloadSpec) and member.spec.generator:
@@ -503,7 +509,7 @@ def _without_canary(view: View, stored: StoredSpec) -> StoredSpec:
 
 
 def _choose_working(view: View, member: StackObject) -> StackObject:
-    """Return a service's version in a revision, or its last good one if that never worked."""
+    """Return a service's version in a revision, or its last good version if that never worked."""
     service = view.service(member.object_id)
     if service is None or member.service is None or is_scheduled(member.service.spec.labels):
         return member

@@ -21,9 +21,9 @@ def check_guards_take_effect(old: ServiceSpec | None, new: ServiceSpec) -> None:
     A mistake that is stored already passes, so that it does not hold up other changes.
     """
     problems = list(describe_ineffective_guards(new))
-    known = set(describe_ineffective_guards(old)) if old and problems else set()
+    old_problems = set(describe_ineffective_guards(old)) if old and problems else set()
     for problem in problems:
-        if problem not in known:
+        if problem not in old_problems:
             raise InvalidArgumentError(
                 f"the routes of {new.name} would lack a guard, because {problem}"
             )
@@ -35,9 +35,9 @@ def check_traefik_guards(old: ServiceSpec | None, new: ServiceSpec) -> None:
     Only specs from clients are checked, because a rollback restores what was accepted once.
     """
     dropped = list_dropped_guards(new)
-    known = set(list_dropped_guards(old)) if old and dropped else set()
+    already_dropped = set(list_dropped_guards(old)) if old and dropped else set()
     for address, guard in dropped:
-        if (address, guard) not in known:
+        if (address, guard) not in already_dropped:
             raise InvalidArgumentError(describe_dropped_guard(new, address, guard))
 
 

@@ -49,10 +49,10 @@ def advance_saves(view: View, now: Timestamp) -> list[Change]:
         elif data.pending and not data.pending.problem:
             write.add(_advance_save(write.view, stack, data, data.pending, now))
         elif not (data.undo and data.undo.holds_stack):
-            kept = tuple(save for save in data.saves if _is_kept(view, stack, save, now))
+            kept_saves = tuple(save for save in data.saves if _is_kept(view, stack, save, now))
             undone = tuple(save for save in data.undone if _is_kept(view, stack, save, now))
-            if (kept, undone) != (data.saves, data.undone):
-                write.add(put_data(view, stack, replace(data, saves=kept, undone=undone)))
+            if (kept_saves, undone) != (data.saves, data.undone):
+                write.add(put_data(view, stack, replace(data, saves=kept_saves, undone=undone)))
     return list(write.changes)
 
 
@@ -64,7 +64,9 @@ def _is_kept(view: View, stack: str, save: Save, now: Timestamp) -> bool:
     has_data = view.services_in(stack) or any(
         homes_of(view, home.service, home.slot) for home in save.homes
     )
-    has_revision = any(kept.number == save.revision for kept in view.stacks()[stack].values())
+    has_revision = any(
+        revision.number == save.revision for revision in view.stacks()[stack].values()
+    )
     return bool(has_data) and has_revision and now - save.since < KEPT_DAYS * 24 * HOUR
 
 
@@ -96,7 +98,7 @@ def _advance_save(
 ) -> list[Change]:
     changes: list[Change] = []
     saved = {(home.service, home.slot) for home in save.homes}
-    is_open = False
+    is_unfinished = False
     for service, slot, node in _list_homes(view, stack):
         if (service.name, slot) in saved:
             continue
@@ -107,18 +109,18 @@ def _advance_save(
         elif any(
             find_awaited_volume(view, member, slot) for member in sharers(view, service, slot)
         ):
-            is_open = (
-                True  # a failure would take back the services that a person has to decide about
-            )
+            # The save waits.  If it failed, the release would be rolled back, including the
+            # services about whose data a person has yet to decide.
+            is_unfinished = True
         elif operation.phase is Phase.FAILED:
             save = replace(save, problem=f"the {operation.title} failed: {operation.problem}")
         else:
-            is_open = True
+            is_unfinished = True
             if view.operations().get(operation.id) != operation:
                 changes.append(PutOperation(record=operation))
     if save.problem:
         data = replace(data, pending=replace(save, homes=()))
-    elif is_open:
+    elif is_unfinished:
         return [*changes, *put_data(view, stack, replace(data, pending=save))]
     else:
         save = replace(save, held={}, release=revisions(view, stack)[-1].number)
@@ -135,7 +137,8 @@ def _add_save(data: StackData, new: Save) -> tuple[Save, ...]:
     """
     saves = [*data.saves, new]
     while len(saves) > KEPT_SAVES:
-        del saves[1 if new.since - saves[0].since < 24 * HOUR else 0]
+        is_oldest_recent = new.since - saves[0].since < 24 * HOUR
+        del saves[1 if is_oldest_recent else 0]
     return tuple(saves)
 
 

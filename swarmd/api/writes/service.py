@@ -99,17 +99,17 @@ def create(request_id: RequestID, spec: ServiceSpec, registry_auth: str) -> Deci
         if spec.mode.kind.is_job:
             check_level(view, JOBS_LEVEL, "jobs")
         _check_label_levels(view, spec)
-        named = msgspec.structs.replace(
+        named_spec = msgspec.structs.replace(
             spec, name=spec.name or _generate_free_name(view, request_id)
         )
-        resolved = _resolve_spec(view, named)
+        resolved = _resolve_spec(view, named_spec)
         check_guards_take_effect(None, resolved)
         identity = service_id(request_id)
         _check_ports(view, identity, (), resolved)
         chosen = choose(view, resolved, None, 0, now)
         check_there(view, chosen.spec)
-        if view.id_by_name("service", named.name) is not None:
-            raise NameInUseError("service", named.name)
+        if view.id_by_name("service", named_spec.name) is not None:
+            raise NameInUseError("service", named_spec.name)
         check_new(view, Kind.SERVICE, identity)
         stored = untried(view, identity, FIRST_VERSION, chosen.spec)
         service = Service(
@@ -179,7 +179,7 @@ def update(
         kept_status = status.kept_pause(now) if status and is_scaled else None
         if status and not kept_status and is_same_work(old, chosen.spec):
             kept_status = status.begun_anew(now)
-        changed = msgspec.structs.replace(
+        updated_service = msgspec.structs.replace(
             service,
             spec_version=stored.version,
             previous_spec_version=service.spec_version,
@@ -197,14 +197,16 @@ def update(
         )
         if file_labels is not None or service.file_settings:
             file_settings = track_file_settings(view, service, spec, file_labels)
-            changed = msgspec.structs.replace(changed, file_settings=file_settings)
-        changed = with_other_logins(view, changed, changed.registry or registry_of(spec.image))
+            updated_service = msgspec.structs.replace(updated_service, file_settings=file_settings)
+        updated_service = with_other_logins(
+            view, updated_service, updated_service.registry or registry_of(spec.image)
+        )
         scaled = _scale_last_good(view, service, chosen.spec) if is_scaled else ()
         return [
             *scaled,
             PutSpec(record=stored),
-            PutService(record=changed.resume()),
-            *outlived(view, changed),
+            PutService(record=updated_service.resume()),
+            *outlived(view, updated_service),
         ]
 
     return decide
@@ -221,7 +223,7 @@ def _is_only_scaled(old: ServiceSpec, new: ServiceSpec) -> bool:
 
 
 def _scale_last_good(view: View, service: Service, spec: ServiceSpec) -> list[Change]:
-    """Scale the last good version too: a rollback of the release must not take the scaling back."""
+    """Scale the last good version too, so that a rollback of the release keeps the new replicas."""
     good = last_good(view, service)
     if good is None or is_equivalent(good.spec, spec):
         return []
@@ -242,29 +244,31 @@ def _check_label_levels(view: View, spec: ServiceSpec) -> None:
     if spec.labels.get(PUBLISH_ON):
         check_port_addresses(view)
     service = view.service_named(spec.name)
-    stored = view.spec(service).labels if service else {}
-    check_route_options(view, stored, spec.labels)
+    stored_labels = view.spec(service).labels if service else {}
+    check_route_options(view, stored_labels, spec.labels)
     share = spec.labels.get(CANARY)
-    is_new = service and (share != stored.get(CANARY) or not is_same_work(view.spec(service), spec))
-    if share and is_new:
+    starts_canary = service and (
+        share != stored_labels.get(CANARY) or not is_same_work(view.spec(service), spec)
+    )
+    if share and starts_canary:
         check_level(view, CANARY_LEVEL, "canaries")
-        check_nodes(view, CANARY_LEVEL, "canaries")  # each node shares out its own connections
+        check_nodes(view, CANARY_LEVEL, "canaries")  # each node splits the traffic that it gets
     if spec.labels.get(PRUNE_IMAGES) == "off":
         check_level(view, DISK_LEVEL, f"the label {PRUNE_IMAGES}=off")
     # A service may have had these two labels before they meant anything, so unchanged values pass.
-    kept = {(label, stored.get(label)) for label in (PREFER, STRATEGY)}
-    for setting in turned_on(dict(spec.labels.items() - kept)):
+    old_values = {(label, stored_labels.get(label)) for label in (PREFER, STRATEGY)}
+    for setting in turned_on(dict(spec.labels.items() - old_values)):
         check_level(view, setting.level, f"the label {setting.label}")
 
 
 def _find_kept_auth(view: View, service: Service, auth_from: str) -> tuple[str, str]:
     """Return the credentials for a spec that comes without any, and their registry."""
     if auth_from == "previous-spec":
-        before = previous(view, service)
-        if before is None:
+        previous_version = previous(view, service)
+        if previous_version is None:
             raise UnclassifiedError("service does not have a previous spec")
         if service.previous_registry_auth is not None:
-            registry = service.previous_registry or registry_of(before.spec.image)
+            registry = service.previous_registry or registry_of(previous_version.spec.image)
             return login_for(view, service, registry), registry
     return service.registry_auth, registry_for(view, service)
 
@@ -275,9 +279,9 @@ def roll_back(reference: str, version: int) -> Decide:
     def decide(view: View, now: Timestamp) -> Sequence[Change]:
         service = find_service(view, reference)
         check_version(view, service.seen_version, version)
-        if (before := previous(view, service)) is None:
+        if (previous_version := previous(view, service)) is None:
             raise PreconditionError(f"service {service.id} does not have a previous spec")
-        return _roll_back_to(view, service, before, now)
+        return _roll_back_to(view, service, previous_version, now)
 
     return decide
 
@@ -303,11 +307,11 @@ def return_to_last_good(reference: str, version: int) -> Decide:
     return decide
 
 
-def _roll_back_to(view: View, service: Service, to: StoredSpec, now: Timestamp) -> list[Change]:
-    if reason := obstacle(view, service, to):
+def _roll_back_to(view: View, service: Service, target: StoredSpec, now: Timestamp) -> list[Change]:
+    if reason := obstacle(view, service, target):
         raise PreconditionError(f"service {service.name} cannot be rolled back: {reason}")
-    versions, back = go_back(view, service, to, now, message=BY_REQUEST, is_manual=True)
-    return [*versions, PutService(record=back.resume())]
+    versions, rolled_back = go_back(view, service, target, now, message=BY_REQUEST, is_manual=True)
+    return [*versions, PutService(record=rolled_back.resume())]
 
 
 def remove(reference: str) -> Decide:
@@ -356,7 +360,7 @@ def _resolve_spec(view: View, spec: ServiceSpec) -> ServiceSpec:
     _check_encryption(view, networks)
     if any(config.target == "none" for config in networks):
         check_level(view, ISOLATION_LEVEL, "the network none")
-        if networks[1:] or spec.ports or routes_of(spec):
+        if len(networks) > 1 or spec.ports or routes_of(spec):
             raise InvalidArgumentError(
                 "nothing reaches a task in the network none: remove the service's other networks, "
                 "ports and routes, or choose another network"
@@ -445,8 +449,10 @@ def _check_encryption(view: View, configs: Sequence[NetworkAttachmentConfig]) ->
 
 
 def _check_ports(
-    view: View, identity: ServiceID, before: Collection[PortConfig], spec: ServiceSpec
+    view: View, identity: ServiceID, old_ports: Collection[PortConfig], spec: ServiceSpec
 ) -> None:
-    problem = taken_port(view, identity, spec) or own_port(view, before, spec)
-    if problem := problem or taken_route(view, identity, spec):
+    problem = taken_port(view, identity, spec) or own_port(view, old_ports, spec)
+    if not problem:
+        problem = taken_route(view, identity, spec)
+    if problem:
         raise InvalidArgumentError(problem)

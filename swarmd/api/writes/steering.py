@@ -38,9 +38,9 @@ def _pause(_view: View, service: Service, _now: Timestamp) -> list[Change]:
 def _resume(view: View, service: Service, now: Timestamp) -> list[Change]:
     status = service.update_status
     if status and status.state.is_paused:  # the update has failed, and is judged anew
-        is_back = status.state.is_rollback
-        state = UpdateState.ROLLBACK_STARTED if is_back else UpdateState.UPDATING
-        failure = status.failure if is_back else None
+        is_rollback = status.state.is_rollback
+        state = UpdateState.ROLLBACK_STARTED if is_rollback else UpdateState.UPDATING
+        failure = status.failure if is_rollback else None
         status = UpdateStatus(state=state, started_at=now, failure=failure)
     elif status and status.awaits in (Awaited.PROMOTION, Awaited.VERDICT):
         raise PreconditionError(f"service {service.name} is not paused: its {status.message}")
@@ -79,10 +79,12 @@ def promoted(
     """Return the changes that promote a canary."""
     spec = view.spec(service)
     # Scaling or changing the canary's share makes further versions with the same tasks.
-    same = [
+    equivalent_versions = [
         stored for stored in view.specs_of(service.id).values() if is_equivalent(stored.spec, spec)
     ]
-    changes: list[Change] = [PutSpec(record=replace(stored, is_promoted=True)) for stored in same]
+    changes: list[Change] = [
+        PutSpec(record=replace(stored, is_promoted=True)) for stored in equivalent_versions
+    ]
     if status and status.state.is_under_way:
         changes.append(with_status(service, _resume_status(status, message, now)))
     return changes
@@ -129,9 +131,9 @@ def _give_order(order: Order, view: View, service: Service, _now: Timestamp) -> 
         )
     if service.order is order or (service.order, order) == (Order.RESTART, Order.START):
         return []
-    is_command = order is Order.START and is_one_off(view.spec(service).labels)
-    marks = mark_migrated_versions(view, view.current(service)) if is_command else ()
-    return [*marks, PutService(record=replace(service, order=order))]
+    starts_one_off = order is Order.START and is_one_off(view.spec(service).labels)
+    migration_marks = mark_migrated_versions(view, view.current(service)) if starts_one_off else ()
+    return [*migration_marks, PutService(record=replace(service, order=order))]
 
 
 def _resume_status(status: UpdateStatus, message: str, now: Timestamp) -> UpdateStatus:

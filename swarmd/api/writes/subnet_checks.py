@@ -80,7 +80,7 @@ def check_range(network: Network) -> None:
 def warnings(spec: NetworkSpec) -> Iterator[str]:
     """Yield warnings about what may surprise the user who creates this network."""
     ipv6 = [config for config in spec.ipam_configs if ":" in config.subnet]
-    if ipv6[1:] or any(config.ip_range for config in ipv6):
+    if len(ipv6) > 1 or any(config.ip_range for config in ipv6):
         yield (
             f"network {spec.name} derives IPv6 addresses in {ipv6[0].subnet} from the IPv4 "
             "addresses: IPv6 ranges and further IPv6 subnets have no effect"

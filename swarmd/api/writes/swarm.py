@@ -129,7 +129,7 @@ def _check_api(view: View, changed: Cluster, crypto: Crypto) -> None:
     check_level(view, RIGHTS_LEVEL, "the remote API")
     if api.secret:
         operators_certificate(crypto, api.secret)
-    port = api.address[1]
+    _, port = api.address
     if any(
         node.member and node.member.address.endswith(f":{port}") for node in view.nodes().values()
     ):

@@ -41,10 +41,12 @@ def releasing_ports(view: View, changes: Sequence[Change]) -> Iterator[Change]:
     for change in changes:
         if isinstance(change, PutService) and change.record.id in specs:
             service = change.record
-            wanted = allocate_ports(view, service, specs[service.id])
-            kept = {(port.protocol, port.published_port) for port in wanted}
+            needed_ports = allocate_ports(view, service, specs[service.id])
+            needed_keys = {(port.protocol, port.published_port) for port in needed_ports}
             ports = tuple(
-                port for port in service.ports if (port.protocol, port.published_port) in kept
+                port
+                for port in service.ports
+                if (port.protocol, port.published_port) in needed_keys
             )
             yield PutService(record=replace(service, ports=ports))
         else:

@@ -142,7 +142,7 @@ def count_down(stack: str, view: View, now: Timestamp) -> Sequence[Change]:
     elapsed = now - expiry.counted_at
     if expiry.has_expired or 0 <= elapsed < min(interval, expiry.remaining):
         return []
-    if not 0 <= elapsed <= 2 * interval:
+    if not 0 <= elapsed <= 2 * interval:  # the clock may have jumped, so this gap does not count
         elapsed = 0
     counted = replace(expiry, remaining=max(0, expiry.remaining - elapsed), counted_at=now)
     if not counted.has_expired:

@@ -116,9 +116,9 @@ def _format_undo_command(stack: str, revision: int) -> str:
 
 def _has_unsaved_release(view: View, stack: str, last: Save) -> bool:
     contents = [list_versions(view, stack, number) for number in (last.revision, last.release)]
-    known = [stored for content in contents for stored in content.values()]
+    known_versions = [stored for content in contents for stored in content.values()]
     return any(
-        all(has_other_image(view.current(service), stored) for stored in known)
+        all(has_other_image(view.current(service), stored) for stored in known_versions)
         for service in list_members(view, stack)
     )
 
@@ -220,8 +220,8 @@ class UndoDecision(RollbackDecision):
             return [home.subject]
         restored = {name for member in members for name in _list_written_volumes(after, member)}
         names = {member.name for member in members if _list_written_volumes(after, member)}
-        if present := before.service_named(home.service):
-            for member in sharers(before, present, slot):
+        if current_owner := before.service_named(home.service):
+            for member in sharers(before, current_owner, slot):
                 if restored & _list_written_volumes(before, member):
                     names.add(member.name)
         return sorted(names) or [home.service]
@@ -268,7 +268,7 @@ class UndoDecision(RollbackDecision):
         saved = {(home.service, home.slot) for home in save.homes}
         # A save without a release comes from an undo, which set all homes aside while the stack was
         # stopped.
-        if self.restored[1:] and save.release:
+        if len(self.restored) > 1 and save.release:
             yield "the homes were not saved at one instant, so their data may not agree"
         for service, slot, node in bound_slots(view):
             if service not in members or (service.name, slot) in saved:
@@ -324,13 +324,17 @@ def advance_undo(view: View, stack: str, undo: Undo, now: Timestamp) -> Sequence
     data = find_data(view, stack)
     data = _forget_lost_copies(view, data, undo)
     undo = _note_restores(view, undo)
-    for restore in (view.operations()[key] for key in undo.restores if undo.problem):
-        if restore.phase is not Phase.SWITCHING:
-            write.add(failed(view, restore, "another home of its stack cannot be restored", now))
+    if undo.problem:
+        for key in undo.restores:
+            restore = view.operations()[key]
+            if restore.phase is not Phase.SWITCHING:
+                write.add(
+                    failed(view, restore, "another home of its stack cannot be restored", now)
+                )
     if not undo.restores and undo.problem:
         write.add(put_data(view, stack, replace(data, undo=None)))
-        is_back = not undo.has_switched and _roll_forward(write, stack, undo)
-        undo = replace(undo, state=UndoState.ABANDONED if is_back else UndoState.STUCK)
+        has_rolled_forward = not undo.has_switched and _roll_forward(write, stack, undo)
+        undo = replace(undo, state=UndoState.ABANDONED if has_rolled_forward else UndoState.STUCK)
     elif not undo.restores and not any(_list_live_tasks(view, stack)):
         write.add(list(_forget_later_versions(view, stack, now)))
         data = _sort_saves(view, data, undo, now)
@@ -467,7 +471,7 @@ def show_undo(view: View, stack: str) -> dict[str, object]:
         return {}
     restores = filter(None, map(view.operations().get, undo.restores))
     lines = {
-        UndoState.RESTORING: [f"{op.subject}: {status_text(op)}" for op in restores],
+        UndoState.RESTORING: [f"{restore.subject}: {status_text(restore)}" for restore in restores],
         UndoState.DONE: [*undo.notes, *_advise_redo(view, stack, undo)],
         UndoState.ABANDONED: [f"{undo.problem}. The stack keeps its release and its data"],
         UndoState.STUCK: [describe_hold(stack, undo)],

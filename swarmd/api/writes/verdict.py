@@ -1,4 +1,8 @@
-"""The leader's writes that act on the figures of a canary, or of an ordinary update.  Pure."""
+"""The leader's writes that judge a canary, or an ordinary update, by its HTTP responses.  Pure.
+
+`Figures` are counts of requests and errors.  A canary's *trial* adds them up for the new and the
+old tasks, and its *verdict* promotes the canary, aborts it, or stays open.
+"""
 
 from collections.abc import Mapping, Sequence
 from functools import reduce
@@ -38,8 +42,8 @@ def is_on_trial(view: View, service: Service) -> bool:
     status = service.update_status
     if status is None or status.awaits not in (Awaited.VERDICT, Awaited.PROMOTION):
         return False
-    is_asked = value(view.spec(service).labels, CANARY_VERDICT) is not None
-    return is_asked and canary_share(view, service) is not None
+    wants_verdict = value(view.spec(service).labels, CANARY_VERDICT) is not None
+    return wants_verdict and canary_share(view, service) is not None
 
 
 def weigh(
@@ -58,23 +62,23 @@ def weigh(
     if status is None or not is_on_trial(view, service):
         return ()
     shares = canary_shares(view, service)
-    clean = Cleanliness(view, service)
+    cleanliness = Cleanliness(view, service)
     tasks = [task for task in view.tasks_of(service.id).values() if task.is_wanted]
-    canaries = [task for task in tasks if clean.is_clean(task)]
-    before = status.trial or Trial(began_at=now)
-    new = _add_figures(before.new, canaries, grown)
+    canaries = [task for task in tasks if cleanliness.is_clean(task)]
+    previous_trial = status.trial or Trial(began_at=now)
+    new = _add_figures(previous_trial.new, canaries, grown)
     old = _add_figures(
-        before.old, [task for task in tasks if task.spec_version not in shares], grown
+        previous_trial.old, [task for task in tasks if task.spec_version not in shares], grown
     )
     if level_of(view.cluster) < ANSWER_CHECK_LEVEL:
         new = replace(new, client_errors=0)
         old = replace(old, client_errors=0)
-    is_idle = before.is_overdue and new.requests == before.new.requests
-    if is_idle and before.old.requests >= max(FEW_REQUESTS, new.requests):
+    is_idle = previous_trial.is_overdue and new.requests == previous_trial.new.requests
+    if is_idle and previous_trial.old.requests >= max(FEW_REQUESTS, new.requests):
         # A canary without requests may wait for days, and must not cause writes meanwhile.
-        old = before.old
+        old = previous_trial.old
     period = value(view.spec(service).labels, CANARY_VERDICT)
-    is_due = now >= before.began_at + period
+    is_due = now >= previous_trial.began_at + period
     verdict, text = judge(new, old, is_due=is_due, may_be_login=may_be_login)
     started_at = min((task.running_at for task in canaries if task.running_at), default=0)
     if now < started_at + min(WARM_UP, period) and (new.errors or verdict is Verdict.ABORT):
@@ -83,7 +87,7 @@ def weigh(
     if verdict is Verdict.PROMOTE and not any(task.is_ready for task in canaries):
         verdict = Verdict.OPEN
         text = "no canary is ready"
-    trial = replace(before, new=new, old=old, text=text, is_overdue=is_due)
+    trial = replace(previous_trial, new=new, old=old, text=text, is_overdue=is_due)
     status = replace(status, trial=trial)
     if verdict is Verdict.PROMOTE:
         return promoted(view, service, status, now, f"canary promoted, because {text}")
@@ -93,11 +97,20 @@ def weigh(
     return [with_status(service, status)] if status != service.update_status else ()
 
 
-def _add_figures(figures: Figures, tasks: Sequence[Task], grown: Mapping[str, Figures]) -> Figures:
+def _add_figures(
+    figures: Figures, tasks: Sequence[Task], added_by_address: Mapping[str, Figures]
+) -> Figures:
     addresses = (
-        address for task in tasks for part in task.attachments for address in part.addresses
+        address
+        for task in tasks
+        for attachment in task.attachments
+        for address in attachment.addresses
     )
-    return reduce(plus, (grown[address] for address in addresses if address in grown), figures)
+    return reduce(
+        plus,
+        (added_by_address[address] for address in addresses if address in added_by_address),
+        figures,
+    )
 
 
 def record_check(
