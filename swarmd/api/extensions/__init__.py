@@ -6,11 +6,11 @@ all changes or none. Predictions run the ordinary handlers on a fork of the stat
 deployment are decided by the same code. Handlers that walk many records yield to the event loop, so
 that the leader keeps working.
 
-problems       what is wrong now
-receivers      who is notified of problems
+problems       lists the swarm's current problems
+receivers      manages the addresses that are notified of problems
 explain        why a service does not run
 whatif plan    predict the effect of changes, and of requests
-offline        the same predictions from a backup
+offline        makes those predictions from a backup, without a swarm
 history        past events and past states
 log_search     the logs of present and past tasks, merged by time
 stacks         revisions of stacks, and their rollback
@@ -18,7 +18,7 @@ projects       where a stack comes from, and what a deployment keeps
 branches       the git branches that stacks follow
 logins         the swarm's logins at registries
 take_over      a project's containers under Docker Compose, and their take-over
-quotas         what stacks may take, and what they have booked
+quotas         the resource quotas of stacks, and how much of them is booked
 expiries       when stacks expire
 saved_plans    saves plans, and applies each in one write
 _deploy        commits a client's plan at once
@@ -28,7 +28,7 @@ job_runs       runs a job with other arguments
 rebalance      spreads running tasks evenly, on request
 volumes        the volumes of all nodes, and their backups
 operations     moves, backups and restores of volumes
-images         takes the images that a client has built
+images         receives the images that a client has built, and has nodes pull images
 http_routes    the HTTP routes, and their faults
 usage metrics  what nodes and services use, as JSON and for Prometheus
 state_index    tells pollers whether anything has changed
@@ -43,7 +43,7 @@ _protection    plans, sets and shows a project's protection
 _pools         enlarges a node's pool
 _backup_keys   compares, checks and stores new keys of the backups
 _handovers     begins, shows and cancels take-overs and hand-backs
-_arrival       takes the objects of a Docker swarm that moves in
+_arrival       imports the objects of a Docker swarm that swarmd takes over
 node_logs      the log of a node's daemon
 vacate         stops this node's tasks before its engine or host stops
 leadership     transfers leadership

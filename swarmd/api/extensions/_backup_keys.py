@@ -92,7 +92,7 @@ class KeyCheckHandlers:
 
         A node that fails with the present keys too does not prevent the change.
         """
-        present = repository_of(view, self._ports.crypto, PROBE)
+        current_probe = repository_of(view, self._ports.crypto, PROBE)
         problems: dict[str, str] = {}
 
         async def find_problem(node: Node, repository: Repository) -> str:
@@ -100,7 +100,7 @@ class KeyCheckHandlers:
 
         async def check(node: Node) -> None:
             problem = await find_problem(node, probe)
-            if problem and not await find_problem(node, present):
+            if problem and not await find_problem(node, current_probe):
                 problems[name_of(node)] = one_line(problem)[:_MAX_PROBLEM_CHARS]
 
         await for_ready_nodes(

@@ -67,7 +67,9 @@ async def choose_copy(volumes: VolumeHandlers | None, call: Call) -> Response:
         "NodeID": node.id,
         "Hostname": node.hostname,
         "FormerHostname": " and ".join(home.hostname for home in homes if home.id != node.id),
-        "Volumes": [kept.name for kept in list_home_volumes(view, view.spec(service), slot, node)],
+        "Volumes": [
+            volume.name for volume in list_home_volumes(view, view.spec(service), slot, node)
+        ],
     }
     inventory = await volumes.collect() if volumes else {}
     await call.write(decide)
@@ -96,11 +98,12 @@ def _find_choice(view: View, reference: str, node_reference: str) -> tuple[Servi
                 NextStep("wait until it has ended"),
                 NextStep("end it now", ("swarmd", "volume", "cancel", subject)),
             )
-    staying = advise_choosing(view, subject, node, "stay")
+    stay_step = advise_choosing(view, subject, node, "stay")
     if homes_of(view, home_label(service.name, slot)) != [node]:
         _check_node(view, service, slot, node)
-    elif advised and all(step.args != staying.args for step in advised):
-        # A confirmation could only pass an empty volume off as the data.
+    elif advised and all(step.args != stay_step.args for step in advised):
+        # The node is the only home already, but `status` does not advise staying on it.  To
+        # confirm it could only declare an empty volume to be the slot's data.
         raise PreconditionError(f"{subject} is on {name_of(node)} already").with_steps(*advised)
     return service, slot, node
 
@@ -146,11 +149,11 @@ def _check_volumes(
         return
     if node.id not in inventory:
         raise UnavailableError(f"{name_of(node)} has not listed its volumes: try again")
-    present = {volume.name for volume in inventory[node.id]}
-    kept = list_home_volumes(view, view.spec(service), slot, node)
+    present_names = {volume.name for volume in inventory[node.id]}
+    home_volumes = list_home_volumes(view, view.spec(service), slot, node)
     # If some volumes have a record, those without one have never been written to.
-    needed = [volume for volume in kept if volume.record] or kept
-    if missing := [volume.name for volume in needed if volume.name not in present]:
+    needed = [volume for volume in home_volumes if volume.record] or home_volumes
+    if missing := [volume.name for volume in needed if volume.name not in present_names]:
         subject = f"{service.name}.{slot}"
         choice = advise_choosing(view, subject, node, "go there")
         advised = merge_steps(_list_advised_steps(view, service, slot))
@@ -169,7 +172,7 @@ def _make_only_home(view: View, label: str, node: Node, now: Timestamp) -> list[
     write = Transaction(view, now)
     location = whereabouts(view, label)
     if node is not location.claimant or isinstance(location, Contest):
-        # only a changed value counts as a request
+        # Only a changed value of the label counts as a request, so "yes" is not written twice.
         text = "anyway" if node.homes.get(label) == "yes" else "yes"
         labels = unmark_named_copies(view, node, {**node.spec.labels, label: text})
         write.add(put_spec(view, node, replace(node.spec, labels=labels), now))

@@ -22,7 +22,7 @@ from swarmd.store.store import EntryTooLargeError
 from swarmd.store.view import View
 
 #: The requests of a project's plan that change none of the stack's specs.
-_BESIDE_THE_STACK = frozenset({"node_update", "service_start"})
+_ROUTES_OUTSIDE_STACK = frozenset({"node_update", "service_start"})
 #: The requests are decided without a pause, which must take far less than an election timeout.
 _MAX_REQUESTS = 600
 
@@ -61,7 +61,7 @@ async def deploy(planning: Planning, call: Call) -> Response:
     if (index := call.view.answered(call.request_id)) is not None:  # a retry
         call.index = index
         return written(call, warnings)
-    write = await combine_requests(planning, call, body.requests, body.seed, _BESIDE_THE_STACK)
+    write = await combine_requests(planning, call, body.requests, body.seed, _ROUTES_OUTSIDE_STACK)
     call.author = call.author._replace(
         deployment=call.request_id,
         files=files,
@@ -74,8 +74,8 @@ async def deploy(planning: Planning, call: Call) -> Response:
             _check_premises(view, stack, body.premises)
         changes = write(view, now)
         if refreshed := refresh_files(view, stack, files):
-            made = recorded(view, changes, now, call.author)
-            if not any(isinstance(change, PutStackRevision) for change in made):
+            recorded_changes = recorded(view, changes, now, call.author)
+            if not any(isinstance(change, PutStackRevision) for change in recorded_changes):
                 return [*changes, *refreshed]
         return [*changes, *list_upload_removals(view, changes, now, stack, call.author)]
 

@@ -1,6 +1,6 @@
 """`/swarmd/stacks/{id}/homes`: the leader chooses the nodes for a project's data.
 
-It uses only what the caller may read, so its answer tells a tenant nothing new.
+The choice uses only data that the caller may read, so the answer reveals nothing of other stacks.
 """
 
 from collections import defaultdict

@@ -32,7 +32,7 @@ from swarmd.volumes.slots import split_slot
 def find_left_data(view: View, reference: str) -> SlotVolumes | None:
     """Return the record of the named slot, or the service's only one, that has left data behind.
 
-    Raises InvalidArgumentError if several slots of the service have.
+    Raises InvalidArgumentError if `reference` names a service with several such slots.
     """
     name, slot = split_slot(reference)
     if slot:
@@ -62,7 +62,8 @@ async def return_to_data(volumes: VolumeHandlers | None, call: Call) -> Response
     reference = call.request.params["id"]
     node_reference = call.request.query.get("node", "")
     check_slot(call.view, call.rights, reference)
-    service = call.view.service_named(split_slot(reference)[0])
+    service_name, _ = split_slot(reference)
+    service = call.view.service_named(service_name)
     if service and is_sticky(call.view.spec(service).labels):
         return await choose_copy(volumes, call)
 
@@ -126,13 +127,13 @@ def _check_node(
         cause = f"{record.subject} cannot run on {node.hostname} yet"
         raise PreconditionError(cause).with_steps(advise_readying(view, node))
     task = new_task(view, service, now, slot=record.slot)
-    own = own_counts(view, service.id).get(node.id, 0)
-    target = candidate(view, node, Needs.of(view.spec_of(task)), own=own)
+    service_task_count = own_counts(view, service.id).get(node.id, 0)
+    target = candidate(view, node, Needs.of(view.spec_of(task)), own=service_task_count)
     filters = pipeline(view, task)
-    position = first_no(filters, target)
-    if position is None:
+    refusing_index = first_no(filters, target)
+    if refusing_index is None:
         return
-    refusal = filters[position].tell(target)
+    refusal = filters[refusing_index].tell(target)
     cause = f"{record.subject} cannot return yet. {node.hostname}: {refusal.text}"
     first_command = takewhile(lambda word: word != "&&", shlex.split(refusal.remedy))
     raise PreconditionError(cause).with_steps(NextStep("change that first", tuple(first_command)))

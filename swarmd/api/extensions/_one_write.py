@@ -23,8 +23,8 @@ from swarmd.store.view import View
 class _CollectedCall(Call):
     """A call whose writes are collected and not carried out."""
 
-    def __init__(self, around: Call, request: Request, request_id: RequestID) -> None:
-        super().__init__(around.cluster, request, request_id)
+    def __init__(self, outer_call: Call, request: Request, request_id: RequestID) -> None:
+        super().__init__(outer_call.cluster, request, request_id)
         self.writes: list[Decide] = []
 
     async def write(self, decide: Decide) -> None:
@@ -46,15 +46,19 @@ async def combine_requests(
     stack = call.request.params["id"]
     paths = set[str]()
     writes: list[Decide] = []
-    for number, asked in enumerate(requests):
+    for number, planned_request in enumerate(requests):
         # The first write to an object checks its version, which the later ones cannot know.
-        is_repeated = "version" in asked.query and asked.path in paths
-        query = {**asked.query, "version": str(PROPOSED)} if is_repeated else asked.query
-        paths.add(asked.path)
-        handler, request = planning.route(call.request, replace(asked, query=query))
+        is_repeated = "version" in planned_request.query and planned_request.path in paths
+        query = (
+            {**planned_request.query, "version": str(PROPOSED)}
+            if is_repeated
+            else planned_request.query
+        )
+        paths.add(planned_request.path)
+        handler, request = planning.route(call.request, replace(planned_request, query=query))
         collected = _CollectedCall(call, request, planned_id(seed, number))
         await handler(collected)
-        is_exempt = routes.find(asked.method, asked.path).name in exempt
+        is_exempt = routes.find(planned_request.method, planned_request.path).name in exempt
         for collected_write in collected.writes:
             write = _at_proposed_index(collected_write) if is_repeated else collected_write
             writes.append(write if is_exempt else _confine(write, stack))

@@ -1,4 +1,4 @@
-"""`/swarmd/pools/{id}/grow`.  The manager that is asked has the node enlarge its pool."""
+"""`/swarmd/pools/{id}/grow`: the manager that receives the request has a node enlarge its pool."""
 
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Annotated

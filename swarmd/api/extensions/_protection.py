@@ -1,4 +1,7 @@
-"""`/swarmd/stacks/{id}/protection`.  The manager that is asked asks the nodes; the leader writes."""
+"""`/swarmd/stacks/{id}/protection`: plans, sets and shows a stack's protection.
+
+The manager that receives a request surveys the nodes itself.  Only the writes run on the leader.
+"""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
@@ -102,8 +105,10 @@ class ProtectionHandlers:
         view, home_plan = await self._plan_homes(name, options)
         homes = list_homes(view, name)
         probe = None if options.is_dry_run else await self._check_repository(view, options)
-        named = (volume for home in home_plan.new_homes for volume in home.named_volumes)
-        present_names = {volume.name: volume.anonymous_name for volume in named if volume.task}
+        named_volumes = (volume for home in home_plan.new_homes for volume in home.named_volumes)
+        present_names = {
+            volume.name: volume.anonymous_name for volume in named_volumes if volume.task
+        }
         measured = [
             home._replace(volumes=[present_names.get(volume, volume) for volume in home.volumes])
             for home in homes
@@ -152,17 +157,20 @@ class ProtectionHandlers:
             return view, Plan()
         if self._collect is None:
             raise PreconditionError(f"this manager cannot list the volumes of {name}")
-        found = await self._collect()
+        inventory = await self._collect()
         view = self._view()
-        found = {key: volumes for key, volumes in found.items() if view.node(key)}
-        finder = HomeFinder(view, name, found)
+        inventory = {
+            node_id: volumes for node_id, volumes in inventory.items() if view.node(node_id)
+        }
+        finder = HomeFinder(view, name, inventory)
         changes = give_homes(name, finder.homes)(view, view.time) if finder.homes else ()
         check_refusals(view, changes, view.time)
         after = forked(view, changes, view.time)
         if not list_homes(after, name):
             gaps = f" This cannot be protected: {' '.join(finder.gaps)}" if finder.gaps else ""
             raise PreconditionError(f"{name} has no data in named local volumes to copy.{gaps}")
-        if not view.services_in(stack := find_stack(view, name)):
+        stack = find_stack(view, name)
+        if not view.services_in(stack):
             finder.lines.insert(
                 0, f"Make {stack} a stack of its own, so that a release can be undone."
             )
@@ -183,7 +191,8 @@ class ProtectionHandlers:
         await self._check_unused(options)
         await self._survey(view, homes, options, _make_repository(options, PROBE, is_new=True))
         await self._ports.archive.open(_make_repository(options, "", is_new=True), creates=True)
-        # only a directory's files show whether all nodes see the same one
+        # Nodes may see different directories at one path.  Now that the repository has files,
+        # a second survey shows whether they all see this one.
         if options.location.startswith("/"):
             await self._survey(view, homes, options, _make_repository(options, PROBE, is_new=False))
         return respond.empty()

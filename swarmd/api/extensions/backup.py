@@ -72,7 +72,7 @@ class Backups:
         """Restore the swarm from the request's body, and respond with this node's id."""
         if self._keeping.is_in_swarm:
             raise BadRequestError.from_advice(_IN_SWARM)
-        asked = InitRequest(
+        init_request = InitRequest(
             listen_addr=request.query.get("listen-addr", ""),
             advertise_addr=request.query.get("advertise-addr", ""),
             data_path_addr=request.query.get("data-path-addr", ""),
@@ -83,4 +83,4 @@ class Backups:
             state = unpack(request.body, State)
         except WireError as error:
             raise BadRequestError(f"this is not a valid swarm state: {error}") from error
-        return respond.json(await self._keeping.restore(state, asked))
+        return respond.json(await self._keeping.restore(state, init_request))

@@ -46,9 +46,11 @@ async def inspect(call: Call) -> Response:
     """Respond with the branch, its newest commit, and its token's name and grants."""
     token, branch = _find_branch(call.view, call.request.params["id"])
     commit = branch.commit
-    kept = revisions(call.view, branch.stack)
-    made = (revision for revision in kept if commit and revision.number == commit.revision)
-    warnings = next((revision.warnings for revision in made), ())
+    stack_revisions = revisions(call.view, branch.stack)
+    commit_revisions = (
+        revision for revision in stack_revisions if commit and revision.number == commit.revision
+    )
+    warnings = next((revision.warnings for revision in commit_revisions), ())
     return respond.json(
         {
             "Spec": branch.spec,

@@ -89,20 +89,33 @@ class Doctor:
             return respond.json(report_without_records(nodes, standing))
         view = self._examination.view()
         now = self._examination.now()
-        plain = without_route(view, nodes)
+        route_findings = without_route(view, nodes)
         if self._list_problems is None or any(node.is_leaderless for node in nodes):
-            return respond.json(report(nodes, self._read_records(view, now), plain))
+            return respond.json(report(nodes, self._read_records(view, now), route_findings))
         try:
-            listed = await _fetch_problems(self._list_problems, request)
+            leader_problems = await _fetch_problems(self._list_problems, request)
         except SwarmError as error:
             text = f"The swarm's problems cannot be listed: {error}."
             failure = "", Finding(severity=Severity.PROBLEM, text=text)
-            return respond.json(report(nodes, [failure, *self._read_records(view, now)], plain))
-        found = [to_finding(problem, _describe_lost_host(view, problem, now)) for problem in listed]
-        return respond.json({**report(nodes, _list_unheard(view), plain, found), "IsWhole": True})
+            return respond.json(
+                report(nodes, [failure, *self._read_records(view, now)], route_findings)
+            )
+        problem_findings = [
+            to_finding(problem, _describe_lost_host(view, problem, now))
+            for problem in leader_problems
+        ]
+        return respond.json(
+            {
+                **report(nodes, _list_unheard(view), route_findings, problem_findings),
+                "IsWhole": True,
+            }
+        )
 
     def _read_records(self, view: View, now: Timestamp) -> list[Told]:
-        """Return the findings that stay true while the records age, for lack of the leader's list."""
+        """Return findings from this manager's own records, for use without the leader's list.
+
+        These records may be out of date, so only findings that stay true as time passes are made.
+        """
         routes = [
             ("", Finding(severity=Severity.PROBLEM, text=text, remedy="swarmd route ls"))
             for text in route_problems(view, self._crypto, now)
@@ -160,11 +173,11 @@ def without_route(view: View, nodes: Sequence[Answered]) -> list[Told]:
     of a port that is published on chosen addresses.
     """
     routed = [(node, node.examined.host.has_route_out) for node in nodes if node.examined]
-    entry = next((node.hostname for node, has_route in routed if has_route), None)
+    node_with_route = next((node.hostname for node, has_route in routed if has_route), None)
     return [
-        (node.hostname, swarm_findings.no_route_out(services, entry))
+        (node.hostname, swarm_findings.no_route_out(services, node_with_route))
         for node, has_route in routed
-        if entry
+        if node_with_route
         and has_route is False
         and (services := _list_published_services(view, node.node_id))
     ]

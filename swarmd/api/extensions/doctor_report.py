@@ -32,18 +32,18 @@ def report(
     `more` and `plain` are further findings. Those in `more` may quote records, and those in `plain`
     do not. `listed` are the leader's problems.
     """
-    own = [
+    node_findings = [
         (node.hostname, finding)
         for node in nodes
         if node.examined is not None
         for finding in host_findings.findings(node.examined.host, node.node_id)
     ]
-    shared = [("", finding) for finding in swarm_findings.findings(nodes)]
-    others = [(name, msgspec.structs.replace(found, may_quote=True)) for name, found in more]
+    swarm_wide = [("", finding) for finding in swarm_findings.findings(nodes)]
+    quoting = [(name, msgspec.structs.replace(further, may_quote=True)) for name, further in more]
     return {
         "Nodes": [node.hostname for node in nodes],
         "InLine": [node.hostname for node in nodes if _is_in_line(node)],
-        "Findings": merge_findings(listed, [*own, *shared, *plain, *others]),
+        "Findings": merge_findings(listed, [*node_findings, *swarm_wide, *plain, *quoting]),
     }
 
 

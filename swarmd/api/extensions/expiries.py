@@ -42,8 +42,8 @@ class ExpiryHandlers:
         ttl = read_json(call.request, msgspec.json.Decoder(_Body).decode, _Body()).ttl
         stack = call.request.params["id"]
         before = call.view
-        known = before.expiries().get(stack)
-        has_new_nodes = known is None or before.nodes().keys() - set(known.clean_nodes)
+        old_expiry = before.expiries().get(stack)
+        has_new_nodes = old_expiry is None or before.nodes().keys() - set(old_expiry.clean_nodes)
         needs_inventory = (ttl != 0 and has_new_nodes) or _hastens_expiry(before, stack, ttl)
         inventory = await self._volumes.collect() if self._volumes and needs_inventory else {}
 
@@ -57,7 +57,7 @@ class ExpiryHandlers:
                 for node in list_data_nodes(view, stack, inventory):
                     check_volume(view, f"{stack}_*", node, call.request.caller)
             is_new = ttl and stack not in view.expiries()
-            if is_new and (known or revisions(view, stack) != revisions(before, stack)):
+            if is_new and (old_expiry or revisions(view, stack) != revisions(before, stack)):
                 raise ConflictError(f"stack {stack} has changed meanwhile: try again")
             return set_ttl(view, stack, ttl, inventory, now)
 

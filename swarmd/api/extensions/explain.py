@@ -37,25 +37,25 @@ async def service(call: Call) -> Response:
     """Explain a service, given by id, name or id prefix."""
     now = await call.time()
     view = call.view
-    found = find_service(view, call.request.params["id"])
-    explanation = explain(view, found, now)
-    if found.job is not None:
-        explanation = with_next_run(explanation, view.spec(found).labels, now)
+    record = find_service(view, call.request.params["id"])
+    explanation = explain(view, record, now)
+    if record.job is not None:
+        explanation = with_next_run(explanation, view.spec(record).labels, now)
     data = (
-        *describe_full_pools(view, found),
-        *describe_mirrors(view, found, now),
-        *describe_failovers(view, found, now),
-        *_describe_lost_data(view, found, now),
-        *data_lines(view, found.name, now),
+        *describe_full_pools(view, record),
+        *describe_mirrors(view, record, now),
+        *describe_failovers(view, record, now),
+        *_describe_lost_data(view, record, now),
+        *data_lines(view, record.name, now),
     )
-    routes = addresses(view, found)
+    routes = addresses(view, record)
     return respond.json(msgspec.structs.replace(explanation, data=data, routes=routes))
 
 
-def _describe_lost_data(view: View, found: Service, now: Timestamp) -> Iterator[str]:
-    if not is_sticky(view.spec(found).labels):
+def _describe_lost_data(view: View, record: Service, now: Timestamp) -> Iterator[str]:
+    if not is_sticky(view.spec(record).labels):
         return
-    tasks = view.tasks_of(found.id).values()
+    tasks = view.tasks_of(record.id).values()
     for slot in sorted({slot_of(view, task) for task in tasks if task.is_wanted}):
         if loss := view.losses().get(home_label(*slot)):
             yield describe_loss(view, loss, now)
@@ -67,11 +67,11 @@ def _describe_lost_data(view: View, found: Service, now: Timestamp) -> Iterator[
 async def task(call: Call) -> Response:
     """Explain a task, given by id, id prefix, name or slot."""
     view = call.view
-    found = find_named_task(view, call.request.params["id"])
-    name = subject_of(view, Kind.TASK, found).name.lower()
+    record = find_named_task(view, call.request.params["id"])
+    name = subject_of(view, Kind.TASK, record).name.lower()
     events = await newest(view, EventQuery(object=name, kinds=frozenset({Kind.TASK})), _MAX_EVENTS)
-    own = [event for event in events if event.subject.service_id == found.service_id]
-    return respond.json(explain_task(view, found, own))
+    service_events = [event for event in events if event.subject.service_id == record.service_id]
+    return respond.json(explain_task(view, record, service_events))
 
 
 HANDLERS: Mapping[str, CallHandler] = {"service_explain": service, "task_explain": task}

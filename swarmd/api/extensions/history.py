@@ -66,22 +66,22 @@ async def events(call: Call) -> Response:
     query = _read_query(call.request)
     if call.rights.stacks:
         query = msgspec.structs.replace(query, is_seen=partial(sees_event, view, call.rights))
-    found = await newest(view, query, limit + 1)
-    hostnames = await _find_removed_hostnames(view, found)
+    selected = await newest(view, query, limit + 1)
+    hostnames = await _find_removed_hostnames(view, selected)
     described = []
-    for count, event in enumerate(found[-limit:], 1):
+    for count, event in enumerate(selected[-limit:], 1):
         entry = shown(view, event, hostnames)
         described.append(entry if call.rights.sees_specs else _without_specs(entry))
         if count % _EVENTS_PER_TURN == 0:
             await asyncio.sleep(0)
     return respond.json(
-        {"Events": described, "HasMore": len(found) > limit, **_describe_coverage(view)}
+        {"Events": described, "HasMore": len(selected) > limit, **_describe_coverage(view)}
     )
 
 
-async def _find_removed_hostnames(view: View, found: Sequence[Event]) -> dict[str, str]:
+async def _find_removed_hostnames(view: View, selected: Sequence[Event]) -> dict[str, str]:
     """Return the names, by id, of the nodes whose removal has caused any of these events."""
-    reasons = (event.reason for event in found if event.reason)
+    reasons = (event.reason for event in selected if event.reason)
     hostnames = {}
     for node_id in sorted(
         {reason.subject for reason in reasons if reason.cause is Cause.NODE_REMOVED}
@@ -99,32 +99,35 @@ def _without_specs(event: ShownEvent) -> ShownEvent:
 
 async def newest(view: View, query: EventQuery, limit: int) -> list[Event]:
     """Return the newest `limit` selected events, oldest first.  Other work runs meanwhile."""
-    found: list[Event] = []
+    selected: list[Event] = []
     for batch in search(view, query, limit):
-        found += batch
+        selected += batch
         await asyncio.sleep(0)
-    return heapq.nlargest(limit, found, key=lambda event: event.number)[::-1]
+    newest_first = heapq.nlargest(limit, selected, key=lambda event: event.number)
+    return newest_first[::-1]
 
 
 async def job_runs(call: Call) -> Response:
     """Respond with the newest runs of a job, oldest first.  Another service has none."""
     view = _require_history(call.view)
     service = find_service(view, call.request.params["id"])
-    own = EventQuery(
+    run_starts_query = EventQuery(
         object=service.id,
         kinds=frozenset([Kind.SERVICE]),
         is_seen=lambda event: bool(beginnings([event])),
     )
-    begun = await newest(view, own, MAX_RUNS)
-    if not begun:
+    run_starts = await newest(view, run_starts_query, MAX_RUNS)
+    if not run_starts:
         return respond.json([])
-    query = EventQuery(object=service.id, kinds=frozenset([Kind.TASK]), since=begun[0].time)
-    of_tasks = await newest(view, query, _MAX_RUN_EVENTS)
-    known = [event.number for event in begun if event.time >= view.task_history.complete_since]
-    known_from = min(known, default=begun[-1].number + 1)
-    if len(of_tasks) == _MAX_RUN_EVENTS:
-        known_from = max(known_from, of_tasks[0].number)
-    return respond.json(runs(begun, of_tasks, known_from))
+    query = EventQuery(object=service.id, kinds=frozenset([Kind.TASK]), since=run_starts[0].time)
+    task_events = await newest(view, query, _MAX_RUN_EVENTS)
+    fully_recorded = [
+        event.number for event in run_starts if event.time >= view.task_history.complete_since
+    ]
+    known_from = min(fully_recorded, default=run_starts[-1].number + 1)
+    if len(task_events) == _MAX_RUN_EVENTS:
+        known_from = max(known_from, task_events[0].number)
+    return respond.json(runs(run_starts, task_events, known_from))
 
 
 async def _show_timeline(call: Call) -> Response:
@@ -191,7 +194,7 @@ async def state(call: Call) -> Response:
             rows[subject.kind].append({"ID": subject.id, "Name": subject.name, **details})
         if count % _OBJECTS_PER_TURN == 0:
             await asyncio.sleep(0)
-    lists = {f"{kind.capitalize()}s": found for kind, found in rows.items()}
+    lists = {f"{kind.capitalize()}s": kind_rows for kind, kind_rows in rows.items()}
     return respond.json(
         {"At": rfc3339(at), "HasTasks": has_tasks, **_describe_coverage(view), **lists}
     )

@@ -1,4 +1,7 @@
-"""`GET /swarmd/routes`: the HTTP routes, and their failed requests.  The manager that is asked asks the nodes."""
+"""`GET /swarmd/routes`: the HTTP routes, and their failed requests.
+
+The manager that receives the request collects the nodes' reports itself.
+"""
 
 from collections.abc import Awaitable, Callable, Mapping
 
@@ -46,13 +49,13 @@ class RouteHandlers:
     async def routes(self, request: Request) -> Response:
         """Respond with the routes, the nodes' faults and the CA.  `service` selects one service."""
         view = self._view()
-        found = all_routes(view, self._crypto)
-        entries = [entry for entry in found.entries if request.rights.sees(entry.stack)]
+        route_table = all_routes(view, self._crypto)
+        entries = [entry for entry in route_table.entries if request.rights.sees(entry.stack)]
         if name := request.query.get("service"):
             entries = [entry for entry in entries if entry.service == name]
         floating = None if request.rights.stacks else floating_plan(view)
         reports = await self._reports(view) if entries or floating else {}
-        hosts = certified(view, self._crypto, found, self._now())
+        hosts = certified(view, self._crypto, route_table, self._now())
         rows = [row(view, entry, hosts, reports) for entry in entries]
         problems = list(node_problems(view, reports)) if entries else []
         if problems and request.rights.stacks:  # they name other stacks' services

@@ -1,4 +1,4 @@
-"""Takes the images that a client has built and passes them on, and has nodes pull others."""
+"""Receives and distributes the images that a client has built, and has nodes pull other images."""
 
 import asyncio
 import logging
@@ -85,23 +85,30 @@ class ImageHandlers:
         view = self._view()
         images = self._images()
         stack = scoped(view, "stack_pull", request).params["id"]
-        asked = _read_pull(view, request)
+        pull_request = _read_pull(view, request)
         service = next(
-            (service for service in view.services_in(stack) if service.name == asked.service), None
+            (
+                service
+                for service in view.services_in(stack)
+                if service.name == pull_request.service
+            ),
+            None,
         )
-        check_constraints(view, f"{stack}_", asked.constraints, request.caller)
-        nodes = _select_permitted_nodes(view, request, service, asked)
-        stored = ""
-        if service and (request.rights.is_root or has_repository(view, service, asked.image)):
-            stored = login_for(view, service, registry_of(asked.image))
+        check_constraints(view, f"{stack}_", pull_request.constraints, request.caller)
+        nodes = _select_permitted_nodes(view, request, service, pull_request)
+        stored_auth = ""
+        if service and (
+            request.rights.is_root or has_repository(view, service, pull_request.image)
+        ):
+            stored_auth = login_for(view, service, registry_of(pull_request.image))
         auth = images.make_auth(
-            login_of(view, asked.image), request.header("X-Registry-Auth") or stored
+            login_of(view, pull_request.image), request.header("X-Registry-Auth") or stored_auth
         )
         pull = Pull(
-            image=asked.image,
+            image=pull_request.image,
             version=(ServiceID(""), Version(0)),
-            registry_auth="" if asked.policy is PullPolicy.NEVER else auth,
-            policy=asked.policy,
+            registry_auth="" if pull_request.policy is PullPolicy.NEVER else auth,
+            policy=pull_request.policy,
         )
         async with asyncio.TaskGroup() as group:
             calls = [group.create_task(images.ensure_on(node, pull)) for node in nodes]
@@ -152,39 +159,41 @@ async def _ask_backups(is_backed_up: Callable[[str], Awaitable[bool]], image: st
 
 def _read_pull(view: View, request: Request) -> PullRequest:
     """Parse and check a request to pull.  A caller may pull the images that it may deploy."""
-    asked = read_json(request, msgspec.json.Decoder(PullRequest).decode, PullRequest())
-    image = asked.image
+    pull_request = read_json(request, msgspec.json.Decoder(PullRequest).decode, PullRequest())
+    image = pull_request.image
     rights = request.rights
     has_version = ":" in image.rpartition("/")[2]  # else an engine pulls all tags
     if not (is_image(image) and has_version) or image.startswith(BUILT) or may_be_id(image):
         raise BadRequestError("name an image of a registry, with its tag or digest")
     if rights.is_root:
-        return asked
+        return pull_request
     if is_alias(image):
         raise NotPermittedError(f"{image} names two registries: name one")
     if (grant := image_grant(view, image)) and not covers(rights.grants, grant):
         error = NotPermittedError(f"you may not pull {image}: ask for the grant {grant}")
         error.missing_grants = grant
         raise error.with_steps(advise_granting(request.principal, [grant]))
-    return asked
+    return pull_request
 
 
 def _select_permitted_nodes(
-    view: View, request: Request, service: Service | None, asked: PullRequest
+    view: View, request: Request, service: Service | None, pull_request: PullRequest
 ) -> list[Node]:
     """Return the nodes to pull on.  Managers need a grant, because images could fill their disks.
 
     A request that only looks for the image is not refused, so that a plan can go on.
     """
     rights = request.rights
-    nodes = select_nodes(view, service, asked)
+    nodes = select_nodes(view, service, pull_request)
     if rights.is_root or covers(rights.grants, MANAGERS):
         return nodes
-    confined = msgspec.structs.replace(asked, constraints=(*asked.constraints, ON_WORKERS))
+    confined = msgspec.structs.replace(
+        pull_request, constraints=(*pull_request.constraints, ON_WORKERS)
+    )
     workers = select_nodes(view, service, confined)
-    if nodes and not workers and asked.policy is not PullPolicy.NEVER:
+    if nodes and not workers and pull_request.policy is not PullPolicy.NEVER:
         raise NotPermittedError(
-            f"no worker can take {asked.image} now, and the managers need the grant {MANAGERS}"
+            f"no worker can take {pull_request.image} now, and the managers need the grant {MANAGERS}"
         ).with_steps(
             NextStep("see which workers are ready", ("swarmd", "node", "ls")),
             advise_granting(request.principal, [MANAGERS]),

@@ -19,7 +19,7 @@ from swarmd.model.ids import NodeID
 from swarmd.store.find import find_node
 from swarmd.store.view import View
 
-#: he name under which the request is forwarded to the leader.
+#: The name under which the request is forwarded to the leader.
 _HANDLER_NAME = "leadership"
 #: Two running managers connect within this time (see `raft.links`).
 CONNECTING_S = 4.0

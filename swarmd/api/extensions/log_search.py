@@ -49,15 +49,15 @@ async def search_logs(call: Call) -> Response:
     """Stream the matching lines in frames, and then what is missing."""
     request = call.request
     view = call.view
-    asked = msgspec.structs.replace(read_options(request), until=read_until(request))
-    options = asked.options
+    log_request = msgspec.structs.replace(read_options(request), until=read_until(request))
+    options = log_request.options
     if options.follow:
         raise BadRequestError("a search cannot follow: use /swarmd/logs")
     query = Query(
         any_of=_read_selectors(view, call.rights, request.query),
         limit=_make_limit(view, call.rights),
         since=min(golang.moment_ns(options.since, 0), _MAX_TIMESTAMP) if options.since else 0,
-        until=None if asked.until is None else min(asked.until, _MAX_TIMESTAMP),
+        until=None if log_request.until is None else min(log_request.until, _MAX_TIMESTAMP),
         tail=None if options.tail == "all" or len(options.tail) > 9 else int(options.tail),
         stdout=options.stdout,
         stderr=options.stderr,
@@ -65,7 +65,7 @@ async def search_logs(call: Call) -> Response:
         ignores_case=request.flag("ignorecase"),
     )
     gathering = await call.cluster.search_logs(query, request.caller.name if request.caller else "")
-    return respond.stream(_stream_results(call, asked, query, gathering), wire.MULTIPLEXED)
+    return respond.stream(_stream_results(call, log_request, query, gathering), wire.MULTIPLEXED)
 
 
 HANDLERS: Mapping[str, CallHandler] = {"search_logs": search_logs}
@@ -101,8 +101,8 @@ def _resolve_name(
     service, _, rest = name.partition(".")
     slot, _, task_id = rest.partition(".")
     with contextlib.suppress(NotFoundError):
-        present = find_service(view, visible_id(view, rights, Scope.SERVICE, service))
-        service = present.name if has_pattern or task_id else present.id
+        live_service = find_service(view, visible_id(view, rights, Scope.SERVICE, service))
+        service = live_service.name if has_pattern or task_id else live_service.id
         if not rest:
             return (Selector(service=service),)
     with contextlib.suppress(NotFoundError):
@@ -112,20 +112,20 @@ def _resolve_name(
         slot = origin_of(task, view.spec_of(task)).slot
     if not service:
         return ()
-    gone = (Selector(task=name),) if not rest and len(name) >= _MIN_ID_CHARS else ()
-    return (Selector(service=service, slot=slot, task=task_id), *gone)
+    by_past_task_id = (Selector(task=name),) if not rest and len(name) >= _MIN_ID_CHARS else ()
+    return (Selector(service=service, slot=slot, task=task_id), *by_past_task_id)
 
 
 def _make_limit(view: View, rights: Rights) -> Limit | None:
     if not rights.stacks:
         return None
-    own = (
+    visible_ids = (
         service_id
         for service_id, service in view.services().items()
         if rights.sees(stack_of(view.spec(service)))
     )
     stacks = {*rights.stacks, *filter(rights.sees, view.stacks_with_services())}
-    return Limit(stacks=frozenset(stacks), service_ids=frozenset(own))
+    return Limit(stacks=frozenset(stacks), service_ids=frozenset(visible_ids))
 
 
 def _find_only_task(view: View, query: Query) -> Task | None:
@@ -147,13 +147,15 @@ def _list_nodes(view: View, query: Query) -> Sequence[Node]:
 
 
 async def _stream_results(
-    call: Call, asked: Asked, query: Query, gathering: Gathering
+    call: Call, log_request: Asked, query: Query, gathering: Gathering
 ) -> AsyncGenerator[bytes, None]:
     async with contextlib.aclosing(
         gathering.lines(call.view, _list_nodes(call.view, query))
     ) as rounds:
-        async for found in rounds:
-            yield b"".join(_encode_frames(found, asked, is_filtered=bool(query.pattern)))
+        async for found_lines in rounds:
+            yield b"".join(
+                _encode_frames(found_lines, log_request, is_filtered=bool(query.pattern))
+            )
     if _is_log_gone(call.view, query):
         yield wire.warning_frame(NODE_IS_GONE)
     for service in sorted(gathering.unreadable):
@@ -168,7 +170,7 @@ async def _stream_results(
         view = call.view
         unsearched = (task for task in view.tasks() if task.node_id in silent)
         tasks = [task for task in unsearched if query.selects(origin_of(task, view.spec_of(task)))]
-        async with contextlib.aclosing(read_tasks(call, asked, tasks, problems)) as pieces:
+        async with contextlib.aclosing(read_tasks(call, log_request, tasks, problems)) as pieces:
             async for piece in pieces:
                 yield piece
         return
@@ -176,11 +178,13 @@ async def _stream_results(
         yield incomplete(problems)
 
 
-def _encode_frames(found: Iterable[Found], asked: Asked, *, is_filtered: bool) -> Iterable[bytes]:
+def _encode_frames(
+    found_lines: Iterable[Found], log_request: Asked, *, is_filtered: bool
+) -> Iterable[bytes]:
     details: dict[tuple[NodeID, str], bytes] = {}
-    for node_id, origin, line in found:
-        head = line[lines.STAMP] + b" " if asked.timestamps else b""
-        if asked.options.details:
+    for node_id, origin, line in found_lines:
+        head = line[lines.STAMP] + b" " if log_request.timestamps else b""
+        if log_request.options.details:
             if (key := (node_id, origin.task_id)) not in details:
                 details[key] = _encode_details(node_id, origin)
             head += details[key]

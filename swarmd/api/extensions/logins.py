@@ -157,11 +157,11 @@ async def _remove(call: Call) -> Response:
     scope = parse_scope(call.request.query.get("registry", ""))
 
     def decide(view: View, _now: Timestamp) -> Sequence[Change]:
-        found = next((login for login in view.logins().values() if login.scope == scope), None)
-        if found is None:
+        stored = next((login for login in view.logins().values() if login.scope == scope), None)
+        if stored is None:
             raise NotFoundError("login", scope)
         reason = Reason(Cause.LOGIN, f"logged out of {scope}")
-        return [Delete(kind=Kind.LOGIN, id=found.id, reason=reason)]
+        return [Delete(kind=Kind.LOGIN, id=stored.id, reason=reason)]
 
     await call.write(decide)
     return respond.empty(204)

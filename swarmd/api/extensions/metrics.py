@@ -148,21 +148,31 @@ def of_backups(view: View, now: Timestamp) -> Iterator[Metric]:
 
     The label `slot` is empty for the backup of the swarm's state.
     """
-    found = [
+    operations = [
         (operation.subject if operation.service else "", operation) for operation in scheduled(view)
     ]
-    backups = [(slot, operation) for slot, operation in found if operation.action is Action.BACKUP]
-    good = [([slot], operation.backup.at / 1e9) for slot, operation in backups if operation.backup]
+    backups = [
+        (slot, operation) for slot, operation in operations if operation.action is Action.BACKUP
+    ]
+    success_times = [
+        ([slot], operation.backup.at / 1e9) for slot, operation in backups if operation.backup
+    ]
     yield _metric(
-        "backup_success_timestamp_seconds", "When the last good backup began.", "slot", good
+        "backup_success_timestamp_seconds",
+        "When the last good backup began.",
+        "slot",
+        success_times,
     )
-    late = [([slot], overdue(operation, now) / 1e9) for slot, operation in backups]
+    overdue_seconds = [([slot], overdue(operation, now) / 1e9) for slot, operation in backups]
     yield _metric(
-        "backup_overdue_seconds", "How long a backup is due, once past two hours.", "slot", late
+        "backup_overdue_seconds",
+        "How long a backup is due, once past two hours.",
+        "slot",
+        overdue_seconds,
     )
     failed = [
         ([slot, operation.action.value], operation.phase is Phase.FAILED or bool(operation.failure))
-        for slot, operation in found
+        for slot, operation in operations
     ]
     yield _metric(
         "backup_failed", "1 if the last backup, trial or prune failed.", "slot action", failed
@@ -178,8 +188,17 @@ def of_lasting_problems(view: View, problems: Iterable[Problem]) -> Iterator[Met
     for problem in problems:
         service = view.service(problem.service_id)
         node = view.node(problem.node_id)
-        names = service.name if service else "", node.hostname if node else ""
-        counts[problem.topic, problem.severity, problem.stack, *names, problem.node_id] += 1
+        service_name = service.name if service else ""
+        hostname = node.hostname if node else ""
+        key = (
+            problem.topic,
+            problem.severity,
+            problem.stack,
+            service_name,
+            hostname,
+            problem.node_id,
+        )
+        counts[key] += 1
     text = "Problems that have outlasted their grace time."
     labels = "kind severity stack service hostname node_id"
     yield _metric("lasting_problems", text, labels, counts.items())

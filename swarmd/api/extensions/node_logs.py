@@ -99,11 +99,13 @@ class NodeLogs:
             tail=read_number(request, "tail"),
         )
         node = self._find_other_node(request.params["id"])
-        return respond.json(await (self._ask(node, request) if node else self._read_own_log(read)))
+        if node:
+            return respond.json(await self._ask(node, request))
+        return respond.json(await self._read_own_log(read))
 
     def _find_other_node(self, reference: str) -> Node | None:
-        own = self._records.own_id()
-        if reference in (_SELF, own):
+        own_id = self._records.own_id()
+        if reference in (_SELF, own_id):
             return None
         try:
             node = find_node(self._records.view(), reference)
@@ -114,7 +116,7 @@ class NodeLogs:
                 f"only a manager can ask {reference} for its log: run the command on a manager, or "
                 "on that host"
             ) from error
-        return None if node.id == own else node
+        return None if node.id == own_id else node
 
     async def _read_own_log(self, read: Callable[[], list[log_files.Entry]]) -> NodeLog:
         try:

@@ -155,9 +155,9 @@ async def _list_seen_protections(
     view: View, now: Timestamp, is_seen: Callable[[str], bool]
 ) -> list[Protection]:
     protections = []
-    for found in list_protections(view, now):
-        if is_seen(found.service):
-            protections.append(found)
+    for protection in list_protections(view, now):
+        if is_seen(protection.service):
+            protections.append(protection)
         await asyncio.sleep(0)  # the leader does its other work between the services
     return protections
 
@@ -187,7 +187,8 @@ async def accept(call: Call) -> Response:
         loss = _find_loss(view, reference, now)
         if loss:
             return accept_loss(view, loss)
-        return list(accept_copies(view, _find_unusable(view, reference)[1], now))
+        _, unusable = _find_unusable(view, reference)
+        return list(accept_copies(view, unusable, now))
 
     now = await call.time()
     if any(_give_up_writes(call.view, reference, now)):
@@ -196,9 +197,11 @@ async def accept(call: Call) -> Response:
     if is_with_its_volumes(call.view, reference):
         return respond.json({"WasLost": False, "HasBackup": False})
     loss = _find_loss(call.view, reference, now)
-    slot, records = (
-        ((loss.service, loss.slot), []) if loss else _find_unusable(call.view, reference)
-    )
+    records: list[VolumeRecord] = []
+    if loss:
+        slot = (loss.service, loss.slot)
+    else:
+        slot, records = _find_unusable(call.view, reference)
     await call.write(decide)
     was_lost = bool(loss or records)
     has_backup = was_lost and find_last_backup(call.view, slot) is not None
@@ -382,12 +385,12 @@ async def cancel(call: Call) -> Response:
 
 
 def _find_operation(view: View, rights: Rights, run: str) -> Operation:
-    found = next(
+    match = next(
         (operation for operation in view.operations().values() if operation.run == run), None
     )
-    if found is None or not sees_named(view, rights, Kind.SERVICE, found.service):
+    if match is None or not sees_named(view, rights, Kind.SERVICE, match.service):
         raise NotFoundError("operation", run)
-    return found
+    return match
 
 
 HANDLERS: Mapping[str, CallHandler] = {

@@ -117,7 +117,7 @@ class Planning:
     """The plan handler.  `parts` maps route names to handlers that use only a call's view."""
 
     def __init__(self, parts: Mapping[str, CallHandler]) -> None:
-        self._parts = parts
+        self._handlers_by_route = parts
 
     def handlers(self) -> Mapping[str, CallHandler]:
         """Return the handlers by route name."""
@@ -132,8 +132,10 @@ class Planning:
         wants_forecast = not call.request.flag("answers")
         answers = []
         size = 0
-        for number, asked in enumerate(body.requests):
-            answers.append(await self._answer(call, forecast, planned_id(body.seed, number), asked))
+        for number, planned_request in enumerate(body.requests):
+            answers.append(
+                await self._answer(call, forecast, planned_id(body.seed, number), planned_request)
+            )
             size += len(answers[-1].body or b"")
             if size > MOST_ANSWER_BYTES and not call.rights.is_root:
                 raise BadRequestError("the answers of this plan exceed 16 MiB: plan less at once")
@@ -144,8 +146,8 @@ class Planning:
         if not wants_forecast:
             return respond.json(Planned(answers=answers))
         needs = _list_needs(call, before, forecast)
-        found, is_exact = await _predict_outcome(before, now, forecast)
-        seen = seen_differences(before, call.rights, found)
+        predicted, is_exact = await _predict_outcome(before, now, forecast)
+        seen = seen_differences(before, call.rights, predicted)
         return respond.json(
             Planned(answers=answers, differences=seen, is_exact=is_exact, needs=needs)
         )
@@ -153,20 +155,20 @@ class Planning:
     async def apply_requests(self, call: Call, forecast: Forecast) -> None:
         """Carry out the call's requests on the copy.  Raises the error of the first that fails."""
         body = read_json(call.request, _decode, _Body())
-        for number, asked in enumerate(body.requests):
-            handler, request = self.route(call.request, asked)
+        for number, planned_request in enumerate(body.requests):
+            handler, request = self.route(call.request, planned_request)
             request_id = planned_id(body.seed, number)
             await handler(_PlannedCall(call.cluster, request, request_id, forecast))
             await asyncio.sleep(0)
 
     async def _answer(
-        self, call: Call, forecast: Forecast, request_id: RequestID, asked: Asked
+        self, call: Call, forecast: Forecast, request_id: RequestID, planned_request: Asked
     ) -> Answer:
         grants: tuple[str, ...] = ()
-        is_own = call.request.flag("answers") and call.request.flag("own-needs")
-        call_class = _OwnNeedsCall if is_own else _PlannedCall
+        checks_own_needs = call.request.flag("answers") and call.request.flag("own-needs")
+        call_class = _OwnNeedsCall if checks_own_needs else _PlannedCall
         try:
-            handler, request = self.route(call.request, asked)
+            handler, request = self.route(call.request, planned_request)
             response = await handler(call_class(call.cluster, request, request_id, forecast))
         except SwarmError as error:
             response = respond.refusal(error)
@@ -180,7 +182,7 @@ class Planning:
     def route(self, around: Request, asked: Asked) -> tuple[CallHandler, Request]:
         """Return the handler and the request for one part of a plan.  Raises SwarmError."""
         match = routes.find(asked.method, asked.path)
-        if match.name not in self._parts:
+        if match.name not in self._handlers_by_route:
             raise BadRequestError(f"{asked.method} {asked.path} cannot be planned")
         request = msgspec.structs.replace(
             around,
@@ -198,7 +200,7 @@ class Planning:
 
         async def handler(call: Call) -> Response:
             call.request = scoped(call.view, match.name, call.request)
-            return await self._parts[match.name](call)
+            return await self._handlers_by_route[match.name](call)
 
         return handler, request
 
@@ -253,26 +255,26 @@ async def _predict_outcome(
 
     Differences that would come about without the requests are left out.
     """
-    found, is_exact = await _run_and_compare(before, forecast)
-    if all(difference.action for difference in found):
-        return found, is_exact
+    predicted, is_exact = await _run_and_compare(before, forecast)
+    if all(difference.action for difference in predicted):
+        return predicted, is_exact
     baseline, _ = await _run_and_compare(before, Forecast(before, now))
-    return beyond(found, baseline), is_exact
+    return beyond(predicted, baseline), is_exact
 
 
 async def _run_and_compare(before: View, forecast: Forecast) -> tuple[Sequence[Difference], bool]:
-    asked = forecast.view()
-    shorter, is_exact = fast_forwarded(asked, HORIZON)
-    if shorter:
-        forecast.change(*shorter)
+    requested_state = forecast.view()
+    shortcuts, is_exact = fast_forwarded(requested_state, HORIZON)
+    if shortcuts:
+        forecast.change(*shortcuts)
     for _ in forecast.run():
         await asyncio.sleep(0)
-    found = []
+    predicted = []
     compared = 0
-    for difference in differences(before, asked, forecast.view(), forecast.least):
+    for difference in differences(before, requested_state, forecast.view(), forecast.least):
         compared += 1
         if difference is not None:
-            found.append(difference)
+            predicted.append(difference)
             # An update compares all fields of the spec, however few have changed.
             compared += (
                 _COMPARISONS_PER_UPDATE if difference.action == "update" else len(difference.fields)
@@ -280,4 +282,4 @@ async def _run_and_compare(before: View, forecast: Forecast) -> tuple[Sequence[D
         if compared >= _COMPARISONS_PER_TURN:
             compared = 0
             await asyncio.sleep(0)
-    return found, is_exact
+    return predicted, is_exact

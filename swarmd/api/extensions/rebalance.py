@@ -38,8 +38,10 @@ async def rebalance(call: Call) -> Response:
         await asyncio.sleep(0)
 
     def decide(newest: View, _now: Timestamp) -> Sequence[Change]:
-        found = (newest.service(service.id) for service in services if service.name not in skipped)
-        return [_request_rebalancing(service) for service in found if service]
+        current_records = (
+            newest.service(service.id) for service in services if service.name not in skipped
+        )
+        return [_request_rebalancing(service) for service in current_records if service]
 
     requested = {service.name for service in services} - skipped.keys()
     forecast = Forecast(view, now)

@@ -166,9 +166,9 @@ def _find_by_name(view: View, name: str) -> Receiver | None:
 
 
 def _require_receiver(view: View, name: str) -> Receiver:
-    if (found := _find_by_name(view, name)) is None:
+    if (receiver := _find_by_name(view, name)) is None:
         raise NotFoundError("receiver", name)
-    return found
+    return receiver
 
 
 async def _list(call: Call) -> Response:
@@ -202,7 +202,7 @@ async def _mute(call: Call) -> Response:
     if not 0 <= body.duration <= _LONGEST_MUTE:
         raise BadRequestError("a mute lasts at most 30 days: remove the receiver instead")
 
-    def chosen(view: View) -> list[Receiver]:
+    def select_receivers(view: View) -> list[Receiver]:
         named = {name: _require_receiver(view, name) for name in body.names}.values()
         if heartbeats := [receiver.name for receiver in named if receiver.heartbeat]:
             raise BadRequestError(
@@ -216,22 +216,24 @@ async def _mute(call: Call) -> Response:
         def change(receiver: Receiver) -> Change:
             summary = f"muted the receiver {receiver.name} for {duration_text(body.duration)}"
             summary = summary if body.duration else f"unmuted the receiver {receiver.name}"
-            record = replace(receiver, muted_until=body.duration and now + body.duration)
+            record = replace(receiver, muted_until=now + body.duration if body.duration else 0)
             return PutReceiver(record=record, reason=Reason(Cause.RECEIVER, summary))
 
-        return list(map(change, chosen(view)))
+        return list(map(change, select_receivers(view)))
 
     await call.write(decide)
-    return respond.json({"Names": sorted(receiver.name for receiver in chosen(call.view))})
+    return respond.json(
+        {"Names": sorted(receiver.name for receiver in select_receivers(call.view))}
+    )
 
 
 async def _remove(call: Call) -> Response:
     """Remove a receiver (204), with the messages that wait for it."""
 
     def decide(view: View, _now: Timestamp) -> Sequence[Change]:
-        found = _require_receiver(view, call.request.params["id"])
-        reason = Reason(Cause.RECEIVER, f"removed the receiver {found.name}")
-        return [Delete(kind=Kind.RECEIVER, id=found.id, reason=reason)]
+        receiver = _require_receiver(view, call.request.params["id"])
+        reason = Reason(Cause.RECEIVER, f"removed the receiver {receiver.name}")
+        return [Delete(kind=Kind.RECEIVER, id=receiver.id, reason=reason)]
 
     await call.write(decide)
     return respond.empty(204)

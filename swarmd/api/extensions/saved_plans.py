@@ -86,18 +86,22 @@ class SavedPlans:
         check_level(view, STACKS_LEVEL, "saved plans")
         author = None if call.rights.is_root else call.request.caller
         changes = (await self._combine_writes(call, body, version, author))(view, now)
-        found, is_exact = await forecast_of(view, now, changes)
-        found = seen_differences(view, call.rights, found)
-        answer = {"ID": "", "Differences": found, "IsExact": is_exact}
-        if not any(difference.action for difference in found):
+        differences, is_exact = await forecast_of(view, now, changes)
+        differences = seen_differences(view, call.rights, differences)
+        answer = {"ID": "", "Differences": differences, "IsExact": is_exact}
+        if not any(difference.action for difference in differences):
             return respond.json(answer)
-        hosts = {task.after for difference in found for task in difference.tasks if task.after}
+        hosts = {
+            task.after for difference in differences for task in difference.tasks if task.after
+        }
         content = _Sealed(
             body=msgspec.Raw(call.request.body),
             version=(version.major, version.minor),
             basis=basis_of(view, forked(view, changes, now), stack, hosts),
             waiting={
-                difference.name: difference.waiting for difference in found if difference.waiting
+                difference.name: difference.waiting
+                for difference in differences
+                if difference.waiting
             },
             author=author and replace(author, digest=""),
         )
@@ -127,10 +131,10 @@ class SavedPlans:
         body = _with_current_versions(_decode(bytes(content.body)), view)
         author = content.author or call.request.caller
         write = await self._combine_writes(call, body, ApiVersion(*content.version), author)
-        found, _ = await forecast_of(view, now, write(view, now))
+        differences, _ = await forecast_of(view, now, write(view, now))
         unfit = [
             difference
-            for difference in found
+            for difference in differences
             if difference.action and difference.waiting > content.waiting.get(difference.name, 0)
         ]
         _refuse_if_outdated(
@@ -163,8 +167,8 @@ class SavedPlans:
     ) -> Decide:
         """Run the requests' handlers, and combine their writes."""
         request = replace(call.request, version=version, caller=author)
-        around = Call(call.cluster, request, call.request_id)
-        write = await combine_requests(self._planning, around, body.requests, body.seed)
+        outer_call = Call(call.cluster, request, call.request_id)
+        write = await combine_requests(self._planning, outer_call, body.requests, body.seed)
         return lambda view, now: check_changes(view, write(view, now), now, author)
 
 
@@ -178,12 +182,15 @@ def _with_current_versions(body: _Body, view: View) -> _Body:
     An update that changed no field then does not make the plan outdated.
     """
     version = {"version": str(view.index)}
-    requests = tuple(replace(asked, query={**asked.query, **version}) for asked in body.requests)
+    requests = tuple(
+        replace(request, query={**request.query, **version}) for request in body.requests
+    )
     return replace(body, requests=requests)
 
 
 def _store_plan(view: View, plan: SavedPlan) -> Sequence[Change]:
     check_new(view, Kind.PLAN, plan.id)
+    # The newest KEPT - 1 plans stay, which leaves room for the new one.
     oldest = list(view.plans())[: 1 - KEPT]
     return [PutPlan(record=plan), *(Delete(kind=Kind.PLAN, id=identity) for identity in oldest)]
 

@@ -99,13 +99,13 @@ async def history(call: Call) -> Response:
     """Respond with the kept revisions of a stack, oldest first."""
     stack = call.request.params["id"]
     view = _fork_with_current_revision(call.view, stack)
-    found = [_summarize(view, revision, call.rights) for revision in revisions(view, stack)]
+    summaries = [_summarize(view, revision, call.rights) for revision in revisions(view, stack)]
     if not call.rights.sees_specs:  # the cause of a failure may quote a spec
-        found = [
+        summaries = [
             {**entry, "Outcome": "failed"} if str(entry["Outcome"]).startswith("failed") else entry
-            for entry in found
+            for entry in summaries
         ]
-    return respond.json(found)
+    return respond.json(summaries)
 
 
 async def inspect(call: Call) -> Response:
@@ -132,10 +132,10 @@ async def diff(call: Call) -> Response:
     query = call.request.query
     view = _fork_with_current_revision(call.view, stack)
     second = _find_numbered(view, stack, query.get("to", "")).number
-    given = query.get("from") or str(second - 1)
-    first = 0 if given == "0" else _find_numbered(view, stack, given).number
-    found = list(compared(view, stack, first, second))
-    return respond.json({"From": first, "To": second, "Differences": found})
+    from_text = query.get("from") or str(second - 1)
+    first = 0 if from_text == "0" else _find_numbered(view, stack, from_text).number
+    differences = list(compared(view, stack, first, second))
+    return respond.json({"From": first, "To": second, "Differences": differences})
 
 
 async def plan_rollback(call: Call) -> Response:
@@ -150,11 +150,11 @@ async def plan_rollback(call: Call) -> Response:
         warnings = [*decision.hints, *warnings]
         changes = decision.lasting
         data = {"Data": decision.restored}
-    found, is_exact = await forecast_of(view, now, changes)
+    differences, is_exact = await forecast_of(view, now, changes)
     return respond.json(
         {
             "To": target.number,
-            "Differences": seen_differences(view, call.rights, found),
+            "Differences": seen_differences(view, call.rights, differences),
             "IsExact": is_exact,
             "Images": sorted(set(decision.images)),
             "Warnings": warnings,
@@ -186,15 +186,17 @@ def _prepare_rollback(
     call: Call, view: View, now: Timestamp
 ) -> tuple[StackRevision, RollbackDecision]:
     stack = call.request.params["id"]
-    given = call.request.query.get("to", "")
+    target_text = call.request.query.get("to", "")
     view = _fork_with_current_revision(view, stack)
-    decision = RollbackDecision
+    decision_class = RollbackDecision
     if call.request.flag("with-data"):
-        decision = UndoDecision
-        given = given or str(find_save(view, stack).revision)
-    target = _find_numbered(view, stack, given) if given else _find_previous(view, stack)
+        decision_class = UndoDecision
+        target_text = target_text or str(find_save(view, stack).revision)
+    target = (
+        _find_numbered(view, stack, target_text) if target_text else _find_previous(view, stack)
+    )
     keeps_secrets = call.request.flag("keep-secrets")
-    return target, decision(view, now, target, call.request_id, keeps_secrets=keeps_secrets)
+    return target, decision_class(view, now, target, call.request_id, keeps_secrets=keeps_secrets)
 
 
 def _find_previous(view: View, stack: str) -> StackRevision:
@@ -203,12 +205,14 @@ def _find_previous(view: View, stack: str) -> StackRevision:
     That is never a deployment that has just failed. Revisions at which the stack was removed are
     skipped, because a rollback must not remove it again.
     """
-    kept = revisions(view, stack)
-    while kept and (not kept[-1].principals or kept[-1].action.startswith(AUTOMATIC_ROLLBACK)):
-        kept.pop()
-    if len(kept) < 2:
+    candidates = revisions(view, stack)
+    while candidates and (
+        not candidates[-1].principals or candidates[-1].action.startswith(AUTOMATIC_ROLLBACK)
+    ):
+        candidates.pop()
+    if len(candidates) < 2:
         raise ConflictError(f"stack {stack} has no earlier revision")
-    for revision in reversed(kept[:-1]):
+    for revision in reversed(candidates[:-1]):
         if not _is_empty(view, revision):
             return revision
     raise ConflictError(f"stack {stack} has no earlier revision with services").with_steps(
@@ -259,22 +263,21 @@ async def report(call: Call) -> Response:
         revision = replace(revision, files=files, warnings=warnings)
         is_sending = atomic is not None and atomic.state is AtomicState.SENDING
         if body.error and (atomic is None or is_sending):
-            return [
-                failed(
-                    revision, " ".join(without_values(body.error).split())[:_MAX_ERROR_CHARS], now
-                )
-            ]
+            cause = " ".join(without_values(body.error).split())[:_MAX_ERROR_CHARS]
+            return [failed(revision, cause, now)]
         if atomic and is_sending:
             revision = replace(revision, atomic=replace(atomic, state=AtomicState.WATCHED))
-        is_of_up = atomic is not None and atomic.is_guarded and is_sending
+        completes_up = atomic is not None and atomic.is_guarded and is_sending
         return [
             PutStackRevision(record=revision),
-            *(_remove_uploads(view, revision) if is_of_up else ()),
+            *(_remove_uploads(view, revision) if completes_up else ()),
         ]
 
     await call.write(decide)
-    made = _find_made_by(call.view, call.request.params["id"], call.author.deployment)
-    return respond.json({"Revision": _summarize(call.view, made, call.rights) if made else None})
+    reported = _find_made_by(call.view, call.request.params["id"], call.author.deployment)
+    return respond.json(
+        {"Revision": _summarize(call.view, reported, call.rights) if reported else None}
+    )
 
 
 def list_upload_removals(
@@ -322,7 +325,7 @@ async def progress(call: Call) -> Response:
     since = call.request.query.get("since", "")
     if not re.fullmatch("[0-9]{0,19}", since):
         raise BadRequestError("invalid since: write the number of a revision")
-    newest = max((kept.number for kept in revisions(view, stack)), default=0)
+    newest = max((stored.number for stored in revisions(view, stack)), default=0)
     if since:
         base = int(since)
     elif revision:
@@ -334,7 +337,9 @@ async def progress(call: Call) -> Response:
     excused = find_bystanders(view, stack, before) if revision else ()
     services = judged(view, view.services_in(stack), now, 0 if atomic else int(timeout), excused)
     failures = [service.name for service in services if service.has_failed]
-    way_back = find_working_revision(view, stack, before, failures) if revision and failures else 0
+    working_revision = (
+        find_working_revision(view, stack, before, failures) if revision and failures else 0
+    )
     return respond.json(
         {
             "Index": view.index,
@@ -343,7 +348,7 @@ async def progress(call: Call) -> Response:
             "Superseded": list_superseded(view, stack, base),
             "Stopping": list_stopping_services(view, stack),
             "Revision": revision and _summarize(view, revision, call.rights),
-            **({"WayBack": way_back} if way_back else {}),
+            **({"WayBack": working_revision} if working_revision else {}),
             **show_undo(view, stack),
         }
     )

@@ -56,7 +56,11 @@ async def _list_changes(call: Call, since: int) -> dict[str, object]:
     )
     return {
         "NodeIDs": list(view.nodes()),
-        "TaskIDs": [key for own in view.services_with_tasks().values() for key in own],
+        "TaskIDs": [
+            task_id
+            for service_tasks in view.services_with_tasks().values()
+            for task_id in service_tasks
+        ],
         "Nodes": msgspec.Raw(await encoded_array(nodes)),
         "Tasks": msgspec.Raw(await encoded_array(tasks)),
     }

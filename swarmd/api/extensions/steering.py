@@ -19,13 +19,13 @@ from swarmd.store.view import View
 
 
 def _list_abort_warnings(view: View, service: Service) -> list[str]:
-    to = way_back(view, service)
-    if to is None:
+    rollback_target = way_back(view, service)
+    if rollback_target is None:
         return []
-    restored = restore_version(view, service, to, is_manual=False).spec
+    restored = restore_version(view, service, rollback_target, is_manual=False).spec
     return [
-        *list_data_warnings(view, service, to),
-        *describe_kept_data_settings(to.spec, restored),
+        *list_data_warnings(view, service, rollback_target),
+        *describe_kept_data_settings(rollback_target.spec, restored),
         *describe_lost_protection(view.spec(service), restored),
         *describe_unchanged_files(view, view.spec(service), restored),
     ]

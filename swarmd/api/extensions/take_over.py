@@ -38,13 +38,19 @@ class TakeOverHandlers:
         """Respond with the containers of the project on each node."""
         view = self._view()
         stack = scoped(view, "stack_installations", request).params["id"]
-        found, missing = await self._calls().collect(view, stack)
+        installations, missing = await self._calls().collect(view, stack)
         if not request.rights.is_root:  # the members of a network may be anybody's
-            for node_id, installation in found.items():
+            for node_id, installation in installations.items():
                 networks = dict.fromkeys(installation.networks, ())
-                found[node_id] = msgspec.structs.replace(installation, networks=networks)
-        removed = {key: found.pop(key) for key in list(found) if found[key].is_removed}
-        return respond.json({"Installations": found, "Removed": removed, "Missing": missing})
+                installations[node_id] = msgspec.structs.replace(installation, networks=networks)
+        removed = {
+            host_id: installations.pop(host_id)
+            for host_id in list(installations)
+            if installations[host_id].is_removed
+        }
+        return respond.json(
+            {"Installations": installations, "Removed": removed, "Missing": missing}
+        )
 
     async def send_order(self, request: Request) -> Response:
         """Pass an order to the node in `node`, and respond with its status."""

@@ -59,22 +59,24 @@ class TimeResets:
             if cluster is None or cluster.time_resets != before.time_resets:
                 raise ConflictError("somebody else has just reset the time: see `swarmd status`")
             reset = TimeReset(at=now, step=step, right_until=right_until)
-            if cluster.route_ca and self._is_early(cluster.route_ca.certificate, reset.new_time):
+            if cluster.route_ca and self._is_not_yet_valid(
+                cluster.route_ca.certificate, reset.new_time
+            ):
                 cluster = replace(cluster, route_ca=None)
             return [PutCluster(record=replace(cluster, time_resets=(*cluster.time_resets, reset)))]
 
         await call.write(decide)
 
-    def _is_early(self, certificate: str, now: Timestamp) -> bool:
+    def _is_not_yet_valid(self, certificate: str, now: Timestamp) -> bool:
         return now < self._crypto.facts(certificate).not_before
 
     def _list_warnings(self, cluster: Cluster, now: Timestamp) -> Iterator[str]:
-        if cluster.route_ca and self._is_early(cluster.route_ca.certificate, now):
+        if cluster.route_ca and self._is_not_yet_valid(cluster.route_ca.certificate, now):
             yield (
                 "the CA of the routes is dated in the future, so the reset replaces it. Afterwards, "
                 "give clients the new one from `swarmd route ca`"
             )
-        if self._is_early(cluster.root_certificate, now):
+        if self._is_not_yet_valid(cluster.root_certificate, now):
             yield (
                 "the swarm's root certificate is dated in the future, so clients of the remote API "
                 "refuse it. After the reset, replace it with `swarmd swarm ca --rotate`"
@@ -90,14 +92,14 @@ async def _find_right_until(view: View, now: Timestamp, step: int) -> Timestamp:
     """
     if step > 0:
         down = (node for node in view.nodes().values() if node.status.state is NodeState.DOWN)
-        leased = [node.status.since for node in down if leases_on(view, node)]
-        return max(0, min([now - HOUR, *leased]) - 1)
+        lease_starts = [node.status.since for node in down if leases_on(view, node)]
+        return max(0, min([now - HOUR, *lease_starts]) - 1)
     times = {time async for time in _pace(list_event_times(view))}
-    later = now
+    gap_end = now
     async for time in _pace(merge_with_history(view, times)):
-        if time < later + step:
+        if time < gap_end + step:
             return time
-        later = min(later, time)
+        gap_end = min(gap_end, time)
     return 0
 
 

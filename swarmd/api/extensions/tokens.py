@@ -110,7 +110,8 @@ async def create(call: Call) -> Response:
 
     await call.write(decide)
     assert call.view.cluster is not None
-    return respond.json({"Root": call.view.cluster.signing_root[0]}, status=201)
+    root_certificate, _ = call.view.cluster.signing_root
+    return respond.json({"Root": root_certificate}, status=201)
 
 
 def _read_digest(body: _Body) -> str:

@@ -88,7 +88,9 @@ def _describe_counts(series: Series) -> dict[str, Sequence[int | None]]:
     length = max(len(series.cores), len(series.answers))
 
     def pad(points: Sequence[float]) -> list[int]:
-        return ([0] * length + [round(point) for point in points])[len(points) :]
+        """Return the newest `length` points, rounded, with zeros in front if there are fewer."""
+        padded = [0] * length + [round(point) for point in points]
+        return padded[len(points) :]
 
     classes = series.answer_times[: len(_CLASS_ENDS_MS)] or [()]
     steps = [list(accumulate(counts)) for counts in zip(*map(pad, classes), strict=True)]

@@ -17,8 +17,8 @@ def vacating(vacate: Vacate, is_stop_pending: Callable[[], bool] = bool) -> Mapp
         outcome = await vacate(request.flag("engine"))
         if isinstance(outcome, str):
             return respond.json({"Stopped": 0, "Stopping": 0, "Skipped": outcome})
-        asked, left = outcome
-        counts = {"Stopped": asked - left, "Stopping": left}
-        return respond.json(counts | {"IsPending": bool(left) and is_stop_pending()})
+        asked_count, still_running = outcome
+        counts = {"Stopped": asked_count - still_running, "Stopping": still_running}
+        return respond.json(counts | {"IsPending": bool(still_running) and is_stop_pending()})
 
     return {"node_vacate": handle}

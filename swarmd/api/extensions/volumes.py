@@ -1,4 +1,7 @@
-"""`/swarmd/volumes` and `/swarmd/backups`.  The manager that is asked asks the nodes, or restic."""
+"""`/swarmd/volumes` and `/swarmd/backups`: the volumes of all nodes, and their backups.
+
+The manager that receives a request asks the nodes, or restic, itself.
+"""
 
 import asyncio
 import contextlib
@@ -90,16 +93,19 @@ class VolumeHandlers:
 
     async def collect(self) -> Mapping[NodeID, Sequence[Volume]]:
         """Return the volumes of the nodes that answer."""
-        return (await self._reports().collect(self._view(), with_sizes=False))[0]
+        inventory, _ = await self._reports().collect(self._view(), with_sizes=False)
+        return inventory
 
     async def of_nodes(self, request: Request) -> Response:
         """Respond with each node's volumes; with their `sizes` and foreign `writers` if those are set."""
         view = self._view()
         rights = request.rights
-        found, errors = await self._reports().collect(view, with_sizes=request.flag("sizes"))
-        body = await self._show(view, rights, found, errors)
+        inventory, errors = await self._reports().collect(view, with_sizes=request.flag("sizes"))
+        body = await self._show(view, rights, inventory, errors)
         if request.flag("writers"):
-            writers = await self._reports().collect_writers(view, found.keys(), with_stopped=True)
+            writers = await self._reports().collect_writers(
+                view, inventory.keys(), with_stopped=True
+            )
             body["Writers"] = {
                 node_id: list(_show_writers(view, rights, of_node))
                 for node_id, of_node in writers.items()
@@ -108,14 +114,16 @@ class VolumeHandlers:
 
     async def list_for(self, view: View, rights: Rights, *, timeout_s: Seconds) -> object:
         """Return the body of `of_nodes` for this caller, from the nodes that answer in that time."""
-        found, errors = await self._reports().collect(view, with_sizes=False, timeout_s=timeout_s)
-        return await self._show(view, rights, found, errors)
+        inventory, errors = await self._reports().collect(
+            view, with_sizes=False, timeout_s=timeout_s
+        )
+        return await self._show(view, rights, inventory, errors)
 
     async def _show(
         self,
         view: View,
         rights: Rights,
-        found: Mapping[NodeID, Sequence[Volume]],
+        inventory: Mapping[NodeID, Sequence[Volume]],
         errors: Mapping[NodeID, str],
     ) -> dict[str, object]:
         missing = [
@@ -126,7 +134,7 @@ class VolumeHandlers:
                 **self._advise(view, node),
             }
             for node in view.nodes().values()
-            if node.id not in found and not node.status.has_left
+            if node.id not in inventory and not node.status.has_left
         ]
         volumes = []
         own_tasks = _own_task_names(view, rights)
@@ -136,7 +144,7 @@ class VolumeHandlers:
             if stack_of(view.spec(service))
             for task in find_stopped_servers(view, service, view.time)
         }
-        for volume in node_volumes(view, found, exited):
+        for volume in node_volumes(view, inventory, exited):
             users = {*volume.used_by, *volume.tasks}
             if sees_volume(view, rights, volume.name) or own_tasks & users:
                 volumes.append(_hide_other_users(view, rights, volume))
@@ -172,9 +180,9 @@ class VolumeHandlers:
         view = self._view()
         name = request.params["id"]
         node = find_unique_node(view, request.query.get("node", ""))
-        (found,) = node_volumes(view, {node.id: [Volume(name=name, driver="local")]})
-        if found.state in (State.IN_USE, State.IDLE):
-            raise ConflictError(f"volume {name} is used by {found.used_by[0]}: remove that first")
+        (volume,) = node_volumes(view, {node.id: [Volume(name=name, driver="local")]})
+        if volume.state in (State.IN_USE, State.IDLE):
+            raise ConflictError(f"volume {name} is used by {volume.used_by[0]}: remove that first")
         if request.flag("ended-tasks"):
             await self._reports().release(node, name)
         await self._reports().remove(node, name)
@@ -189,19 +197,21 @@ class VolumeHandlers:
             raise NotFoundError("task", task_id)
         if request.caller and not request.rights.is_root:
             check_exec(view, task, request.caller)
-        asked = read_json(request, msgspec.json.Decoder(_Naming).decode, _Naming())
+        naming = read_json(request, msgspec.json.Decoder(_Naming).decode, _Naming())
         spec = view.spec_of(task)
         node = find_node(view, task.node_id)
         stack = stack_of(spec) or spec.name  # as `swarmd protect` names the stack of a lone service
-        is_own = asked.name.startswith(f"{stack}_{UNNAMED}") and VOLUME_NAME.fullmatch(asked.name)
-        if not (is_own and sees_volume(view, request.rights, asked.name)):
+        is_stack_name = naming.name.startswith(f"{stack}_{UNNAMED}") and VOLUME_NAME.fullmatch(
+            naming.name
+        )
+        if not (is_stack_name and sees_volume(view, request.rights, naming.name)):
             raise BadRequestError(f"give a volume's name that begins with {stack}_{UNNAMED}")
-        (old,) = node_volumes(view, {node.id: [Volume(name=asked.volume, driver="local")]})
-        if not old.is_anonymous or old.used_by:
+        (anonymous,) = node_volumes(view, {node.id: [Volume(name=naming.volume, driver="local")]})
+        if not anonymous.is_anonymous or anonymous.used_by:
             raise BadRequestError("give an anonymous volume that no service mounts by its name")
-        aside = name_kept_copy(asked.name, view.time)
-        names = (aside,) if asked.is_set_aside else (asked.name, aside)
-        order = NameOrder(task_id=task.id, stack=stack, volume=old.name, names=names)
+        aside_name = name_kept_copy(naming.name, view.time)
+        names = (aside_name,) if naming.is_set_aside else (naming.name, aside_name)
+        order = NameOrder(task_id=task.id, stack=stack, volume=anonymous.name, names=names)
         return respond.json({"Name": await self._reports().name_volume(node, order)})
 
     async def inspect_folder(self, request: Request) -> Response:
@@ -257,23 +267,24 @@ class VolumeHandlers:
     async def backups(self, request: Request) -> Response:
         """Respond with the backups of the service or slot in `of`; without it, of the swarm's state.
 
-        Those of a twin are listed only with `all`, so that no client takes one for the latest.
+        A twin is another swarm that descends from the same state.  Its backups are listed only
+        with `all`, so that no client takes one of them for this swarm's latest.
         """
         view = self._view()
         reference = request.query.get("of", "")
         check_slot(view, request.rights, reference)
-        service, found = await self._catalog.backups(view, reference)
+        service, all_backups = await self._catalog.backups(view, reference)
         assert view.cluster is not None
         ancestry = find_ancestry(view.cluster)
-        foreign = find_foreign_ids(ancestry, found)
+        foreign_ids = find_foreign_ids(ancestry, all_backups)
         shown = [
             msgspec.structs.replace(
                 shown_backup(service, backup),
                 writer=ancestry.identify(backup.mark, backup.at),
-                is_foreign=backup.id in foreign or msgspec.UNSET,
+                is_foreign=backup.id in foreign_ids or msgspec.UNSET,
             )
-            for backup in found
-            if backup.id not in foreign or request.flag("all")
+            for backup in all_backups
+            if backup.id not in foreign_ids or request.flag("all")
         ]
         return respond.json(shown)
 
@@ -281,8 +292,8 @@ class VolumeHandlers:
         """Create the repository at a location, or verify that a secret opens the one there."""
         view = self._view()
         check_level(view, OPERATIONS_LEVEL, "backups of volumes")
-        asked = read_json(request, msgspec.json.Decoder(_Repository).decode, _Repository())
-        await self._catalog.create(view, asked.location, asked.secret_name)
+        repository = read_json(request, msgspec.json.Decoder(_Repository).decode, _Repository())
+        await self._catalog.create(view, repository.location, repository.secret_name)
         return respond.empty()
 
 

@@ -60,9 +60,9 @@ class Forecasting:
         for changes in _read_changes(forecast, call.request.query, now):
             forecast.change(*changes)
             await asyncio.sleep(0)  # let the leader do its other work
-        shorter, is_exact = fast_forwarded(forecast.view(), HORIZON)
-        if shorter:
-            forecast.change(*shorter)
+        shortcuts, is_exact = fast_forwarded(forecast.view(), HORIZON)
+        if shortcuts:
+            forecast.change(*shortcuts)
         for _ in forecast.run():
             await asyncio.sleep(0)
         after = forecast.view()
@@ -72,12 +72,12 @@ class Forecasting:
             *_warn_of_left_volumes(view, moves),
             *_warn_of_lost_quorum(after),
         ]
-        found = {"Services": moves, "IsExact": is_exact, "Warnings": warnings}
-        if left := list(_list_left_data(view, after)):
-            found["LeftData"] = left
+        answer = {"Services": moves, "IsExact": is_exact, "Warnings": warnings}
+        if left_data := list(_list_left_data(view, after)):
+            answer["LeftData"] = left_data
         if call.request.flag("any-down"):
-            found |= await _fail_each(forecast, call.request.query.get("after", ""), now)
-        return respond.json(found)
+            answer |= await _fail_each(forecast, call.request.query.get("after", ""), now)
+        return respond.json(answer)
 
 
 async def _fail_each(settled: Forecast, after: str, now: Timestamp) -> dict[str, object]:
@@ -181,14 +181,14 @@ def _read_changes(
 
 def _add_nodes(view: View, text: str, now: Timestamp) -> Sequence[Change]:
     """Add empty, active nodes with the resources, labels and role of another.  Raises SwarmError."""
-    found = re.fullmatch(r"([^=]+)(?:=([0-9]{1,9}))?", text)
-    if found is None or not 0 < (count := int(found[2] or 1)) <= _MAX_ADDED_NODES:
+    match = re.fullmatch(r"([^=]+)(?:=([0-9]{1,9}))?", text)
+    if match is None or not 0 < (count := int(match[2] or 1)) <= _MAX_ADDED_NODES:
         raise BadRequestError(
             f"add {text}: write NODE or NODE=COUNT, with 1 to {_MAX_ADDED_NODES} nodes"
         )
-    template = find_node(view, found[1])
+    template = find_node(view, match[1])
     if template.description is None:
-        raise BadRequestError(f"node {found[1]} has not reported its resources: name another one")
+        raise BadRequestError(f"node {match[1]} has not reported its resources: name another one")
     # A new node has no data, so it is no slot's home.
     labels = without_data_labels(template.spec.labels)
     used_names = {node.hostname for node in view.nodes().values()}
