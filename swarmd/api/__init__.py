@@ -9,19 +9,19 @@ The path of a request.  From `dispatch` on, no code deals with HTTP or sockets.
 
     listen socket_activation  bind the sockets, or take them from systemd
     remote                    the TLS listener of managers
-    connections               who is at the other end
-    server send               speak HTTP
+    connections               identifies the client of each connection
+    server send               read HTTP requests and write the responses
     routes versions           find the route and negotiate the API version
-    audit                     names the clients of requests that can reveal secrets
+    audit                     records refusals, and the requests that can reveal secrets
     dispatch                  passes a `message.Request` to its handler
-    handlers                  collects the cluster's handlers
-    leader                    forwards their requests to the leader
-    cluster                   their interface to the daemon
-    read respond listing      help them parse requests and build responses
+    handlers                  collects the handlers for the cluster's objects
+    leader                    forwards requests about the cluster to the leader
+    cluster                   the handlers' interface to the daemon
+    read respond listing      help handlers to parse requests and build responses
 
 The handlers:
 
-    access/      what callers with less than all rights may do and see
+    access/      authenticates callers, and limits what they may do and see
     docker/      Docker's endpoints for the swarm's objects
     extensions/  the endpoints that Docker lacks, under `/swarmd/`
     proxy/       what the engine answers, alone or merged with the cluster's data

@@ -25,7 +25,7 @@ from swarmd.ports import Seconds
 log = logging.getLogger(__name__)
 
 #: The log message for each audited route.
-_ROUTES = {
+_LOG_MESSAGE_BY_ROUTE = {
     "backup": "a client took a backup",
     "backup_keys_reveal": "a client read the password of the backups",
     "secret_reveal": "a client read a generated secret",
@@ -38,7 +38,8 @@ _POLLED_ROUTE = "user_list"
 _CONTAINER_ACCESS_PATH = re.compile(
     r"/containers/(.+)/(archive|attach|attach/ws|exec|export)", re.DOTALL
 )
-#: A client that repeats itself is recorded once in this time, so that it evicts no other events.
+#: A client that repeats itself is recorded once in this time, so that its events do not push all
+#: others out of the history.
 _REPEAT_INTERVAL_S: Seconds = 3600.0
 #: The same interval for the commands of a token, which belongs to one person or job.
 _TOKEN_REPEAT_INTERVAL_S: Seconds = 10.0
@@ -80,8 +81,8 @@ def container_access(path: str) -> tuple[str, str]:
 
     Both are empty for any other path.
     """
-    found = _CONTAINER_ACCESS_PATH.fullmatch(unquote(path))
-    return (found[1], found[2]) if found else ("", "")
+    match = _CONTAINER_ACCESS_PATH.fullmatch(unquote(path))
+    return (match[1], match[2]) if match else ("", "")
 
 
 class Trace:
@@ -93,17 +94,18 @@ class Trace:
         self._front = front
         self._own_id = own_id
         self._now = now
-        #: When each pair of client and subject was last recorded, oldest first.
-        self._recorded: dict[tuple[str, str], Seconds] = {}
+        #: When each pair of client and subject was last recorded, oldest first.  A subject is a
+        #: route, a task's id or the text of a refusal.
+        self._recorded_at: dict[tuple[str, str], Seconds] = {}
 
     async def answered(self, route: str, request: Request) -> None:
         """Note a request that a handler has granted."""
-        if route not in _ROUTES:
+        if route not in _LOG_MESSAGE_BY_ROUTE:
             return
         client = _describe_client(request)
-        if self._is_repeated(client, route):
+        if self._was_recorded_recently(client, route):
             return
-        log.info(_ROUTES[route], extra={"client": client})
+        log.info(_LOG_MESSAGE_BY_ROUTE[route], extra={"client": client})
         if route == _POLLED_ROUTE:
             self._remember(client, route)
         elif route == "backup":
@@ -121,8 +123,10 @@ class Trace:
             extra["path"] = path
         log.info("a client reaches into a container", extra=extra)
         within = _TOKEN_REPEAT_INTERVAL_S if request.caller else _REPEAT_INTERVAL_S
-        is_new = task_id and call == "exec" and not self._is_repeated(client, task_id, within)
-        if is_new and await self._record(request, Cause.EXEC, task_id):
+        is_exec_in_task = task_id and call == "exec"
+        if not is_exec_in_task or self._was_recorded_recently(client, task_id, within):
+            return
+        if await self._record(request, Cause.EXEC, task_id):
             self._remember(client, task_id)
 
     async def refused(self, request: Request, response: Response) -> None:
@@ -135,20 +139,24 @@ class Trace:
         log.warning(
             "a request was refused", extra={"client": _describe_client(request), "reason": text}
         )
-        recent = sum(self._is_repeated(*key) for key in self._recorded if key[0] == name)
-        if recent < _MAX_REFUSALS and not self._is_repeated(name, text):
+        recent_refusals = sum(
+            self._was_recorded_recently(*key) for key in self._recorded_at if key[0] == name
+        )
+        if recent_refusals < _MAX_REFUSALS and not self._was_recorded_recently(name, text):
             self._remember(name, text)
             await self._record(request, Cause.REFUSAL, self._own_id(), text)
 
-    def _is_repeated(self, client: str, what: str, within: Seconds = _REPEAT_INTERVAL_S) -> bool:
-        last = self._recorded.get((client, what))
-        return last is not None and self._now() - last < within
+    def _was_recorded_recently(
+        self, client: str, subject: str, within: Seconds = _REPEAT_INTERVAL_S
+    ) -> bool:
+        recorded_at = self._recorded_at.get((client, subject))
+        return recorded_at is not None and self._now() - recorded_at < within
 
-    def _remember(self, client: str, what: str) -> None:
-        self._recorded.pop((client, what), None)
-        self._recorded[client, what] = self._now()
-        if len(self._recorded) > _MAX_REMEMBERED:
-            del self._recorded[next(iter(self._recorded))]
+    def _remember(self, client: str, subject: str) -> None:
+        self._recorded_at.pop((client, subject), None)
+        self._recorded_at[client, subject] = self._now()
+        if len(self._recorded_at) > _MAX_REMEMBERED:
+            del self._recorded_at[next(iter(self._recorded_at))]
 
     async def _record(self, request: Request, cause: Cause, object_id: str, text: str = "") -> bool:
         """Add an event to the history, and return whether the leader confirmed it."""

@@ -216,14 +216,18 @@ class Call:
         self.index = await self.cluster.write(write)
 
     async def time(self) -> Timestamp:
-        """The leader's current cluster time.  A view only has the time of its last change."""
+        """Return the leader's current cluster time.
+
+        A view only has the time of its last change.  The store passes the current time to each
+        write, so this method submits a write that changes nothing.
+        """
         times: list[Timestamp] = []
 
-        def look(_view: View, now: Timestamp) -> Sequence[Change]:
+        def note_time(_view: View, now: Timestamp) -> Sequence[Change]:
             times.append(now)
             return ()
 
-        await self.cluster.write(Write(request_id=RequestID(""), principal="", decide=look))
+        await self.cluster.write(Write(request_id=RequestID(""), principal="", decide=note_time))
         return times[-1]
 
 
@@ -243,25 +247,27 @@ def _author(request: Request) -> Author:
     principal = f"{request.principal}@{request.origin}"
     if not (header := request.header(DEPLOYMENT_HEADER)):
         return Author(principal)
-    deployment, *parts = (part.strip() for part in header.split(";"))
-    terms = {name: unquote(value) for name, _, value in (part.partition("=") for part in parts)}
-    if len(terms.get("message", "")) > MESSAGE_CHARS:
+    deployment, *option_texts = (part.strip() for part in header.split(";"))
+    options = {
+        name: unquote(value) for name, _, value in (part.partition("=") for part in option_texts)
+    }
+    if len(options.get("message", "")) > MESSAGE_CHARS:
         raise BadRequestError(f"the message has more than {MESSAGE_CHARS} characters: shorten it")
     try:
-        timeout = max(0, nanoseconds(terms.get("timeout", "0")))
+        timeout = max(0, nanoseconds(options.get("timeout", "0")))
     except ValueError as error:
         raise BadRequestError(f"timeout of the deployment: {error}") from error
-    if terms.get("atomic") or ("atomic" in terms and not deployment):
+    if options.get("atomic") or ("atomic" in options and not deployment):
         raise BadRequestError('write an atomic deployment as "ID; atomic", without a value')
-    atomic = AtomicState.SENDING if "atomic" in terms else None
+    atomic = AtomicState.SENDING if "atomic" in options else None
     return Author(
         principal,
         deployment,
-        message=terms.get("message", ""),
+        message=options.get("message", ""),
         atomic=atomic,
         timeout=timeout,
-        is_guarded="guarded" in terms,
-        is_expiring="expiring" in terms,
+        is_guarded="guarded" in options,
+        is_expiring="expiring" in options,
     )
 
 

@@ -35,7 +35,8 @@ class Client(NamedTuple):
     is_beside: bool
     #: The TLS connection, or None unless the client uses the remote API.
     remote: RemoteConnection | None = None
-    #: For the follower of a branch, the digest of the token whose rights all its requests have.
+    #: Set only on the connections of the process that deploys a stack from a Git branch.  All of
+    #: their requests have the rights of the token with this digest.
     token_digest: str = ""
 
 
@@ -57,7 +58,8 @@ def _describe_user(uid: int) -> str:
     with contextlib.suppress(OSError):
         if uid:
             for line in Path("/etc/passwd").read_text(errors="replace").splitlines():
-                if (fields := line.split(":"))[2:3] == [str(uid)]:
+                fields = line.split(":")  # name:password:uid:...
+                if len(fields) > 2 and fields[2] == str(uid):
                     return f"{fields[0]}(uid={uid})"
     return f"uid={uid}"
 
@@ -91,9 +93,11 @@ class _Protocol(web.RequestHandler):
             log.error("could not answer a request", extra={"path": request.path}, exc_info=exc)
         if request.writer.output_size > 0:
             raise ConnectionError("the response has already started")
-        words = " ".join((message or "").split()) or "swarmd failed to answer; its log says why"
-        refused = respond.error(status, words)
-        answer = web.Response(status=status, headers=refused.headers, body=refused.body)
+        text = " ".join((message or "").split()) or "swarmd failed to answer; its log says why"
+        error_response = respond.error(status, text)
+        answer = web.Response(
+            status=status, headers=error_response.headers, body=error_response.body
+        )
         answer.force_close()
         return answer
 
@@ -110,13 +114,13 @@ def check_aiohttp() -> None:
         return web.Response()
 
     server = web.Server(unused)
-    used = (
+    required_attributes = (
         (server, "_loop"),
         (server, "_kwargs"),
         (server(), "_message_tail"),
         (StreamWriter, "output_size"),
     )
-    if missing := [name for owner, name in used if not hasattr(owner, name)]:
+    if missing := [name for owner, name in required_attributes if not hasattr(owner, name)]:
         raise StateError(
             f"the installed aiohttp has no {', '.join(missing)}. Install the version that "
             "requirements.lock names, or use swarmd's package"

@@ -19,17 +19,17 @@ def merge_handlers(*parts: Mapping[str, Handler]) -> dict[str, Handler]:
     """Join the parts, which must have exactly one handler for each route."""
     handlers: dict[str, Handler] = {}
     for part in parts:
-        twice = handlers.keys() & part.keys()
-        assert not twice, f"two handlers for {sorted(twice)}"
+        duplicates = handlers.keys() & part.keys()
+        assert not duplicates, f"two handlers for {sorted(duplicates)}"
         handlers.update(part)
-    wanted = routes.names(routes.Kind.OURS) | routes.names(routes.Kind.MERGED)
-    wrong = wanted ^ handlers.keys()
-    assert not wrong, f"handlers and routes differ in {sorted(wrong)}"
+    route_names = routes.names(routes.Kind.OURS) | routes.names(routes.Kind.MERGED)
+    mismatches = route_names ^ handlers.keys()
+    assert not mismatches, f"handlers and routes differ in {sorted(mismatches)}"
     return handlers
 
 
 class RequestRouter:
-    """All handlers, ours and merged; each route has one."""
+    """Holds one handler for each route that swarmd answers, alone or with the engine's help."""
 
     def __init__(self, *parts: Mapping[str, Handler]) -> None:
         self._handlers = merge_handlers(*parts)
@@ -38,7 +38,8 @@ class RequestRouter:
         """Run the handler called `name`, and turn its errors into Docker's error responses."""
         try:
             check_role(name, request)
-            return await shown(name, request, await self._handlers[name](request.with_user()))
+            response = await self._handlers[name](request.with_user())
+            return await shown(name, request, response)
         except SwarmError as error:
             if error.advice.steps and not request.rights.is_root:
                 error.with_steps(*name_administrator(error.advice.steps))

@@ -64,8 +64,8 @@ HEADERS = ("content-type", "user-agent", "x-registry-auth", DEPLOYMENT_HEADER)
 #: A client that retries can set its own request id here.  Requests with one id take effect once.
 REQUEST_ID_HEADER = "x-swarmd-request-id"
 
-#: Answered locally if there is no leader: locked managers need the unlock key to elect one, and
-#: the lost quorum is a problem.
+#: The routes that a manager answers itself if there is no leader.  Locked managers need the unlock
+#: key before they can elect a leader, and the list of problems must be able to report a lost quorum.
 ALONE = frozenset({"swarm_unlock_key", "problem_list"})
 
 #: An empty write that precedes a read.  It confirms that this manager still leads: otherwise
@@ -106,9 +106,10 @@ class ForwardedRequest(msgspec.Struct, frozen=True, kw_only=True, array_like=Tru
     body: bytes
     principal: str
     origin: str
-    #: the forwarding manager accepts the body's first chunk inside `ForwardedResponse`
+    #: Whether the forwarding manager accepts the body's first chunk inside `ForwardedResponse`.
     takes_body: bool = False
-    #: counts as the forwarding manager's confirmation of the leader, for this request only
+    #: The forwarding manager's Raft id and term.  They count as its confirmation that the receiver
+    #: still leads, for this request only.
     witness: Witness | None = None
     #: Sent only from `model.features.RIGHTS_LEVEL` on.  An older leader would ignore the field, and
     #: treat the caller as the socket's owner.
@@ -138,11 +139,11 @@ class ForwardedResponse(msgspec.Struct, frozen=True, kw_only=True, array_like=Tr
 
     status: int
     headers: Mapping[str, str]
-    #: the forwarding manager responds once it has applied this index; 0 = nothing was written
+    #: The forwarding manager responds once it has applied this index.  0 if nothing was written.
     index: Version
-    #: the body has no known length and is to be passed on as it comes
+    #: Whether the body has no known length, and is to be passed on as it comes.
     is_stream: bool
-    #: the first chunk, if the request set `takes_body`
+    #: The first chunk of the body, if the request set `takes_body`.
     body: bytes = b""
 
 
@@ -224,11 +225,11 @@ class Forwarder:
         return answered.response
 
     def _request_id(self, name: str, request: Request) -> RequestID:
-        given = request.header(REQUEST_ID_HEADER)
-        if not given:
+        client_id = request.header(REQUEST_ID_HEADER)
+        if not client_id:
             return RequestID(id_of(self._cluster.token(16)))
-        # Two clients that number their requests from 1 do not mean the same by it.
-        return RequestID(id_from("request", request.principal, name, given))
+        # Two clients may both number their requests from 1, so the id includes the principal.
+        return RequestID(id_from("request", request.principal, name, client_id))
 
     async def _retry_until_answered(
         self, ask: Callable[[], Awaitable[Answered]], *, is_write: bool
@@ -239,15 +240,15 @@ class Forwarder:
         """
         loop = asyncio.get_running_loop()
         give_up_at = loop.time() + LEADERLESS_S
-        lost: OutcomeUnknownError | None = None
+        unknown_outcome: OutcomeUnknownError | None = None
         while True:
             try:
                 return await ask()
             except UnavailableError as error:
                 if is_write and isinstance(error, OutcomeUnknownError):
-                    lost = error
+                    unknown_outcome = error
                 if not _is_retryable(error) or loop.time() >= give_up_at:
-                    raise lost or error from None
+                    raise unknown_outcome or error from None
             await asyncio.sleep(RETRY_S)
 
     def _refuse_newer_features(self, name: str, request: Request) -> None:
@@ -301,10 +302,10 @@ class Forwarder:
     async def _answer_locally(
         self, name: str, request: Request, request_id: RequestID, witness: Witness | None = None
     ) -> Answered:
-        if not (
-            _is_write(name, request) or (witness and self._leadership.is_confirmed_by(witness))
-        ):
-            await self._cluster.write(_READ_BARRIER)
+        if not _is_write(name, request):
+            is_leadership_confirmed = witness and self._leadership.is_confirmed_by(witness)
+            if not is_leadership_confirmed:
+                await self._cluster.write(_READ_BARRIER)
         if request.caller is not None:
             request = self._authorize(name, request, request_id)
         call = Call(self._cluster, request, request_id)
@@ -324,7 +325,8 @@ class Forwarder:
         except NotFoundError:
             if view.answered(request_id) is None:
                 raise
-            # A retry gets its first answer, even if the object is gone.  No object has this id.
+            # This is a retry of a committed write, and gets the first attempt's answer even if the
+            # object is gone.  The empty id keeps the handler from finding any other object.
             return msgspec.structs.replace(request, params={**request.params, "id": ""})
 
     async def _forward_to_leader(

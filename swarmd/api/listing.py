@@ -17,10 +17,10 @@ async def encoded_list(items: Iterable[bytes | None]) -> Response:
 
 async def encoded_array(items: Iterable[bytes | None]) -> bytes:
     """A JSON array of the items, which are consumed lazily.  None is skipped."""
-    found: list[bytes] = []
+    encoded_items: list[bytes] = []
     for count, item in enumerate(items, 1):
         if item is not None:
-            found.append(item)
+            encoded_items.append(item)
         if count % SLICE == 0:
             await asyncio.sleep(0)
-    return b"[" + b",".join(found) + b"]"
+    return b"[" + b",".join(encoded_items) + b"]"

@@ -69,10 +69,10 @@ def parse_filters(text: str) -> Filters:
     if not text:
         return {}
     try:
-        given = msgspec.json.decode(text, type=dict[str, list[str] | dict[str, bool] | None])
+        decoded = msgspec.json.decode(text, type=dict[str, list[str] | dict[str, bool] | None])
     except UNREADABLE as error:
         raise BadRequestError("invalid filter") from error
-    return {key: tuple(dict.fromkeys(values or ())) for key, values in given.items()}
+    return {key: tuple(dict.fromkeys(values or ())) for key, values in decoded.items()}
 
 
 def filters_text(filters: Filters) -> str:
@@ -112,7 +112,11 @@ def read_time(request: Request, key: str) -> Timestamp | None:
         return None
     unix = _UNIX_TIME.fullmatch(text)
     try:
-        at = int(unix[1] + (unix[2] or "").ljust(9, "0")) if unix else parse_rfc3339(text)
+        if unix:
+            seconds, fraction = unix.groups(default="")
+            at = int(seconds + fraction.ljust(9, "0"))
+        else:
+            at = parse_rfc3339(text)
     except ValueError as error:
         raise BadRequestError(f"invalid {key} {text}: use Unix seconds or RFC 3339") from error
     return min(max(at, 0), _MAX_TIMESTAMP)

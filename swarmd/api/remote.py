@@ -138,13 +138,13 @@ class RemoteApi:
         try:
             async with asyncio.TaskGroup() as group:
                 group.create_task(self._record_token_uses(front))
-                led_at = asyncio.get_running_loop().time()
+                had_leader_at = asyncio.get_running_loop().time()
                 while True:
                     await self._follow_settings()
                     now = asyncio.get_running_loop().time()
                     if not (self.connections and self._manager.standing().is_leaderless):
-                        led_at = now
-                    self._end_connections(now, led_at)
+                        had_leader_at = now
+                    self._end_connections(now, had_leader_at)
                     await asyncio.sleep(LOOK_S if self._server else 1.0)
         finally:
             self._close()
@@ -188,10 +188,19 @@ class RemoteApi:
         return RemoteConnection(self._context, self)
 
     def _renew_context(self, cluster: Cluster, settings: Wanted) -> None:
-        clients = "".join(f"{token.certificate}\n" for token in cluster.tokens if token.certificate)
+        client_certificates = "".join(
+            f"{token.certificate}\n" for token in cluster.tokens if token.certificate
+        )
         now = datetime.fromtimestamp(self._manager.now() / SECOND, UTC)
         advertised = self._manager.standing().node_address
-        inputs = (settings, cluster.signing_root, cluster.chain, clients, advertised, now.date())
+        inputs = (
+            settings,
+            cluster.signing_root,
+            cluster.chain,
+            client_certificates,
+            advertised,
+            now.date(),
+        )
         # After a step back in time, the certificate would not be valid yet.
         if inputs == self._context_inputs and now >= self._context_created_at:
             return
@@ -199,9 +208,12 @@ class RemoteApi:
         operator_credentials = None
         if settings.secret is not None:
             chain, key = operators_certificate(self._crypto, settings.secret)
-            operator_credentials = Credentials(certificate=chain, key=key, trusted=clients)
+            operator_credentials = Credentials(
+                certificate=chain, key=key, trusted=client_certificates
+            )
         credentials_by_name = {}
-        if cluster.signing_root[1]:
+        _, signing_key = cluster.signing_root
+        if signing_key:
             from swarmd.ca import api_certificates  # noqa: PLC0415 - manager code
 
             local_names = filter(_HOST_NAME.fullmatch, ("localhost", platform.node()))
@@ -210,43 +222,47 @@ class RemoteApi:
                 cluster.signing_root, filter(None, names), now
             )
             credentials_by_name[SERVER_NAME] = Credentials(
-                certificate=certificate + cluster.chain, key=key, trusted=clients
+                certificate=certificate + cluster.chain, key=key, trusted=client_certificates
             )
         self._context = api_context(
             operator_credentials or credentials_by_name[SERVER_NAME], credentials_by_name
         )
         self._context_inputs = inputs
 
-    def _end_connections(self, now: Seconds, led_at: Seconds) -> None:
+    def _end_connections(self, now: Seconds, had_leader_at: Seconds) -> None:
         for connection in tuple(self.connections):
             caller = connection.caller
             if caller is None:
-                is_over = now - connection.since > LOGIN_S
+                must_close = now - connection.since > LOGIN_S
             else:
-                is_cut_off = now - max(led_at, connection.since) > LEADERLESS_S
-                is_over = is_cut_off or not self.gate.is_current(caller)
-            if is_over:
+                is_cut_off = now - max(had_leader_at, connection.since) > LEADERLESS_S
+                must_close = is_cut_off or not self.gate.is_current(caller)
+            if must_close:
                 connection.abort()
 
     def _close(self) -> None:
         if self._server is not None:
             self._server.close()
             log.info("the remote API is closed")
-        self._server = self._address = None
+        self._server = None
+        self._address = None
         for connection in tuple(self.connections):
             connection.abort()
 
     async def _record_token_uses(self, front: RequestRouter) -> None:
-        """Store when tokens were used.  After a failure, the next request of a token asks again."""
+        """Store when each token was last used.
+
+        A failed write is not retried here: the token's next request queues it again.
+        """
         while True:
             await asyncio.sleep(1.0)
             for name in tuple(self.gate.unnoted):
-                asked = Request(
+                request = Request(
                     method="POST",
                     target=f"/swarmd/tokens/{name}/used",
                     params={"id": name},
                     version=NEWEST_API,
                     principal="swarmd",
                 )
-                await front.answer("token_used", asked)
+                await front.answer("token_used", request)
                 self.gate.unnoted.discard(name)

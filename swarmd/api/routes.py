@@ -18,33 +18,34 @@ from swarmd.model.user import UserRole
 class Kind(enum.Enum):
     """How a route is handled: by swarmd, by the engine, or by both."""
 
-    #: swarmd alone, from the cluster's state
+    #: swarmd answers alone, from the cluster's state.
     OURS = "ours"
-    #: swarmd, asking the engine for its part
+    #: swarmd answers, and asks the engine for a part of the answer.
     MERGED = "merged"
-    #: the engine, over a connection that turns into a raw stream
+    #: The engine answers, over a connection that turns into a raw stream.
     HIJACKED = "hijacked"
-    #: the engine
+    #: The engine answers, and swarmd relays the response.
     PASSED = "passed"
-    #: nobody
+    #: The client gets a 404.
     UNKNOWN = "unknown"
 
 
 class Scope(enum.Enum):
     """What a route offers a caller that is limited to stacks."""
 
-    #: nothing: it concerns the whole swarm
+    #: The route concerns the whole swarm, so such a caller may not use it.
     SWARM = "swarm"
-    #: what is the caller's own, which the handler or the check of its write decides
+    #: The caller may use the route.  The handler, or the check of its write, keeps the caller to
+    #: its own objects.
     OWN = "own"
-    #: the object that `{id}` names, if it is in one of the caller's stacks
+    #: With STACK to CONTAINER, the object that `{id}` names must be in one of the caller's stacks.
     STACK = "stack"
     SERVICE = "service"
     TASK = "task"
     SECRET = "secret"  # noqa: S105  a word
     CONFIG = "config"
     CONTAINER = "container"
-    #: a command that the caller has created
+    #: `{id}` must name an exec instance that the caller has created.
     EXEC = "exec"
 
 

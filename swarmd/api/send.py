@@ -35,17 +35,19 @@ async def send_response(
     assert isinstance(body, bytes)
     is_short_json = response.headers == JSON_HEADERS and len(body) <= _MAX_SHORT_BYTES
     stays_open = request.version == HttpVersion11 and request.keep_alive and not is_last
-    is_usual = response.status == 200 and is_short_json and stays_open and request.method != "HEAD"
-    if is_usual and (head := _encode_head(facts, rfc822_formatted_time())):
+    fits_cached_head = (
+        response.status == 200 and is_short_json and stays_open and request.method != "HEAD"
+    )
+    if fits_cached_head and (head := _encode_head(facts, rfc822_formatted_time())):
         await request.writer.write_eof(b"%bContent-Length: %d\r\n\r\n%b" % (head, len(body), body))
         return _SENT
     headers = {**facts.headers, **response.headers}
-    whole = web.Response(status=response.status, headers=headers, body=body)
+    aiohttp_response = web.Response(status=response.status, headers=headers, body=body)
     if is_last:
-        whole.force_close()
-    await whole.prepare(request)
-    await whole.write_eof()
-    return whole
+        aiohttp_response.force_close()
+    await aiohttp_response.prepare(request)
+    await aiohttp_response.write_eof()
+    return aiohttp_response
 
 
 @lru_cache(maxsize=1)

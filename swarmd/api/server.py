@@ -75,9 +75,9 @@ class Guards(NamedTuple):
 
 
 class Server:
-    """The API on all its `--host`s, and on the sockets that systemd `held` for it.
+    """Serves the API on all its `--host`s, and on the sockets that systemd passed in (`held`).
 
-    `async with` serves; leaving it ends every connection.
+    It serves inside `async with`.  Leaving the block ends every connection.
     """
 
     def __init__(  # noqa: PLR0913 - released callers pass the first five one by one
@@ -93,7 +93,7 @@ class Server:
     ) -> None:
         self._before_image_prune = before_image_prune
         self._guards = guards
-        self._held = tuple(held)
+        self._inherited_sockets = tuple(held)
         self._hosts = [
             host
             for host in hosts
@@ -101,7 +101,7 @@ class Server:
         ]
         self._front = front
         self._upstream = upstream
-        self._elsewhere = elsewhere
+        self._remote_containers = elsewhere
         #: The tasks that answer a single request.  At shutdown they get a grace period.
         self._short_requests: set[asyncio.Task[object]] = set()
         #: The tasks that stream.  At shutdown they get no grace period of their own.
@@ -123,12 +123,13 @@ class Server:
         async with contextlib.AsyncExitStack() as stack:
             protocols = self.protocols
             stack.push_async_callback(self._finish, protocols)
-            sockets = [inherited.listener for inherited in self._held]
+            sockets = [inherited.listener for inherited in self._inherited_sockets]
             for host in self._hosts:
                 sockets.append(listen.bind(host))
                 stack.callback(listen.release, host, sockets[-1])
             for bound in sockets:
-                stack.callback((await _start_serving(bound, protocols)).close)
+                server = await _start_serving(bound, protocols)
+                stack.callback(server.close)
             self._cleanup = stack.pop_all()
         return self
 
@@ -140,11 +141,11 @@ class Server:
         protocols.pre_shutdown()
         if self._short_requests:
             await asyncio.wait(self._short_requests, timeout=_GRACE_S)
-        rest = self._short_requests | self._streams
-        for task in rest:
+        unfinished = self._short_requests | self._streams
+        for task in unfinished:
             task.cancel()
-        if rest:
-            await asyncio.wait(rest)
+        if unfinished:
+            await asyncio.wait(unfinished)
         await protocols.shutdown(timeout=_GRACE_S)
 
     async def _serve(self, request: web.BaseRequest) -> web.StreamResponse:
@@ -183,7 +184,8 @@ class Server:
         self, request: web.BaseRequest, caller: Caller | None
     ) -> web.StreamResponse:
         """Find the route, agree on the API version, check the caller, and pass the request on."""
-        if "#" in request.raw_path:  # the engine would get what precedes it, past the routes
+        # The engine would get only the path before the `#`, which the routes have not checked.
+        if "#" in request.raw_path:
             return await self._send(
                 request, respond.error(400, "write # as %23 in a request's URL")
             )
@@ -200,7 +202,9 @@ class Server:
             await self._upstream.refresh(_VERSION_TIMEOUT_S)
         version = agreed(asked_version, self._upstream.facts)
         call = _build_request(request, caller, version, path + mark + query, match.params)
-        early_response = await self._check_caller(match.name, call) if caller is not None else None
+        early_response = None
+        if caller is not None:
+            early_response = await self._check_caller(match.name, call)
         if early_response is None and match.name == "distribution":
             early_response = await self._guards.containers.look_up(call)
         if early_response is not None:
@@ -208,33 +212,38 @@ class Server:
         return await self._route(request, match, asked_version, call)
 
     async def _route(
-        self, request: web.BaseRequest, match: routes.Match, asked: ApiVersion | None, call: Request
+        self,
+        request: web.BaseRequest,
+        match: routes.Match,
+        asked_version: ApiVersion | None,
+        call: Request,
     ) -> web.StreamResponse:
         """Hand on a request that the caller's role allows."""
         if match.name in TASK_STREAMS or match.name == "container_forward":
             return await self._enter_task(request, match, call)
         if match.kind is routes.Kind.OURS or not (call.rights.is_root or _is_engine_call(match)):
             return await self._answer(
-                request, match.name, self._with_handler_version(match, asked, call)
+                request, match.name, self._with_handler_version(match, asked_version, call)
             )
         if not call.rights.is_root:
             return await self._serve_limited_engine_call(request, match, call)
         return await self._serve_root_engine_call(
-            _without_credentials(request, call.caller), match, asked, call
+            _without_credentials(request, call.caller), match, asked_version, call
         )
 
     def _with_handler_version(
-        self, match: routes.Match, asked: ApiVersion | None, call: Request
+        self, match: routes.Match, asked_version: ApiVersion | None, call: Request
     ) -> Request:
         """The request with the version that its handler is to speak."""
-        version = for_handler(match.name, asked, call.version, self._upstream.facts.offered)
+        version = for_handler(match.name, asked_version, call.version, self._upstream.facts.offered)
         return call if version == call.version else replace(call, version=version)
 
     async def _check_caller(self, route: str, call: Request) -> Response | None:
         try:
             check_role(route, call)
         except NotPermittedError as error:
-            await self._guards.trace.refused(call, refusal := respond.refusal(error))
+            refusal = respond.refusal(error)
+            await self._guards.trace.refused(call, refusal)
             return refusal
         return await self._guards.gate.refusal_of_leader(route, call)
 
@@ -267,30 +276,39 @@ class Server:
         containers = self._guards.containers
         if match.name in STREAMS:
             destination = await containers.destination(match.name, call)
-            names = (
+            allowed_headers = (
                 ("content-type", "host", "upgrade") if match.kind is routes.Kind.HIJACKED else ()
             )
-            kept = {name: value for name, value in request.headers.items() if name.lower() in names}
+            headers = {
+                name: value
+                for name, value in request.headers.items()
+                if name.lower() in allowed_headers
+            }
             if match.kind is not routes.Kind.HIJACKED and request.body_exists:
                 raise BadRequestError("this request takes no body")
             return await self._pass_through(
-                request.clone(headers=kept), match.kind, destination.path, destination.upstream
+                request.clone(headers=headers), match.kind, destination.path, destination.upstream
             )
         with _TrackedTask(self._short_requests):
             call = replace(call, body=await _read_body(request, MAX_BODY_BYTES))
             try:
                 response = await containers.answer(match.name, call)
             except NotPermittedError as error:
-                await self._guards.trace.refused(call, response := respond.refusal(error))
+                response = respond.refusal(error)
+                await self._guards.trace.refused(call, response)
             return await self._send(request, response)
 
     async def _serve_root_engine_call(
-        self, request: web.BaseRequest, match: routes.Match, asked: ApiVersion | None, call: Request
+        self,
+        request: web.BaseRequest,
+        match: routes.Match,
+        asked_version: ApiVersion | None,
+        call: Request,
     ) -> web.StreamResponse:
         """Serve a request by root that may be for the engine of this node or of another."""
         version = call.version
-        (path, mark, query) = call.target.partition("?")
-        located = await self._elsewhere.find(path)
+        path, mark, query = call.target.partition("?")
+        located = await self._remote_containers.find(path)
         if located is not None:
             path = located.path
             match = routes.find(request.method, located.path)
@@ -298,7 +316,7 @@ class Server:
         if container and request.method != "HEAD":
             task_id = located.task_id if located else ""
             if access == "exec" and not task_id:
-                task_id = self._elsewhere.local_task(container)
+                task_id = self._remote_containers.local_task(container)
             await self._guards.trace.reached(replace(call, target=path), task_id)
         if located is not None and located.upstream is not None:
             return await self._forward_to_node(request, match.kind, version, located, mark + query)
@@ -308,7 +326,7 @@ class Server:
         if match.kind is routes.Kind.MERGED:
             call = replace(call, target=path + mark + query, params=match.params)
             return await self._answer(
-                request, match.name, self._with_handler_version(match, asked, call)
+                request, match.name, self._with_handler_version(match, asked_version, call)
             )
         if (request.method, path) == ("POST", "/images/prune") and self._before_image_prune:
             await self._before_image_prune()  # `system prune` has just removed the holders
@@ -342,21 +360,21 @@ class Server:
         request: web.BaseRequest,
         kind: routes.Kind,
         version: ApiVersion,
-        there: Target,
+        target: Target,
         query: str,
     ) -> web.StreamResponse:
         """Forward a request to the node that has the container or the exec instance."""
-        assert there.upstream is not None
-        upstream = there.upstream
-        path = f"/v{upstream.facts.nearest(version)}{there.path}{query}"
-        if there.command_at is None:
+        assert target.upstream is not None
+        upstream = target.upstream
+        path = f"/v{upstream.facts.nearest(version)}{target.path}{query}"
+        if target.command_at is None:
             return await self._pass_through(request, kind, path, upstream)
         with _TrackedTask(self._short_requests):
             body = await _read_body(request, MAX_BODY_BYTES)
             answer = await upstream.ask(
                 request.method, path, headers=end_to_end(request.headers), body=body
             )
-            self._elsewhere.remember(there, answer)
+            self._remote_containers.remember(target, answer)
             return await self._send(request, answer)
 
     async def _pass_through(
@@ -459,8 +477,12 @@ def _without_credentials(request: web.BaseRequest, caller: Caller | None) -> web
     """Remove the caller's credentials, which must not reach an engine's log or another node."""
     if caller is None:
         return request
-    kept = [pair for pair in request.headers.items() if pair[0].lower() not in _CREDENTIAL_HEADERS]
-    return request.clone(headers=kept)
+    headers = [
+        (name, value)
+        for name, value in request.headers.items()
+        if name.lower() not in _CREDENTIAL_HEADERS
+    ]
+    return request.clone(headers=headers)
 
 
 def _select_headers(request: web.BaseRequest, caller: Caller | None) -> dict[str, str]:
@@ -476,9 +498,8 @@ def _select_headers(request: web.BaseRequest, caller: Caller | None) -> dict[str
 
 async def _read_body(request: web.BaseRequest, max_bytes: int) -> bytes:
     """Read the whole body.  Raises BadRequestError if it is longer than `max_bytes`."""
-    if (
-        request.content.is_eof() and request.content.total_bytes <= max_bytes
-    ):  # it came with the head
+    has_arrived = request.content.is_eof()
+    if has_arrived and request.content.total_bytes <= max_bytes:
         return request.content.read_nowait()
     body = bytearray()
     async for chunk in _read_chunks(request):

@@ -43,22 +43,22 @@ def descriptors(environment: Mapping[str, str], pid: int) -> Mapping[int, str]:
     """The names of the descriptors that are meant for this process."""
     if environment.get("LISTEN_PID") != str(pid):
         return {}
-    given = environment.get("LISTEN_FDS", "")
-    if not given.isdecimal() or len(given) > _MAX_DIGITS:
-        raise StateError(f"LISTEN_FDS={given}: systemd gives the number of its sockets there")
+    count_text = environment.get("LISTEN_FDS", "")
+    if not count_text.isdecimal() or len(count_text) > _MAX_DIGITS:
+        raise StateError(f"LISTEN_FDS={count_text}: systemd gives the number of its sockets there")
     names = environment.get("LISTEN_FDNAMES", "").split(":")
-    names += ["unknown"] * int(given)
-    return {_FIRST_DESCRIPTOR + place: names[place] for place in range(int(given))}
+    names += ["unknown"] * int(count_text)
+    return {_FIRST_DESCRIPTOR + index: names[index] for index in range(int(count_text))}
 
 
 def take(environment: MutableMapping[str, str], pid: int) -> tuple[Inherited, ...]:
     """Adopt the inherited sockets, and hide them from child processes.  Raises StateError."""
-    found = descriptors(environment, pid)
+    names_by_descriptor = descriptors(environment, pid)
     for variable in _VARIABLES:
         environment.pop(variable, None)
-    for descriptor in found:
+    for descriptor in names_by_descriptor:
         os.set_inheritable(descriptor, False)
-    return tuple(_adopt(descriptor, name) for descriptor, name in found.items())
+    return tuple(_adopt(descriptor, name) for descriptor, name in names_by_descriptor.items())
 
 
 def _adopt(descriptor: int, name: str) -> Inherited:

@@ -13,7 +13,7 @@ from swarmd.errors import BadRequestError
 #: The oldest API that any supported engine still serves (Docker 1.12).
 _OLDEST_OFFERED = ApiVersion(1, 24)
 #: The calls whose bodies hold the specs of services.
-_WITH_SPECS = (
+_ROUTES_WITH_SPECS = (
     "service_create",
     "service_update",
     "plan",
@@ -43,7 +43,7 @@ class EngineFacts(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def default(self) -> ApiVersion:
-        """The version for clients that name none.  Later ones lack fields that those may read."""
+        """The version for clients that name none, which may need fields that later ones lack."""
         return min(self.newest, NEWEST_API)
 
     def accepts(self, version: ApiVersion) -> bool:
@@ -96,14 +96,17 @@ def agreed(asked: ApiVersion | None, facts: EngineFacts) -> ApiVersion:
 def for_handler(
     name: str, asked: ApiVersion | None, version: ApiVersion, offered: ApiVersion | None = None
 ) -> ApiVersion:
-    """The version in which the handler `name` reads a request.
+    """Return the API version in which the handler `name` reads a request.
 
-    A spec loses the fields that its version lacks.  A client that names no version, such as swarmd's
-    own, must not lose any because this manager's engine is old: the tasks may run on other nodes.
-    It also gets a network in the `offered` version, which only adds to it.
+    A client that names a version gets that version.  For a client that names none, such as swarmd's
+    own, there are two exceptions to the default.
+
+    A service's spec is read in the newest version.  Otherwise the spec would lose fields because
+    this manager's engine is old, although its tasks may run on other nodes.  A network is shown in
+    the `offered` version, which only adds fields to the default one.
     """
     if asked is not None:
         return version
     if name == "network_inspect":
         return offered or version
-    return NEWEST_OFFERED_API if name in _WITH_SPECS else version
+    return NEWEST_OFFERED_API if name in _ROUTES_WITH_SPECS else version
