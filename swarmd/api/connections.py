@@ -35,7 +35,7 @@ class Client(NamedTuple):
     is_beside: bool
     #: The TLS connection, or None unless the client uses the remote API.
     remote: RemoteConnection | None = None
-    #: Set only on the connections of the process that deploys a stack from a Git branch.  All of
+    #: Set only on the connections of the follower that deploys a stack from a Git branch.  All of
     #: their requests have the rights of the token with this digest.
     token_digest: str = ""
 

@@ -65,7 +65,7 @@ HEADERS = ("content-type", "user-agent", "x-registry-auth", DEPLOYMENT_HEADER)
 REQUEST_ID_HEADER = "x-swarmd-request-id"
 
 #: The routes that a manager answers itself if there is no leader.  Locked managers need the unlock
-#: key before they can elect a leader, and the list of problems must be able to report a lost quorum.
+#: key before they can elect a leader, and the list of problems must report a lost quorum.
 ALONE = frozenset({"swarm_unlock_key", "problem_list"})
 
 #: An empty write that precedes a read.  It confirms that this manager still leads: otherwise

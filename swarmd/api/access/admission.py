@@ -552,10 +552,10 @@ def _may_answer_to(
 ) -> bool:
     """Whether the service may use `name` in a network's DNS.
 
-    `foreign_names` holds the names of other stacks in a shared network, and is None in a network that the
-    stack has to itself.
+    `foreign_names` holds the names of other stacks in a shared network, and is None in a network
+    that the stack has to itself.
 
-    In a shared network, a name with a dot would catch the others' calls to the internet.
+    In a shared network, a name with a dot would catch the other stacks' calls to the internet.
     """
     lowered = name.lower().removeprefix("tasks.")
     stacks = known_stacks(view) | {stack_of_name(view, lowered)}

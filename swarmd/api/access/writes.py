@@ -573,7 +573,8 @@ class _Check:
         stacks = self._rights.stacks
         allowed_stacks = f"the stack {' or '.join(stacks)}" if stacks else "a stack"
         raise NotPermittedError(
-            f"{self._name} may change only objects of {allowed_stacks}, and {kind} {spec.name} is not in it"
+            f"{self._name} may change only objects of {allowed_stacks}, and {kind} {spec.name} is "
+            "not in it"
             + (
                 f": a new one needs --label {NAMESPACE_LABEL}={(*stacks, 'STACK')[0]}"
                 if not stack_of(spec)

@@ -220,7 +220,8 @@ def _describe_first_run(call: Call, identity: str) -> list[str]:
     if due is None:  # the zone's rules have changed, so that it skips all the times
         return [f"no run of {service.name} is due any more in {schedule.zone}: choose another hour"]
     return [
-        f"the first run of {service.name} is due at {schedule.told(due)}{_docker_wait_hint(call.request)}"
+        f"the first run of {service.name} is due at {schedule.told(due)}"
+        f"{_docker_wait_hint(call.request)}"
     ]
 
 
@@ -395,7 +396,8 @@ def _describe_untried_previous(view: View, service: Service | None) -> list[str]
         return []
     warning = (
         f"the previous spec of {service.name} has never worked. To return to the last one that did "
-        f"({short_image(good_version.spec.image)}): swarmd service rollback --last-good {service.name}"
+        f"({short_image(good_version.spec.image)}): "
+        f"swarmd service rollback --last-good {service.name}"
     )
     return [warning]
 

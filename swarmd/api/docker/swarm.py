@@ -105,7 +105,8 @@ class SwarmHandlers:
         _check_settings(init_request.spec)
         if init_request.data_path_port and init_request.data_path_port not in _DATA_PATH_PORTS:
             raise BadRequestError(
-                f"Datapath port number is not in valid range (1024-49151) : {init_request.data_path_port}"
+                "Datapath port number is not in valid range (1024-49151) : "
+                f"{init_request.data_path_port}"
             )
         _check_pools(init_request.default_addr_pool, init_request.subnet_size)
         if not is_in_swarm:

@@ -193,7 +193,8 @@ def _select_permitted_nodes(
     workers = select_nodes(view, service, confined)
     if nodes and not workers and pull_request.policy is not PullPolicy.NEVER:
         raise NotPermittedError(
-            f"no worker can take {pull_request.image} now, and the managers need the grant {MANAGERS}"
+            f"no worker can take {pull_request.image} now, and the managers need the grant "
+            f"{MANAGERS}"
         ).with_steps(
             NextStep("see which workers are ready", ("swarmd", "node", "ls")),
             advise_granting(request.principal, [MANAGERS]),

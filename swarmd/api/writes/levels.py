@@ -11,13 +11,13 @@ from swarmd.store.view import View
 
 def check_nodes(view: View, needed: int, what: str) -> None:
     """Like `check_level`, but for the feature levels that all nodes report."""
-    outdated_nodes = sorted(
+    outdated = sorted(
         node.hostname or node.id for node in view.nodes().values() if node.feature_level < needed
     )
-    if outdated_nodes:
+    if outdated:
         raise PreconditionError(
             f"the swarmd of these nodes is too old for {what}, or has not reported its version "
-            f"yet: {', '.join(outdated_nodes)}. Upgrade it there, or remove the nodes, then try again"
+            f"yet: {', '.join(outdated)}. Upgrade it there, or remove the nodes, then try again"
         ).with_code(ErrorCode.TOO_OLD)
 
 
@@ -28,14 +28,14 @@ def check_level(view: View, needed: int, what: str) -> None:
     """
     if level_of(view.cluster) >= needed:
         return
-    outdated_managers = sorted(
+    too_old = sorted(
         node.hostname or node.id
         for node in view.nodes().values()
         if node.member is not None and node.member.feature_level < needed
     )
-    if outdated_managers:
+    if too_old:
         raise PreconditionError(
-            f"the swarmd of these managers is too old for {what}: {', '.join(outdated_managers)}. Upgrade it "
+            f"the swarmd of these managers is too old for {what}: {', '.join(too_old)}. Upgrade it "
             "there, then try again"
         ).with_code(ErrorCode.TOO_OLD)
     raise PreconditionError(

@@ -258,14 +258,14 @@ def _check_hosts(view: View, subnets: Sequence[_IPNetwork], now: Timestamp) -> N
     if not subnets or view.cluster is None:
         return
     live = (node for node in view.nodes().values() if node.status.state is not NodeState.DOWN)
-    node_by_range = {
-        host_range: node.hostname or node.id for node in live for host_range in node.host_subnets()
+    hostnames = {
+        in_use: node.hostname or node.id for node in live for in_use in node.host_subnets()
     }
-    for host_range in avoidable(node_by_range, view.cluster.default_addr_pool):
+    for in_use in avoidable(hostnames, view.cluster.default_addr_pool):
         for subnet in subnets:
-            if subnet.overlaps(ipaddress.ip_network(host_range, strict=False)):
+            if subnet.overlaps(ipaddress.ip_network(in_use, strict=False)):
                 raise NotPermittedError(
-                    f"subnet {subnet} overlaps {host_range}, which node {node_by_range[host_range]} uses for an "
+                    f"subnet {subnet} overlaps {in_use}, which node {hostnames[in_use]} uses for an "
                     "interface, a route or a name server: choose another subnet, or give none"
                 )
     for node in view.nodes().values():
@@ -309,9 +309,9 @@ def _check_vni(view: View, spec: NetworkSpec) -> None:
     """Raise ConflictError if the VXLAN id that the user chose is another network's."""
     requested_vnis = wished_vnis(spec)
     for other in view.networks().values():
-        if conflicting_vni := next((vni for vni in requested_vnis if vni in other.vnis), 0):
+        if taken := next((vni for vni in requested_vnis if vni in other.vnis), 0):
             raise ConflictError(
-                f"VXLAN id {conflicting_vni} is in use by network {other.spec.name}: choose another, or leave "
+                f"VXLAN id {taken} is in use by network {other.spec.name}: choose another, or leave "
                 f"{VXLAN_IDS} out"
             )
 

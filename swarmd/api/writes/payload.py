@@ -136,8 +136,8 @@ def _check_stack(kind: Kind, stored_spec: PayloadSpec, new_spec: PayloadSpec) ->
         return
     origin = f"belongs to stack {owning_stack}" if owning_stack else "was not made by a stack"
     raise InvalidArgumentError(
-        f"{kind} '{new_spec.name}' {origin}, so stack {stack} cannot change its data: give this one "
-        "another name, or declare it as external"
+        f"{kind} '{new_spec.name}' {origin}, so stack {stack} cannot change its data: give this "
+        "one another name, or declare it as external"
     )
 
 
