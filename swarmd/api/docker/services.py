@@ -219,9 +219,9 @@ def _describe_first_run(call: Call, identity: str) -> list[str]:
     due = schedule.next_after(service.job.started_at)
     if due is None:  # the zone's rules have changed, so that it skips all the times
         return [f"no run of {service.name} is due any more in {schedule.zone}: choose another hour"]
+    due_text = schedule.told(due)
     return [
-        f"the first run of {service.name} is due at {schedule.told(due)}"
-        f"{_docker_wait_hint(call.request)}"
+        f"the first run of {service.name} is due at {due_text}{_docker_wait_hint(call.request)}"
     ]
 
 

@@ -139,13 +139,13 @@ def _check_families(spec: NetworkSpec) -> None:
         raise InvalidArgumentError("an IPv6 subnet needs --ipv6")
 
 
-def _check_mtu(text: str, valid_mtus: range) -> None:
+def _check_mtu(text: str, mtus: range) -> None:
     """Refuse an invalid MTU at once.  Docker instead fails each task that joins the network."""
-    is_number = text.isascii() and text.isdecimal() and len(text) <= len(str(valid_mtus.stop))
-    if text and not (is_number and int(text) in valid_mtus):
+    is_number = text.isascii() and text.isdecimal() and len(text) <= len(str(mtus.stop))
+    if text and not (is_number and int(text) in mtus):
         raise InvalidArgumentError(
-            f"invalid value {text!r} of {MTU_OPTION}: it must be a number from {valid_mtus.start} to "
-            f"{valid_mtus[-1]}{' in a network with IPv6' if valid_mtus is _IPV6_MTUS else ''}"
+            f"invalid value {text!r} of {MTU_OPTION}: it must be a number from {mtus.start} to "
+            f"{mtus[-1]}{' in a network with IPv6' if mtus is _IPV6_MTUS else ''}"
         )
 
 
