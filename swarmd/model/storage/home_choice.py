@@ -271,7 +271,9 @@ class _Chooser:
         nodes = {node_id for volume in group.volumes for node_id in self._copies[volume.name]}
         if nodes and f"{group.owner}.1" in self._undecided_slots:
             # The data may have gone on under another name.  Its current copy is offered first.
-            current = set[str]().union(*(self._recorded[volume.name] for volume in group.volumes))
+            current = set[str]().union(
+                *(self._recorded_nodes[volume.name] for volume in group.volumes)
+            )
             ranked = [*sorted(nodes & current), *sorted(nodes - current)]
             yield Refusal(Obstacle.UNDECIDED_LOSS, ranked)
 
