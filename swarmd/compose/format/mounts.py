@@ -25,7 +25,8 @@ from swarmd.model.containers.task_api import socket_warning
 _PROPAGATIONS = ("rprivate", "private", "rshared", "shared", "rslave", "slave")
 _IGNORED = Severity.IGNORED
 _NO_RELABELLING = (
-    "services of a swarm cannot relabel mounts for SELinux: where it is enforced, use chcon"
+    "it is mounted without z or Z, because services of a swarm cannot relabel mounts for SELinux: "
+    "where that is enforced, use chcon"
 )
 
 

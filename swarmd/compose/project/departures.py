@@ -17,8 +17,11 @@ from swarmd.model.routing.routes import ROUTE, option
 
 _EDITS = "edits of mounted files arrive only with `up`"
 _WRITES = "writes to mounted folders stay in their volumes, and do not reach the project's folder"
+_CLOSED = (
+    "a container that is started by the socket can join only a network with `attachable: true`"
+)
 #: The plan shows these departures even without --verbose.
-_ALWAYS_SHOWN = (_EDITS, _WRITES)
+_ALWAYS_SHOWN = (_EDITS, _WRITES, _CLOSED)
 
 
 def describe_departures(
@@ -35,8 +38,8 @@ def describe_departures(
     affected: dict[str, list[str]] = {}
     for short_name, written in sorted(loaded.written["services"].items()):
         if (name := name_in(stack, short_name)) in services:
-            earlier = _check_service(stack, written, known[name]) if name in known else {}
-            for text, applies in _check_service(stack, written, services[name]).items():
+            earlier = _check_service(loaded, stack, written, known[name]) if name in known else {}
+            for text, applies in _check_service(loaded, stack, written, services[name]).items():
                 names = affected.setdefault(text, [])
                 if applies and not earlier.get(text):
                     names.append(short_name)
@@ -47,7 +50,9 @@ def describe_departures(
             yield Remark(f"  {text}: {', '.join(names)}", text if text in _ALWAYS_SHOWN else "")
 
 
-def _check_service(stack: str, written: model.Service, spec: api.ServiceSpec) -> dict[str, bool]:
+def _check_service(
+    loaded: Loaded, stack: str, written: model.Service, spec: api.ServiceSpec
+) -> dict[str, bool]:
     """Return the text of each departure, with whether it applies to the service."""
     template = spec["TaskTemplate"]
     container = template.get("ContainerSpec", {})
@@ -68,6 +73,14 @@ def _check_service(stack: str, written: model.Service, spec: api.ServiceSpec) ->
         and not written.keys() & {"hostname", "network_mode"}
         and DOCKER_PATH not in map(normalize_path, sources)
     )
+    # A tool that only watches the engine mounts its socket read-only, by convention.
+    may_start_containers = any(map(is_engine_socket, writable))
+    networks = (
+        loaded.model["networks"].get(key, {}) for key in written.get("networks") or ["default"]
+    )
+    has_closed_network = "network_mode" not in written and any(
+        not (network.get("attachable") or network.get("external")) for network in networks
+    )
     return {
         "volumes without a name outlast `down`": any(
             source.startswith(f"{stack}_{UNNAMED}") for source in sources
@@ -83,4 +96,5 @@ def _check_service(stack: str, written: model.Service, spec: api.ServiceSpec) ->
         "the host name has several addresses": has_ingress_port
         or bool(option(spec["Labels"], ROUTE)),
         "the engine's socket shows no labels of Compose": any(map(is_engine_socket, sources)),
+        _CLOSED: may_start_containers and has_closed_network,
     }

@@ -13,9 +13,17 @@ from swarmd.compose.project.mounts import list_uses
 
 #: This mode has to be set explicitly: by default, a tmpfs gets the mode of the image's directory.
 _WORLD_WRITABLE = 0o1777
-_MODE_CHANGED_NOTE = "a task's tmpfs belongs to root, so mode 1777 takes the place of uid and gid"
+#: An older runc gives a tmpfs the mode of the image's directory, even if the mount names another.
+_OLD_RUNC = (
+    "If the image has that folder, this needs runc 1.1.8, and Debian 12 has an older one: there, "
+    "mount a volume instead"
+)
+_MODE_CHANGED_NOTE = (
+    f"a task's tmpfs belongs to root, so mode 1777 takes the place of uid and gid. {_OLD_RUNC}"
+)
 _MODE_KEPT_NOTE = (
-    "a task's tmpfs belongs to root, despite uid and gid: to let others write, give mode=1777"
+    "a task's tmpfs belongs to root, despite uid and gid: to let others write, give mode=1777. "
+    f"{_OLD_RUNC}"
 )
 
 
@@ -41,7 +49,7 @@ def open_owned_tmpfs(loaded: Loaded, deployed: DeployedMounts) -> Loaded:
             notes.append(at.remark(Severity.UNSUPPORTED, _MODE_KEPT_NOTE))
         else:
             options["mode"] = _WORLD_WRITABLE
-            notes.append(
-                replace(at.remark(Severity.DIFFERENT, _MODE_CHANGED_NOTE), has_remedy=False)
-            )
+            note = at.remark(Severity.DIFFERENT, _MODE_CHANGED_NOTE)
+            is_new = mount.get("Type") != "tmpfs"
+            notes.append(replace(note, has_remedy=is_new))  # only the first plan warns
     return replace(loaded, notes=tuple(notes))

@@ -109,6 +109,9 @@ def _interpolate_string(value: str, at: Place, environment: Mapping[str, str]) -
     except _TooLargeError as error:
         raise at.refusal(TOO_LARGE) from error
     except TemplateError as error:
+        if at.is_compose and isinstance(error, MissingVariableError):
+            # Docker's stacks advise `$$` here, which would make the template the value.
+            raise at.refusal(f"{str(error).rstrip(': .')}. Set it in .env") from error
         raise _error(at, str(error)) from error
     for name in dict.fromkeys(template.unset):
         at.note(Severity.DOUBTFUL, f"variable {name} {UNSET_NOTE}")

@@ -236,7 +236,8 @@ def describe_exchange(folders: Collection[Folder], adopted: Collection[str] = ()
         )
     if names := ", ".join(name for name in shown if name.startswith(("~", "../"))):
         yield one_line(
-            f"Empty volumes stand for {names}. To mount a node's folder, write its absolute path"
+            f"These paths outside the project become new volumes: {names}. To mount a folder that "
+            "a node has already, write its absolute path"
         )
 
 

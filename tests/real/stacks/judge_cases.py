@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from tests.real.stacks.judge import PROJECT, Runner
+from tests.real.swarm import DockerError
 
 PAGE = Path(__file__).parents[3] / "docs/guide/move-in.md"
 
@@ -73,6 +74,16 @@ def make_private_token(runner: Runner) -> None:
     token.write_text("token")
     token.chmod(0o600)
     os.chown(token, 1000, 1000)
+
+
+def can_join_network(runner: Runner) -> bool:
+    try:
+        runner.swarm.docker(1, "run", "--rm", f"--network={PROJECT}_default", "busybox", "true")
+    except DockerError as error:
+        if "not manually attachable" not in str(error):
+            raise
+        return False
+    return True
 
 
 def stop_server(runner: Runner) -> None:
@@ -368,6 +379,14 @@ CASES = {
         lambda runner: runner.read_labels("proxy").get("com.docker.compose.service"),
         {"up": "proxy"},
         difference=Difference("proxy", {"up": None}),
+    ),
+    "`docker run --network`": Case(
+        """
+        builder: {volumes: ["/run/docker.sock:/docker.sock"]}
+        """,
+        can_join_network,
+        {"up": True},
+        difference=Difference("builder", {"up": False}),
     ),
 }
 

@@ -104,7 +104,7 @@ def test_missing_folders_below_home_are_data_directories(
     up = "swarmd up -p jitsi --node h2"
     blog.write_file(volumes=["~/.cfg/web:/media:Z", "~/.cfg/web/crontabs:/crontabs:Z"])
     ran = blog.user.run(blog.manager, up)
-    assert "Empty volumes stand for ~/.cfg/web" in ran.err
+    assert "become new volumes: ~/.cfg/web" in ran.err
     assert "~/.cfg/web shares its volume with ~/.cfg/web/crontabs" in ran.out
     assert find_mount(blog)[1].startswith("jitsi_dir.")
     home = tmp_path_factory.mktemp("colleague")

@@ -195,3 +195,18 @@ def test_uploads_and_empty_folders_share_a_line_each() -> None:
     lines = word(plan(Known(), a="volumes: ['./a:/a', './b:/b', './c:/c:ro', './d:/d:ro']")).lines
     assert "without files, and mounted as an empty directory: ./c, ./d" in lines
     assert sum(line.endswith("if not, add :ro): ./a, ./b") for line in lines) == 1
+
+
+def test_a_tool_that_may_start_containers_is_told_of_attachable_networks() -> None:
+    def is_told(keys: str) -> bool:
+        return any("`attachable: true`" in line for line in word(plan(a=keys)).lines)
+
+    socket = "/var/run/docker.sock:/docker.sock"
+    assert is_told(f"volumes: ['{socket}']")
+    assert not is_told(f"volumes: ['{socket}:ro']")
+    assert not is_told(f"volumes: ['{socket}'], network_mode: none")
+
+
+def test_a_missing_required_variable_is_not_called_a_wrong_format() -> None:
+    with pytest.raises(ComposeError, match=r"variable KEY is missing a value: secret\. Set it in"):
+        plan(a="environment: {KEY: '${KEY:?secret}'}")
