@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import click
 from click.core import ParameterSource
 
-from swarmd.errors import InvalidArgumentError, SwarmError
+from swarmd.errors import ErrorCode, InvalidArgumentError, SwarmError
 from swarmd.lib.advice import NextStep
 from swarmd.lib.printable import quote_word
 from swarmd.old_errors import drop_rpc_prefix
@@ -35,6 +35,7 @@ TYPED = "swarmd.typed"
 
 #: The errors of these groups are Docker's, word for word, because scripts match them.
 _DOCKER_GROUPS = frozenset({"config", "network", "node", "secret", "service", "stack", "swarm"})
+_WITHOUT_LEADER = NextStep("see which managers are missing, and how to go on", ("swarmd", "status"))
 
 _TRUE = ("1", "t", "T", "true", "TRUE", "True")
 _FALSE = ("0", "f", "F", "false", "FALSE", "False")
@@ -171,6 +172,8 @@ class Command(click.Command):
             return ctx.invoke(self.callback, ctx.obj, ctx.args, **ctx.params)
         except SwarmError as error:
             cause, steps = error.advice
+            if error.code is ErrorCode.NO_LEADER and not steps and self.name != "status":
+                steps = [_WITHOUT_LEADER]
             # With --git, the project's flags name files of the commit, which are not in this folder.
             if steps and not ctx.params.get("git"):
                 flags = dict(ctx.obj.project_flags)

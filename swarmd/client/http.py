@@ -512,8 +512,13 @@ def _read_refusal(response: Response) -> tuple[str, Advice | None]:
     data = response.read()
     try:
         body = json.loads(data)
-        # Docker's texts advise Docker's commands, which would ask the engine.
-        message = str(body["message"]).strip().replace('"docker swarm ', '"swarmd swarm ')
+        message = _name_own_commands(str(body["message"]).strip())
     except (ValueError, KeyError, TypeError):
         return data.decode(errors="replace").strip() or f"status {response.status}", None
-    return message, decode_advice(body)
+    advice = decode_advice(body)
+    return message, advice._replace(cause=_name_own_commands(advice.cause)) if advice else None
+
+
+def _name_own_commands(text: str) -> str:
+    """Docker's texts advise Docker's commands, which would ask the engine."""
+    return text.replace('"docker swarm ', '"swarmd swarm ')

@@ -19,6 +19,10 @@ _MAX_PAUSE_S = 10.0
 #: The timeout for the leader.  The daemon waits longer, but the page should say early that it is
 #: out of date.
 _LEADER_TIMEOUT_S = 3.0
+_NO_LEADER = (
+    "No leader answers. More than half of the managers must be up, so start those that are off. "
+    'On a manager, "swarmd status" names them, and says how to go on if they are lost for good.'
+)
 #: A page that hears nothing for much longer knows that its connection is dead.
 _KEEPALIVE_S = 10.0
 #: Problems are also reloaded on a timer, because time and disks cause some without changing the
@@ -106,9 +110,7 @@ class Feed:
             async with asyncio.timeout(_LEADER_TIMEOUT_S):
                 index = await self._client.get("/swarmd/index")
         except TimeoutError:
-            raise HttpError(
-                503, "No leader answers. More than half of the managers must be up."
-            ) from None
+            raise HttpError(503, _NO_LEADER) from None
         clock = asyncio.get_running_loop().time
         began = clock()
         tables = self._tables

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from swarmd.dispatcher.scheduler.data_steps import advise_accepting, advise_taking_mirror
 from swarmd.dispatcher.scheduler.reverted_data import find_mirror_conflict
-from swarmd.health.hosts import node_key
+from swarmd.health.hosts import advise_three_managers, node_key
 from swarmd.health.losses import unusable_key
 from swarmd.health.mirrors import advise_on_mirror, format_image_key
 from swarmd.health.problem import BRIEF, CERTAIN, PLANNED, Problem, Topic, of_service
@@ -32,7 +32,7 @@ from swarmd.volumes.failover import (
     forecast,
     list_failover_slots,
 )
-from swarmd.volumes.lookups import has_enough_managers, is_lost, name_of
+from swarmd.volumes.lookups import has_enough_managers, has_quorum_without, is_lost, name_of
 from swarmd.volumes.recovery import Method, forecast_recovery
 from swarmd.volumes.status import status_text
 from swarmd.wire.times import rfc3339
@@ -114,7 +114,8 @@ def _describe_risk(
         elif recovery.lacks_nodes:
             down = (node for node in view.nodes().values() if node.status.state is NodeState.DOWN)
             causes = (node_key(node.id) for node in down if not node.status.has_left)
-            problem = replace(problem, grace=PLANNED, follows=next(causes, ""))
+            steps = () if has_quorum_without(view, home) else advise_three_managers(view)
+            problem = replace(problem, grace=PLANNED, follows=next(causes, ""), steps=steps)
         else:
             steps = _advise_on_copy(view, service, slot, home)
             problem = replace(problem, grace=_choose_grace(view, service, slot), steps=steps)

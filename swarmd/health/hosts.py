@@ -1,7 +1,7 @@
 """Problems of nodes, managers and disks.  Pure."""
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace
 
@@ -210,13 +210,37 @@ def _find_manager_shortage(view: View, voters: list[Node], facts: Facts) -> Iter
     )
 
 
+def advise_three_managers(view: View) -> Sequence[NextStep]:
+    """Advise promotions that make three managers, if there are fewer, and enough workers.
+
+    As in `_advise_third_manager`, workers are named only if there is no choice.
+    """
+    workers = _list_ready_workers(view)
+    missing = 3 - sum(bool(node.member) for node in view.nodes().values())
+    if not 0 < missing <= len(workers):
+        return ()
+    if missing == 1:
+        return (_advise_third_manager(view),)
+    has_choice = len(workers) > missing
+    references = (
+        ["NODE"] * missing if has_choice else [refer_to_node(view, node) for node in workers]
+    )
+    args = ("swarmd", "node", "promote", *references)
+    cost = "those hosts get all secrets, and full control of the swarm"
+    return (NextStep("make managers of two workers", args, cost, needs_administrator=True),)
+
+
+def _list_ready_workers(view: View) -> list[Node]:
+    return [node for node in view.nodes().values() if node.is_ready and not node.member]
+
+
 def _advise_third_manager(view: View) -> NextStep:
     """Advise how to get a third manager.
 
     A worker is named only if it is the only one. Otherwise a worker could choose its hostname so
     that it is the one to be promoted.
     """
-    workers = [node for node in view.nodes().values() if node.is_ready and not node.member]
+    workers = _list_ready_workers(view)
     if not workers:
         return NextStep("add a third host as a manager; a small one can be a witness")
     if len(workers) > 1:

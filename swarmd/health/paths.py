@@ -9,7 +9,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 
 from swarmd.health.node_faults import REPORTED, Reported, is_working
-from swarmd.health.problem import BRIEF, Problem, Topic, of_service
+from swarmd.health.problem import BRIEF, Facts, Problem, Topic, of_service
 from swarmd.model.cluster import to_logical_time
 from swarmd.model.faults import FaultKind
 from swarmd.model.ids import NetworkID, NodeID, ServiceID
@@ -17,6 +17,7 @@ from swarmd.model.receiver import Severity
 from swarmd.model.spec import SECOND
 from swarmd.model.task import Task
 from swarmd.ports import Timestamp
+from swarmd.store.homes import may_follow_former_managers
 from swarmd.store.view import View
 
 #: A node that has returned has this long to set up its networks, and the others to notice.
@@ -27,7 +28,9 @@ _MIN_SPREAD_AGE_S = 25
 _TRAFFIC = {FaultKind.OVERLAY_PATH: "overlay", FaultKind.ENCRYPTED_PATH: "encrypted"}
 
 
-def find_blocked_paths(view: View, reported: Sequence[Reported]) -> Iterator[Problem]:
+def find_blocked_paths(
+    view: View, facts: Facts, reported: Sequence[Reported], now: Timestamp
+) -> Iterator[Problem]:
     """Yield a warning for the paths, and a critical effect for each service that is cut off."""
     for kind in _TRAFFIC:
         paths = [
@@ -35,6 +38,8 @@ def find_blocked_paths(view: View, reported: Sequence[Reported]) -> Iterator[Pro
             for item in reported
             if item.fault.kind == kind and item.fault.subject != item.node.id
             if (target := view.node(item.fault.subject)) and is_working(target)
+            # After a recovery, a lost host still counts as ready for a while.
+            if target.id in facts.reports or not may_follow_former_managers(view, target, now)
             if item.since + item.fault.age_s * SECOND >= target.status.since + _SETUP_TIME
         ]
         if paths:

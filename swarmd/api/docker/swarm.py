@@ -30,7 +30,7 @@ from swarmd.model.routing.routes import ACME_DNS
 from swarmd.model.settings import BACKUP_TO, FLOATING_ADDRESS
 from swarmd.volumes.messages import Departure
 from swarmd.wire.codec import decode
-from swarmd.wire.errors import IN_SWARM, message_of
+from swarmd.wire.errors import IN_SWARM, IS_REMOVED, REMOVED_ADVICE, message_of
 from swarmd.wire.swarm import (
     InitRequest,
     JoinRequest,
@@ -214,7 +214,11 @@ class SwarmHandlers:
         return respond.empty()
 
     def _require_no_swarm(self) -> None:
-        if self._cluster.standing().state != "inactive":
+        standing = self._cluster.standing()
+        if standing.error == IS_REMOVED:
+            cause = f"{IN_SWARM}\n{REMOVED_ADVICE.cause}, so leave with --force."
+            raise UnavailableError(cause).with_steps(*REMOVED_ADVICE.steps)
+        if standing.state != "inactive":
             raise UnavailableError(IN_SWARM)
 
     def _describe_quorum_loss(self) -> str:

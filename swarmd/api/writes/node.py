@@ -18,11 +18,11 @@ from swarmd.dispatcher.scheduler.lost_data import advise_restoring, format_slots
 from swarmd.dispatcher.scheduler.reverted_data import advise_on_conflict_at
 from swarmd.errors import PreconditionError, SwarmError
 from swarmd.health.stranded import assess_slots
-from swarmd.lib.advice import NextStep
+from swarmd.lib.advice import Advice, NextStep
 from swarmd.model.features import LOSSES_LEVEL, READMISSION_LEVEL
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node, NodeSpec, NodeState, Role
-from swarmd.model.node_steps import advise_joining
+from swarmd.model.node_steps import advise_demoting, advise_joining, advise_removing
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.settings import (
     STANDBY,
@@ -158,10 +158,7 @@ def remove(reference: str, *, force: bool) -> Decide:
         # Until the actual role has followed the spec, the other nodes take its certificates for a
         # manager's.
         if Role.MANAGER in (node.spec.role, node.role) or node.member is not None:
-            raise PreconditionError(
-                f"node {node.id} is a cluster manager and is a member of the raft cluster. "
-                "It must be demoted to worker before removal"
-            )
+            raise PreconditionError.from_advice(_advise_on_manager(view, node))
         if not force and node.status.state is NodeState.READY:
             raise PreconditionError(f"node {node.id} is not down and can't be removed")
         _check_data(view, node, now, force=force)
@@ -176,6 +173,28 @@ def remove(reference: str, *, force: bool) -> Decide:
         return write.changes
 
     return decide
+
+
+def _advise_on_manager(view: View, node: Node) -> Advice:
+    """Return Docker's refusal to remove a manager.  One that is down gets steps, by its data."""
+    cause = (
+        f"node {node.id} is a cluster manager and is a member of the raft cluster. "
+        "It must be demoted to worker before removal"
+    )
+    if node.status.state is not NodeState.DOWN:
+        return Advice(cause)
+    name = name_of(node)
+    reference = refer_to_node(view, node)
+    condition = ", if it is lost for good"
+    slots = list_stranded_slots(view, node)
+    if not slots:
+        return Advice(cause, (advise_removing(reference, name, condition, is_manager=True),))
+    cause += (
+        f". {name} has the data of {format_slots(slots)}. After the demotion, a removal without "
+        "--force says what becomes of that"
+    )
+    demotion = advise_demoting(reference, f"demote {name}{condition}")
+    return Advice(cause, (advise_reaching(node), demotion))
 
 
 def _check_mirrors(view: View, node: Node) -> None:

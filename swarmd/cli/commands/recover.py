@@ -83,7 +83,8 @@ def plan(info: Json) -> str:
     lines = [
         f"The swarm continues with this node ({info['NodeAddr']}) as its only manager.",
         "Services, networks, secrets, configs and nodes stay as this node knows them.",
-        "Containers keep running. Tasks of lost hosts are started elsewhere.",
+        "Containers keep running. Tasks of lost hosts are started elsewhere, unless their data is there.",
+        "Those with data do not fail over by themselves: `swarmd status` then shows how to restore them.",
     ]
     if other_managers:
         lines += [

@@ -46,7 +46,9 @@ def status(
         _print_problems(problems, is_whole=True)
     else:
         nodes = client.list("/nodes")
-        click.echo(_format_counts(nodes, client.list("/services", {"status": "true"})))
+        services = client.list("/services", {"status": "true"})
+        operations = _fetch_unsaved(client)
+        click.echo(_format_counts(nodes, services, operations.get("Silent") or ()))
         _print_problems(problems, is_whole=everything)
         if full_node_ids := _list_full_nodes(problems):
             volumes = client.get("/swarmd/volumes", {"sizes": "1"})["Volumes"]
@@ -56,7 +58,7 @@ def status(
                 reference = choose_reference(node_id, names)
                 for line in _describe_old_copies(node_volumes, reference, is_whole=everything):
                     click.echo(line)
-        if hint := _describe_unsaved(_fetch_unsaved(client), ""):
+        if hint := _describe_unsaved(operations, ""):
             click.echo(f"\n{hint}")
         query = {"kind": "service,node,swarm", "limit": str(_MAX_CHANGES), "skip-routine": "1"}
         if events := client.get("/swarmd/history", query)["Events"]:
@@ -149,10 +151,15 @@ def _describe_unsaved(operations: Json, stack: str) -> str:
     return one_line(f"The data of {', '.join(names[:_MAX_UNSAVED])}{more} has no backup. {advice}")
 
 
-def _format_counts(nodes: Sequence[Json], services: Sequence[Json]) -> str:
-    ready = sum(node["Status"]["State"] == "ready" for node in nodes)
+def _format_counts(
+    nodes: Sequence[Json], services: Sequence[Json], silent_ids: Sequence[str]
+) -> str:
+    ready_ids = {node["ID"] for node in nodes if node["Status"]["State"] == "ready"}
+    ready = f"{len(ready_ids)} of {len(nodes)}"
+    if silent := ready_ids.intersection(silent_ids):
+        ready += f" ({len(silent)} not answering)"
     running = sum(service["ServiceStatus"]["RunningTasks"] for service in services)
-    return f"Nodes ready: {ready} of {len(nodes)}   Services: {len(services)}   Tasks running: {running}"
+    return f"Nodes ready: {ready}   Services: {len(services)}   Tasks running: {running}"
 
 
 def problem_lines(problems: Sequence[Json], now: float, *, is_whole: bool) -> Iterator[str]:

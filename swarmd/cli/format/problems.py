@@ -26,11 +26,18 @@ def describe_incident(
     yield f"\n{mark}  {format_headline(problem, since)}"
     shown = effects if is_whole else effects[:_MAX_EFFECTS]
     lines = [_reword(_read_advice(problem).cause)]
-    lines += (f"because of it: {_reword(effect['Title'])}" for effect in shown)
+    lines += (f"because of it: {_reword(_describe_effect(effect))}" for effect in shown)
     if omitted := len(effects) - len(shown):
         lines.append(f"and {omitted} more effects")
     lines += _list_steps(problem, shown)
     yield from (f"{'':10}{one_line(line)}" for line in lines if line)
+
+
+def _describe_effect(effect: Json) -> str:
+    """Return an effect's title.  A fail-over adds its reason, which its incident does not give."""
+    reason, _, _ = _read_advice(effect).cause.partition(". ")
+    is_explained = reason and effect.get("Kind") == "failover"
+    return f"{effect['Title']}: {reason}" if is_explained else str(effect["Title"])
 
 
 def format_headline(problem: Json, remark: str = "") -> str:

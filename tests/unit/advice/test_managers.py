@@ -90,9 +90,9 @@ def test_a_removed_manager_joins_again(site: Site, name: str) -> None:
     site.check(second, managers=3)
 
 
-@pytest.mark.parametrize("managers", [1, 3])
+@pytest.mark.parametrize(("managers", "is_plain_first"), [(1, True), (3, True), (3, False)])
 def test_a_host_that_was_removed_while_it_was_off_returns_with_its_data(
-    site: Site, managers: int
+    site: Site, managers: int, is_plain_first: bool
 ) -> None:
     """It still counts itself as a node, so each refusal has to lead on."""
     first, second, _ = site.form(managers)
@@ -106,11 +106,14 @@ def test_a_host_that_was_removed_while_it_was_off_returns_with_its_data(
     (join,) = find_commands(site.user.ok(first, find_commands(status)[0]))
     site.start(second)
     site.user.wait_until(lambda: bool(second.daemon.standing().error))
-    (leave,) = find_commands(site.user.refused(second, join))
-    if refusal := site.user.run(second, leave).err:
+    dockers_leave, leave, show_join = find_commands(site.user.refused(second, join))
+    assert leave == f"{dockers_leave} --force"
+    if is_plain_first and (refusal := site.user.run(second, dockers_leave).err):
         assert "do not use --force" not in refusal
         site.user.ok(second, find_commands(refusal)[0])
-    site.user.ok(second, join)
+    elif not is_plain_first:
+        site.user.ok(second, leave)
+    site.join_as_advised(second, first, show_join)
     site.check(first, managers=min(managers, 2))
 
 
