@@ -56,9 +56,7 @@ function Step({ swarm, may, stack, step }) {
     <span>${inLocalTime(step.text)}${step.command ? ":" : "."}</span>
     ${button || (step.command && html`<${Command} text=${step.line} />`)}
     ${/^correct the constraint/i.test(step.text) && html`<${FilesLink} ...${{ may, stack }} />`}
-    ${step.then?.length > 0 && html`<div class="then" role="list" aria-label="After that">
-      ${step.then.map((part) => html`<${Step} key=${part.command || part.text} ...${{ swarm, may, stack }} step=${part} />`)}
-    </div>`}
+    ${step.then && html`<${Steps} ...${{ swarm, may, stack }} steps=${step.then} />`}
   </div>`;
 }
 

@@ -214,7 +214,7 @@ def test_what_does_not_fit_is_told_with_the_reason_and_the_way_out() -> None:
     assert found["web"].waiting == 3
     assert "insufficient resources on 2 nodes" in found["web"].reason
     assert found["picky"].remedy == (
-        "swarmd node update --label-add disk=ssd NODE    # choose NODE from host-n1, host-n2"
+        "swarmd node update --label-add disk=ssd NODE;    # choose NODE from host-n1, host-n2"
     )
 
 

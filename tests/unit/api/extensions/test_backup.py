@@ -21,4 +21,4 @@ async def test_what_was_taken_can_be_given_to_another_host(api: Api) -> None:
 
 async def test_a_node_in_a_swarm_takes_no_other(api: Api) -> None:
     status, message = await api.refused("restore")
-    assert (status, message.partition(":")[0]) == (400, "this node is part of a swarm")
+    assert (status, message.partition(".")[0]) == (400, "this node is part of a swarm")
