@@ -152,7 +152,7 @@ def test_a_service_that_waits_is_explained_and_runs_after_the_command_that_is_ad
     swarm.eventually("it waits", lambda: "1 waits" in swarmd(swarm, "service", "explain", "picky"))
     said = swarmd(swarm, "service", "explain", "picky")
     assert "drop the constraint node.labels.disk==ssd" in said
-    command, _, choices = said.partition("Try: swarmd ")[2].partition("# choose NODE from ")
+    command, _, choices = said.partition("Try: swarmd ")[2].partition(";    # choose NODE from ")
     advice = command.replace("NODE", choices.partition(",")[0]).split()
     swarmd(swarm, *advice)
     swarm.settled("picky", 1)
