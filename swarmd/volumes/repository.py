@@ -17,6 +17,7 @@ from swarmd.model.payload import Secret, unseal
 from swarmd.model.settings import BACKUP, BACKUP_SECRET, BACKUP_TO, value
 from swarmd.model.storage.credentials import PASSWORD, is_key_refusal, read_credentials
 from swarmd.model.storage.operation import Action, Backup, Mode, Operation, Phase, operation_id
+from swarmd.model.storage.volumes import NO_PLACE_FOR_BACKUPS
 from swarmd.ports import Crypto, Timestamp
 from swarmd.ports.volumes import Progress, Repository, Snapshot
 from swarmd.store.entry import Kind
@@ -40,8 +41,7 @@ _STATE_HOST = "swarm"
 SNAPSHOT_ID = re.compile("[0-9a-f]{64}")
 KEYS_REFUSED = "the bucket refuses the swarm's keys"
 NO_REPOSITORY = (
-    "the swarm has no place for backups: run "
-    "`swarmd swarm update --backup-to LOCATION --backup-secret SECRET`"
+    f"{NO_PLACE_FOR_BACKUPS}: run `swarmd swarm update --backup-to LOCATION --backup-secret SECRET`"
 )
 
 

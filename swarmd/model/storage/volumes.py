@@ -29,6 +29,8 @@ KEPT_HOME = "io.swarmd.kept-home"
 REPLICA_SUFFIX = '{{if ne .Task.Slot "1"}}..{{.Task.Slot}}{{end}}'
 #: The prefix, after the stack's name, of the names that `swarmd up` gives anonymous volumes.
 UNNAMED = "at."
+#: How a refusal begins if the swarm has no repository.  The command line looks for these words.
+NO_PLACE_FOR_BACKUPS = "the swarm has no place for backups"
 _SHARED_HELP = "Keep all tasks at the home of this service's slot 1, and move them with it"
 _COVERS_HELP = (
     "Mount targets whose data is all in the dump, or none; other volumes are saved as files"

@@ -225,3 +225,14 @@ def test_a_rebuild_as_of_an_earlier_time_skips_later_backups(
     site.wait_until_down(first, lost)
     site.user.follow(first, text, NODE="h3")
     site.check(first, managers=2)
+
+
+def test_a_lost_slot_in_a_swarm_without_backups_waits_for_its_host(site: Site) -> None:
+    first, second, _ = site.form(1)
+    site.lose(second)
+    refusal = site.user.refused(first, "swarmd volume restore --lost")
+    assert "db.1 has no backup, as the swarm has no place for backups. " in refusal
+    assert "Start the host that has its data" in refusal
+    assert "--backup-to" not in refusal
+    site.start(second)
+    site.check(first, 1)

@@ -27,7 +27,7 @@ from swarmd.client.polling import poll, retry
 from swarmd.errors import InvalidArgumentError, PreconditionError, SwarmError
 from swarmd.lib.advice import Advice, NextStep, chain_steps, format_step, name_administrator
 from swarmd.lib.printable import in_values, one_line
-from swarmd.model.storage.volumes import SHARED_HOME
+from swarmd.model.storage.volumes import NO_PLACE_FOR_BACKUPS, SHARED_HOME
 from swarmd.model.storage.writers import advise_removing_containers
 
 AT_HELP = 'The last backup up to this time ("yesterday", "6h", "2026-12-24 18:00"), or with this id'
@@ -38,6 +38,10 @@ _BACKGROUND_NOTICE = (
     "It goes on in the background: see `swarmd volume ps`, and `swarmd volume cancel`."
 )
 _HAND_OVER_TIMEOUT_S = 60.0
+
+
+class _NoBackupError(PreconditionError):
+    """A lost slot has no backup to restore."""
 
 
 def _add_queue_flags(function: Callable[..., Any]) -> Callable[..., Any]:
@@ -216,8 +220,7 @@ def restore_lost(client: Client, at: str, node: str = "", **how: bool) -> None:
             request |= {"IfLost": True}
             client.post(OPERATIONS, request, {"dry-run": "1"})
         except SwarmError as error:
-            awaited = "its node" if slot in waiting_slots else "its data"
-            problems.append(f"{slot} keeps waiting for {awaited}: {_get_error_text(error)}")
+            problems.append(_explain_waiting(slot, error, has_home=slot in waiting_slots))
         else:
             requests.append(request)
     if not (requests or problems):
@@ -236,6 +239,16 @@ def restore_lost(client: Client, at: str, node: str = "", **how: bool) -> None:
         )
 
 
+def _explain_waiting(slot: str, error: SwarmError, *, has_home: bool) -> str:
+    """Say why a slot is not restored."""
+    if not has_home:
+        return f"{slot} keeps waiting for its data: {_get_error_text(error)}"
+    cause = f"{slot} keeps waiting for its node: {_get_error_text(error)}"
+    if isinstance(error, _NoBackupError):
+        return str(Advice(cause, [NextStep("start the host that has its data")]))
+    return cause
+
+
 def _request_best_copy(client: Client, slot: str, mirror: Json | None, at: str, node: str) -> Json:
     """Print and return the request for the newest reachable copy of a lost slot."""
     if mirror and mirror["IsNewest"]:
@@ -252,9 +265,16 @@ def _request_best_copy(client: Client, slot: str, mirror: Json | None, at: str, 
 
 
 def _choose_lost_backup(client: Client, slot: str, at: str) -> Json:
-    if backups := client.list("/swarmd/backups", {"of": slot, "all": "1"}):
-        return _choose_backup(client, backups, at, slot)
-    raise PreconditionError(f"{slot} has no backup in the swarm's repository")
+    try:
+        backups = client.list("/swarmd/backups", {"of": slot, "all": "1"})
+    except SwarmError as error:
+        if NO_PLACE_FOR_BACKUPS not in str(error):
+            raise
+        # Its advice to set one would not bring back the data of a dead host.
+        raise _NoBackupError(f"{slot} has no backup, as {NO_PLACE_FOR_BACKUPS}") from None
+    if not backups:
+        raise _NoBackupError(f"{slot} has no backup in the swarm's repository")
+    return _choose_backup(client, backups, at, slot)
 
 
 @command("accept-loss", "SLOT", count=(1, 1))

@@ -90,6 +90,7 @@ def test_a_lost_slot_without_a_backup_is_named_and_the_others_are_restored(cli: 
     warning, error, step = ran.err.splitlines()
     assert warning.startswith("WARNING: db.9 is left out")
     assert error.startswith("queue.1 keeps waiting for its node: queue.1 has no backup")
+    assert error.endswith(". Start the host that has its data")
     assert step == "  To see what is left to do: swarmd status"
     assert {(one["Slot"], one["IfLost"]) for one in cli.canned.bodies(QUEUE)} == {("db.1", True)}
 
