@@ -74,7 +74,7 @@ async def plan(client: Client, user: User, action: Action) -> Json:
         notes.append("Some tasks may start on other nodes than shown.")
     return {
         "differences": planned["Differences"],
-        "notes": "\n".join(notes),
+        "notes": "\n\n".join(notes),
         "version": int(request["Query"]["version"]),
     }
 

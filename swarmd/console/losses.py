@@ -74,4 +74,5 @@ def _build_request(decision: Decision) -> tuple[str, str]:
 def _find_step(problem: Json, decision: Decision) -> NextStep | None:
     advice = decode_advice(problem)
     steps = advice.steps if advice else ()
-    return next((step for step in steps if step.args == decision.args), None)
+    parts = (part for step in steps for part in (step, *step.then))
+    return next((part for part in parts if part.args == decision.args), None)

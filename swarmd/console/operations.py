@@ -109,7 +109,7 @@ async def _prepare(client: Client, change: SlotChange) -> tuple[Json, Json]:
     facts = [request, *(operation.get(field) for field in _PLANNED_FIELDS)]
     return request, {
         "differences": [],
-        "notes": "\n".join(answer["Warnings"]),
+        "notes": "\n\n".join(answer["Warnings"]),
         "operation": operation,
         "backup": backup,
         "isHomeDown": is_home_down,

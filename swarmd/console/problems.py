@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from swarmd.console.client import Client, HttpError, Json
-from swarmd.lib.advice import Advice, NextStep, decode_advice, list_parts
+from swarmd.lib.advice import Advice, NextStep, decode_advice, is_step_command, list_parts
 from swarmd.model.user import Rights
 from swarmd.old_errors import drop_rpc_prefix
 
@@ -65,6 +65,7 @@ def table(listed: Sequence[Json], rights: Rights) -> dict[str, Json]:
             "cause": drop_rpc_prefix(advice.cause),
             "steps": [_describe_step(step, rights) for step in advice.steps],
             "command": problem["Command"],
+            "isCommandInSteps": is_step_command(problem["Command"], advice.steps),
             "since": problem["Since"],
             "follows": problem["Follows"] if problem["Follows"] in visible else "",
             "stack": problem["Stack"],
@@ -82,6 +83,7 @@ def _describe_step(step: NextStep, rights: Rights) -> Json:
     first, *later = (
         {
             "text": words + part.place,
+            "purpose": part.purpose,
             "args": part.args,
             "command": part.command,
             "line": part.line,

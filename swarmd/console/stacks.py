@@ -149,7 +149,7 @@ async def plan_rollback(client: Client, user: User, asked: StackRollback) -> Jso
     ]
     return {
         "differences": rollback_plan["Differences"],
-        "notes": "\n".join([*rollback_plan["Warnings"], *image_warnings]),
+        "notes": "\n\n".join([*rollback_plan["Warnings"], *image_warnings]),
         "data": data,
         "version": hashlib.sha256(msgspec.json.encode([changes, data])).hexdigest(),
     }

@@ -102,6 +102,11 @@ def join_commands(step: NextStep) -> str:
     return f"{line}  # on {quote_word(step.host)}" if step.host else line
 
 
+def is_step_command(command: str, steps: Iterable[NextStep]) -> bool:
+    """Return whether a problem's command only repeats one of the steps."""
+    return any(command in (step.command, join_commands(step)) for step in steps)
+
+
 def chain_steps(*steps: NextStep) -> NextStep:
     """Return the one step that takes all of these, in this order."""
     first, *later = (part._replace(then=()) for step in steps for part in (step, *step.then))

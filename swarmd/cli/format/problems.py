@@ -7,7 +7,7 @@ import click
 
 from swarmd.cli.format.tables import Json, age
 from swarmd.client.operations import local_time
-from swarmd.lib.advice import Advice, decode_advice, format_step, join_commands, merge_steps
+from swarmd.lib.advice import Advice, decode_advice, format_step, is_step_command, merge_steps
 from swarmd.lib.printable import one_line
 from swarmd.old_errors import drop_rpc_prefix
 
@@ -48,7 +48,7 @@ def _list_steps(problem: Json, effects: Sequence[Json]) -> list[str]:
     steps = merge_steps((*own_steps, *effect_commands))
     reworded = [step._replace(purpose=_reword(step.purpose)) for step in steps]
     lines = [line for step in reworded for line in format_step(step)]
-    if any(problem["Command"] in (step.command, join_commands(step)) for step in steps):
+    if is_step_command(problem["Command"], steps):
         return lines
     line, _, host = problem["Command"].partition("  # on ")
     place = f", on {host}" if host else ""  # see `NextStep.place`

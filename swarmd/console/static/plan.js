@@ -90,7 +90,7 @@ export function Change({ title, verb, endpoint, build, effect, describe, advice,
       ${describe?.(plan)}
       ${plan.differences.map((one) => html`<${Difference} one=${one} />`)}
       ${[...new Set(plan.differences.map((one) => one.Quota))].filter(Boolean).map((text) => html`<p>Quota: afterwards, ${text}.</p>`)}
-      ${plan.notes && html`<p class="alert warn">${plan.notes}</p>`}
+      ${plan.notes && plan.notes.split("\n\n").map((text) => html`<p class="alert warn">${withCode(text)}</p>`)}
       ${isIdle && html`<${Empty}>Nothing would change.<//>`}`}
     </section>
     <footer class="row">

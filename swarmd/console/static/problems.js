@@ -43,7 +43,7 @@ function offerAction({ swarm, may, problem }, service) {
 /** A button. Only what needs a shell stays a command. */
 function Next(props) {
   const { swarm, problem } = props;
-  if (problem.steps.some((step) => step.command === problem.command)) return null;
+  if (problem.isCommandInSteps) return null;
   const service = problem.page === "services" && swarm.byId.get(problem.target);
   const action = offerAction(props, service);
   const [label, ...path] = findPage(props, service) ?? [];

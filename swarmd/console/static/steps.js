@@ -15,7 +15,8 @@ function offerDecision({ may, service, step }, verb) {
 }
 
 function offerAction({ may, service, step }, verb, request) {
-  return may("operate") && html`<${Action} ...${{ verb, request }} target=${service} effect=${step.cost && asSentence(step.cost)} isDangerous=${step.losesData} />`;
+  const effect = step.cost && `This will ${step.purpose}. ${asSentence(step.cost)}`;
+  return may("operate") && html`<${Action} ...${{ verb, request, effect }} target=${service} isDangerous=${step.losesData} />`;
 }
 
 /** Each pattern is a whole command, so that no button ignores a flag. All buttons show a plan, and ask. */

@@ -10,7 +10,7 @@ from swarmd.console.client import Client
 from swarmd.defaults import AS_HEADER
 from swarmd.health.problem import Problem, Topic
 from swarmd.legacy.shortages import Shortages
-from swarmd.lib.advice import NextStep
+from swarmd.lib.advice import NextStep, chain_steps, join_commands
 from swarmd.model.cluster import HOUR
 from swarmd.model.node import NodeState
 from swarmd.store.entry import PutNode
@@ -128,6 +128,21 @@ async def test_a_step_for_administrators_gives_nobody_else_a_button(
     assert (shown["text"], shown["command"]) == (
         ("To stay", step.command) if has_button else (asking, "")
     )
+
+
+async def test_a_way_of_several_commands_is_shown_once_and_its_later_part_can_be_taken(
+    daemon: Daemon, page: Page
+) -> None:
+    accept = NextStep("go on", ("swarmd", "volume", "accept-loss", "db.1"), "it gives rows up")
+    way = chain_steps(NextStep("look", ("swarmd", "volume", "ls")), accept)
+    command = join_commands(way)
+    has_problems(
+        daemon, Problem(key="k", topic=Topic.LOST_DATA, title="t", command=command, steps=[way])
+    )
+    (row,) = (await tables(page))["problems"].values()
+    assert row["isCommandInSteps"]
+    assert row["steps"][0]["then"][0]["purpose"] == "go on"
+    assert (await page.ok("/api/losses/plan", {"args": accept.args}))["costs"] == [accept.cost]
 
 
 async def test_only_an_advised_step_is_taken_and_only_as_it_was_planned(
