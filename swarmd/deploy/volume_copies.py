@@ -1,6 +1,7 @@
 """Imports an archive into a volume of any node, and exports one, through a manager's API."""
 
 import contextlib
+import dataclasses
 import json
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
@@ -13,6 +14,7 @@ from swarmd.deploy.answers import Operation
 from swarmd.deploy.tar_streams import TarStream
 from swarmd.errors import ErrorCode, PreconditionError, SwarmError, UnavailableError
 from swarmd.lib.printable import in_values
+from swarmd.model.storage.operation import KEPT_SUFFIX
 
 _PROGRESS_INTERVAL_S = 1.0
 
@@ -67,13 +69,25 @@ def export_volume(
     Tasks that mount it stop meanwhile, unless `is_live`.  Raises SwarmError, or what `write` raises.
     """
     request = {"Action": "export", "Mode": "live" if is_live else "stopped"}
-    transfer = _Transfer(client, target, request, on_progress)
+    transfer = _Transfer(client, _locate_kept_copy(client, target), request, on_progress)
 
     def download(url: str) -> None:
         for chunk in transfer.watch(client.call("GET", url).chunks()):
             write(chunk)
 
     return transfer.run(download)
+
+
+def _locate_kept_copy(client: Client, target: Target) -> Target:
+    """Add the node to a target such as NAME-before-TIME, if only one node has that volume.
+
+    Without a node the leader takes the slot's home, which may have changed since.
+    """
+    if target.node or not KEPT_SUFFIX.search(target.slot):
+        return target
+    volumes = client.get("/swarmd/volumes")["Volumes"]
+    node_ids = [volume["NodeID"] for volume in volumes if volume["Name"] == target.slot]
+    return dataclasses.replace(target, node=node_ids[0]) if len(node_ids) == 1 else target
 
 
 class _Transfer:

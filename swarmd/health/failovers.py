@@ -12,7 +12,7 @@ from swarmd.health.mirrors import advise_on_mirror, format_image_key
 from swarmd.health.problem import BRIEF, CERTAIN, PLANNED, Problem, Topic, of_service
 from swarmd.health.stranded import assess_slots, is_relayed
 from swarmd.health.upkeep import last_backup_key
-from swarmd.lib.advice import NextStep
+from swarmd.lib.advice import NextStep, chain_steps
 from swarmd.lib.golang import duration_text
 from swarmd.lib.printable import quote_word
 from swarmd.model.faults import FaultKind, fault_key
@@ -24,6 +24,7 @@ from swarmd.model.storage.failover import Failover, LostWrites
 from swarmd.model.storage.volumes import home_slot
 from swarmd.ports import Timestamp
 from swarmd.store.data_location import find_awaited_volume
+from swarmd.store.find import refer_to_node
 from swarmd.store.losses import find_newest_copy
 from swarmd.store.view import View
 from swarmd.volumes.failover import (
@@ -222,6 +223,22 @@ def _describe_failed_pool(
     return replace(problem, follows=fault_key(FaultKind.POOL, home.id))
 
 
+def _advise_saving(
+    view: View, record: Failover, writes: LostWrites, node: Node
+) -> Iterator[NextStep]:
+    """Yield the steps that export the old copies with the lost writes."""
+    host = name_of(node)
+    condition = f", once {host} is back" if node.status.state is NodeState.DOWN else ""
+    is_set_aside = record.id in node.homes  # the volume's own name then means the slot's live data
+    if is_set_aside:
+        purpose = f'find the name of each COPY on {host} that "has lost writes"'
+        yield NextStep(purpose, ("swarmd", "volume", "ls"))
+    export = ("swarmd", "volume", "export", "--node", refer_to_node(view, node))
+    for volume in writes.volumes:
+        args = (*export, "COPY" if is_set_aside else volume, f"{volume}-{host}.tar")
+        yield NextStep(f"save the old copy of {volume}{condition}", args)
+
+
 def _describe_lost_writes(view: View, record: Failover, writes: LostWrites, node: Node) -> Problem:
     host = name_of(node)
     volumes = ", ".join(writes.volumes)
@@ -230,10 +247,10 @@ def _describe_lost_writes(view: View, record: Failover, writes: LostWrites, node
     state = "is down" if node.status.state is NodeState.DOWN else "is back"
     if node.description and node.description.pool_failure:
         state = "has a failed pool"
-    rescue = "The list of volumes marks the copy, and an export with --node saves it"
+    rescue = ""
     if node.status.has_left:
         state = "has left the swarm"
-        rescue = "On that host, `docker volume inspect` shows where the files are"
+        rescue = ". On that host, `docker volume inspect` shows where the files are"
     start = _format_time(writes.copied_at) if writes.copied_at else "the time of its backup"
     event = "was restored on another node" if writes.is_manual else "has failed over"
     end = (
@@ -248,13 +265,15 @@ def _describe_lost_writes(view: View, record: Failover, writes: LostWrites, node
     )
     if find_mirror_conflict(view, record.id):  # that command would also choose the reverted disk
         step = NextStep("first choose between its reverted disk and its mirror")
+    elif not node.status.has_left:
+        step = chain_steps(*_advise_saving(view, record, writes, node), step)
     return Problem(
         key=f"lost-writes/{record.id}/{writes.down_at}",
         topic=Topic.LOST_DATA,
         title=f"{record.subject} {event}, and lacks its writes from {start} to "
         f"{_format_time(writes.down_at)}",
         cause=f"{host} {state}, and has them in its old copy of volume {volumes}, unless somebody "
-        f"removes or prunes that. If it was only cut off, it took writes until {end}. {rescue}",
+        f"removes or prunes that. If it was only cut off, it took writes until {end}{rescue}",
         command=f"docker volume ls    # on {quote_word(host)}"
         if node.status.has_left
         else "swarmd volume ls",

@@ -51,7 +51,10 @@ class LocalVolumes:
             if volume is not None:
                 _check_usable(volume, may_run)
             elif operation.has_archive:
-                raise PreconditionError(f"there is no volume {name}: see `swarmd volume ls`")
+                raise PreconditionError(
+                    f"there is no volume {name}: see `swarmd volume ls`, and name the node of an "
+                    "old copy with --node"
+                )
             if volume is None or await self._files.has_files(volume.path) is None:
                 if volume and volume.link:
                     raise PreconditionError(describe_missing_files(volume))

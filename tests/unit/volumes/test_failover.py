@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Iterator
+from pathlib import Path
 from random import Random
 
 import pytest
@@ -33,7 +34,10 @@ def story(request: pytest.FixtureRequest) -> Iterator[Story]:
 
 
 @pytest.mark.parametrize("story", [{}, {"labels": DUMPS}], indirect=True, ids=["files", "dump"])
-def test_each_host_dies_in_turn_and_keeps_the_writes_that_the_slot_lacks(story: Story) -> None:
+def test_each_host_dies_in_turn_and_keeps_the_writes_that_the_slot_lacks(
+    story: Story, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
     assert story.read_problems() == ""
     assert "db.1 fails over once h2 has been down for 40s" in story.run("swarmd service explain db")
     forecast = story.run("swarmd whatif --any-down")
@@ -59,7 +63,9 @@ def test_each_host_dies_in_turn_and_keeps_the_writes_that_the_slot_lacks(story: 
     manager = story.scene.managers[0]
     assert story.user.refused(manager, "swarmd volume rm --old-copies").count("add --force") == 2
 
-    story.user.follow(manager, story.read_problems())
+    (copy,) = re.findall(r"data-1-before-\S+", listed)
+    story.user.follow(manager, story.read_problems(), COPY=copy)
+    assert {path.name for path in Path().glob("*.tar")} == {"data-1-h2.tar", "data-1-h3.tar"}
     assert story.read_problems() == ""
     assert story.scene.hosts() == [story.home]
     assert story.run("swarmd volume rm --old-copies").count("Removed") == 2

@@ -118,7 +118,7 @@ def test_the_lost_writes_of_a_host_that_has_left_are_found_on_that_host(story: M
     story.lose(story.home)
     story.check_runs_on(story.other)
     story.revive(story.home)
-    assert "an export with --node" in story.read_problems()
+    assert "swarmd volume export --node h2" in story.read_problems()
     story.user.ok(story.home, LEAVE)
     assert "--node" not in story.read_problems()
     assert "h2 has left the swarm, and has them in its old copy" in story.read_problems()

@@ -2,6 +2,7 @@
 
 import json
 import re
+from pathlib import Path
 from random import Random
 
 import pytest
@@ -241,7 +242,10 @@ def test_a_removed_home_leaves_a_slot_that_waits_for_its_mirror(story: MirrorSto
 
 
 @given(labels={"swarmd.mirror": "10s"})
-def test_writes_of_a_spared_task_are_named_before_and_after_a_restore(story: MirrorStory) -> None:
+def test_writes_of_a_spared_task_are_named_before_and_after_a_restore(
+    story: MirrorStory, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
     story.await_copy(story.other)
     story.world.kill(story.home, power=False)
     story.user.wait(120)
