@@ -22,7 +22,7 @@ class Asset:
 
     def __init__(self, file: Path) -> None:
         self._type = _TYPES[file.suffix]
-        self.compressed = gzip.compress(file.read_bytes(), mtime=0)
+        self.compressed = gzip.compress(file.read_bytes(), compresslevel=9, mtime=0)
         self._tag = f'W/"{hashlib.sha256(self.compressed).hexdigest()[:16]}"'
 
     async def serve(self, request: web.Request) -> web.Response:
