@@ -31,7 +31,8 @@ class Client(NamedTuple):
     principal: str
     #: "unix", or the client's IP address.
     origin: str
-    #: Whether the client connected through a unix socket.
+    #: Whether the client connected through a unix socket, and so runs "beside" the daemon, on the
+    #: same machine.  It is False for every TCP client, even one on the loopback interface.
     is_beside: bool
     #: The TLS connection, or None unless the client uses the remote API.
     remote: RemoteConnection | None = None
@@ -149,15 +150,18 @@ class Protocols(web.Server):
 
 
 def foreign(request: web.BaseRequest) -> str:
-    """Return why a TCP request must be refused as foreign, or an empty string if it is allowed.
+    """Return why the request must be refused as coming from a web page, or "" if it is allowed.
 
-    A web page in a browser on this machine can reach loopback ports, also through a domain of its
-    own that resolves to this machine (DNS rebinding).
+    A page in a browser on this machine can send requests to loopback ports.  Browsers reveal such
+    requests by the headers `Origin` and `Sec-Fetch-Site`.  A page can also use a domain of its own that
+    resolves to this machine (DNS rebinding), and then the `Host` header has that domain.
     """
-    if client_of(request).is_beside:
+    if client_of(request).is_beside:  # A browser cannot connect to a unix socket.
         return ""
     # Browsers fetch images and scripts without an Origin.  `none` marks a URL that a person typed.
     if "Origin" in request.headers or request.headers.get("Sec-Fetch-Site", "none") != "none":
         return "web pages may not use this API"
+    # Clients of the remote API may use any name for this machine, so their `Host` is not checked.
     host = "localhost" if client_of(request).remote else request.headers.get("Host", "localhost")
-    return "" if listen.is_inside(host) else f"{host} is not this machine: ask localhost"
+    is_loopback_name = listen.is_inside(host)
+    return "" if is_loopback_name else f"{host} is not this machine: ask localhost"

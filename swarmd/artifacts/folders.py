@@ -1,5 +1,10 @@
 """Sends a version of a folder as a tar archive, or adds such an archive to a node's store.
 
+`swarmd up` fills a volume from a folder of the project, and the application may then change the
+files.  A *version* lists the folder's files at one `up`, each with the SHA-256 of its content
+(`Entry.content`).  The volume's *store* is a second volume, which keeps the versions and the
+contents that were sent.  The archives let a backup save a version, and a restore bring it back.
+
 The archive has the content of each file under its SHA-256, and the file that lists the version.
 That is what `swarmd up` would send to an empty store.
 """
@@ -27,7 +32,11 @@ _BATCH_BYTES = 1 << 20
 
 
 class _Packer:
-    """Writes the archive in batches.  Its methods block, and get the volume and its store."""
+    """Writes the archive of one version in batches.
+
+    The constructor and `pack_batch` do blocking I/O, so they are called through `VolumeFiles.edit`.
+    Each call is handed the volume and its store anew, because they are locked only during that call.
+    """
 
     def __init__(self, version_id: str, volume: Tree, store: Tree) -> None:
         version = load_version(store, version_id)
@@ -49,8 +58,9 @@ class _Packer:
         header = _make_header(VERSION_PREFIX + version_id, len(listing))
         padding = bytes(-len(listing) % TAR_BLOCK_BYTES)
         end_marker = bytes(2 * TAR_BLOCK_BYTES)
-        #: What follows the files' contents, as far as it is not packed yet.
-        self._end = memoryview(header + listing + padding + end_marker)
+        #: The end of the archive, which follows the files' contents: the version's listing and
+        #: tar's end marker.  It shrinks as its bytes are packed.
+        self._tail = memoryview(header + listing + padding + end_marker)
         #: How many bytes of the first pending file are packed.
         self._offset = 0
         #: Whether that file is read from the store, and not from the volume.
@@ -63,8 +73,8 @@ class _Packer:
             path, entry = self._pending[0]
             batch += b"".join(self._pack_piece(volume, store, path, entry))
         if not batch:
-            batch = bytearray(self._end[:_BATCH_BYTES])
-            self._end = self._end[_BATCH_BYTES:]
+            batch = bytearray(self._tail[:_BATCH_BYTES])
+            self._tail = self._tail[_BATCH_BYTES:]
         return bytes(batch)
 
     def _pack_piece(self, volume: Tree, store: Tree, path: str, entry: Entry) -> Iterator[bytes]:
@@ -104,8 +114,10 @@ def _add_version(version_id: str, volume: Tree, store: Tree, incoming: Tree) -> 
     if version is None:
         raise PreconditionError("the backup is damaged: it lacks the list of the files")
     if version.kept and volume.is_new():
-        # The version leaves alone the files that the original volume already had, as after a
-        # take-over. This volume is new and has none of them.
+        # `kept` lists the paths that applying the version must not touch, because the original
+        # volume had files of its own there, as after a take-over.  This volume is new and has none
+        # of them, so they must be written after all.  The listing is therefore replaced by one that
+        # keeps only the `declined` paths, at which a user has dropped the project's change.
         name = VERSION_PREFIX + version_id
         _, listing = msgspec.structs.replace(version, kept=version.declined).encode()
         incoming.stage(name, listing)

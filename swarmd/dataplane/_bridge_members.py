@@ -1,4 +1,17 @@
-"""Pure decisions about the containers in this host's extended bridges and in their overlays."""
+"""Pure decisions about the containers in this host's extended bridges and in their overlays.
+
+Several Compose projects on a host may share a bridge network.  When one of them moves into the
+swarm, its tasks must still reach the others' containers.  So swarmd creates an overlay that
+*extends* the bridge: on the bridge's host, the bridge's containers also join the overlay, and the
+overlay's tasks also join the bridge.  That overlay is called an *extension*.  `_bridges` does the I/O.
+
+A container such as nginx may resolve a name once, and keep the address.  So this module also tracks
+which service *owns* each address.  An address that its owner has given up is *vacant*.  In the
+containers that may remember it, it is *forwarded* to the owner's current address.
+
+`Container.ends` has a container's endpoints by network name, so its keys are the networks that the
+container is in.
+"""
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import NamedTuple
@@ -108,6 +121,9 @@ def track_owners(
                 if address := container.addresses.get(name):
                     in_use[address] = Owner(network.id, _name_service(container))
     oldest_started_at = min((container.started_at for container in running), default=now)
+    # A known address is kept as vacant if nobody uses it now, it may be forwarded (it has a service),
+    # some running container started before it was given up, and its overlay still extends a bridge
+    # here.  A `left_at` of 0 means that it was in use until this call, so it is given up `now`.
     vacant = {
         address: owner._replace(left_at=owner.left_at or now)
         for address, owner in known.items()
@@ -120,7 +136,9 @@ def track_owners(
 def _name_service(container: Container) -> str:
     """Return the container's `Owner.service`, or "" if its address must never be forwarded."""
     labels = container.labels
-    # These proxies use an address as soon as it has a new owner, before its forwarding has ended.
+    # A container with such labels is served by Traefik or Caddy, which learn addresses from the
+    # engine.  If another container got its address, the proxy would use that at once, while we
+    # still forwarded it to the former owner.  The requests would then reach the wrong service.
     if any(label.startswith(("traefik.", "caddy")) for label in labels):
         return ""
     if TASK_ID_LABEL not in labels and COMPOSE_SERVICE_LABEL in labels:

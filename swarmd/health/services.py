@@ -1,6 +1,13 @@
-"""Services that lack replicas, or crash again and again.  Pure.
+"""Finds the problems of services that lack replicas, or crash again and again.  Pure.
 
-Tasks that are merely starting are no problem, until that has taken very long or none is left to serve.
+A task that is merely starting is normally no problem.  It becomes one if the start takes very long,
+or if the service has worked before and now has no ready task at all.
+
+A *finding* is a `Problem`, or `Undecided` if it is too early both for an alarm and for an all-clear.
+A problem's `grace` is how long it must last before anybody is notified: `IMMEDIATE`, `CERTAIN`,
+`BRIEF`, `SLOW` and `PLANNED` are such durations, in rising order.  Its `follows` is the key of the
+problem that has caused it, so that both are reported as one incident.  The parameter `base` is the
+service's general problem ("web has 1 of 3 replicas"), which the methods copy and make specific.
 """
 
 from collections.abc import Iterator, Sequence
@@ -218,14 +225,16 @@ class Examiner:
             if self._diagnosis_count <= _MAX_DIAGNOSES
             else ()
         )
-        verb = f"and {len(waiting) - 1} more wait" if len(waiting) > 1 else "waits"
-        cause = f"{called(view, first)} {verb}: {phrase(nodes) or first.status.err}"
+        # This follows the first task's name: "web.1 waits", or "web.1 and 2 more wait".
+        wait_phrase = f"and {len(waiting) - 1} more wait" if len(waiting) > 1 else "waits"
+        cause = f"{called(view, first)} {wait_phrase}: {phrase(nodes) or first.status.err}"
         former_node = self._find_former_node(first)
         spec = view.spec(service)
         is_held = any(
             operation.service == service.name for operation in view.open_operations().values()
         )
-        # It may wait for something that is on its way, such as a dependency.
+        # Unless the service is judged to have failed, the task may only be waiting for something
+        # that is on its way, such as a dependency.  So it gets the longer grace time.
         grace = BRIEF if self._judge.of(service).has_failed else SLOW
         follows = (
             node_key(former_node.id)
@@ -234,7 +243,7 @@ class Examiner:
         )
         loss = view.losses().get(label_of(view, service, first.slot))
         steps: Sequence[NextStep] = ()
-        needs_action = self._awaits_person(service, waiting)
+        needs_action = self._needs_manual_recovery(service, waiting)
         if loss and loss.awaits_restore and view.service_named(loss.service):
             follows = loss_key(loss.id)
         elif doubt(view, service, first.slot):
@@ -242,10 +251,10 @@ class Examiner:
         elif is_sticky(spec.labels) and (records := locate_data(view, spec, first.slot).unusable):
             follows = unusable_key(records[0])
         elif advice := _advise_on_former_owner(view, service, first):
-            cause = f"{called(view, first)} {verb}: {advice.cause}"
+            cause = f"{called(view, first)} {wait_phrase}: {advice.cause}"
             steps = advice.steps
-        elif not follows and (advice := _advise_on_closed_home(view, first)):
-            cause = f"{called(view, first)} {verb}: {advice.cause}"
+        elif not follows and (advice := _advise_on_drained_home(view, first)):
+            cause = f"{called(view, first)} {wait_phrase}: {advice.cause}"
             steps = advice.steps
             needs_action = True
         elif not follows:
@@ -255,7 +264,8 @@ class Examiner:
             needs_action = needs_action or bool(corrections)
         return replace(
             base,
-            cause=cause.replace(f"{verb}: waiting for ", f"{verb} for ", 1),
+            # This shortens "web.1 waits: waiting for db" to "web.1 waits for db".
+            cause=cause.replace(f"{wait_phrase}: waiting for ", f"{wait_phrase} for ", 1),
             since=min(task.created_at for task in waiting),
             grace=PLANNED if former_node or is_held else grace,
             follows=follows,
@@ -263,15 +273,19 @@ class Examiner:
             needs_action=needs_action or None,
         )
 
-    def _awaits_person(self, service: Service, waiting: Sequence[Task]) -> bool:
-        """Whether one of these tasks has lost its node to an outage, and nothing brings it back."""
+    def _needs_manual_recovery(self, service: Service, waiting: Sequence[Task]) -> bool:
+        """Return whether a person has to act, because a waiting task's former node is down.
+
+        Nobody has to if the slot's data is on that node, and a fail-over or a restore will start the slot
+        elsewhere by itself.
+        """
         view = self._view
         for task in waiting:
             former_node = self._find_former_node(task)
             if former_node is None or former_node.status.state is not NodeState.DOWN:
                 continue
             if waits(view, view.current(service), task.created_at):
-                continue  # the problem of its dependency decides
+                continue  # It waits for a dependency, whose own problem says whether to act.
             has_home = former_node in homes(view, task)
             if not (has_home and is_coming_back(view, slot_of(view, task), former_node, self._now)):
                 return True
@@ -319,8 +333,9 @@ class Examiner:
         if is_outage:
             for task, *_ in unready_slots:
                 if _has_failed_check(task) and self._now - task.observed_at >= _MAX_OUTAGE:
-                    # The grace time is zero, because `find` extends any other while a deployment is
-                    # open.
+                    # Clients have been failing for `_MAX_OUTAGE` already, so notify at once.  Even
+                    # a short grace time would not do: `health.find` lengthens every grace time
+                    # except zero while a deployment is under way.
                     cause = describe_start(view, task)
                     since = task.created_at
                     return replace(base, cause=cause, since=since, grace=IMMEDIATE, task_id=task.id)
@@ -337,7 +352,10 @@ class Examiner:
                 return replace(base, cause=cause, since=since, grace=grace, task_id=last.id)
             age = self._now - max(task.created_at, task.not_before)
             if age >= (_MAX_OUTAGE if is_outage and last else SLOW):
-                # A slow start after an update or a drain is planned work.
+                # `SLOW` serves both as an age and as a grace time here.  A start that has taken
+                # that long already is notified soon.  A younger one gets here only during an outage.
+                # It is listed now, but notified only after `SLOW`, because such a start is usually
+                # planned work, as after an update or a drain.
                 grace = BRIEF if age >= SLOW else SLOW
                 cause = describe_start(view, task)
                 since = task.created_at
@@ -354,7 +372,7 @@ def _advise_on_former_owner(view: View, service: Service, task: Task) -> Advice 
     return advise_on_data_wait(view, spec, task.slot) if is_sticky(spec.labels) else None
 
 
-def _advise_on_closed_home(view: View, task: Task) -> Advice | None:
+def _advise_on_drained_home(view: View, task: Task) -> Advice | None:
     """Advise on a task whose data is on a node that answers, but is drained."""
     for home in homes(view, task):
         is_drained = home.spec.availability is Availability.DRAIN
@@ -419,5 +437,8 @@ def _may_be_server(spec: ServiceSpec) -> bool:
 
 
 def _has_failed_check(task: Task) -> bool:
-    """Return whether the engine calls it unhealthy, and only its start deadline keeps it."""
+    """Return whether a task that is still starting has been found unhealthy by its health check.
+
+    Such a task is not stopped at once, because it has until its start deadline to become healthy.
+    """
     return task.state is TaskState.STARTING and task.status.err.startswith(NOT_HEALTHY)

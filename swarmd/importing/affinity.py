@@ -1,4 +1,8 @@
-"""Translates a pod's node selectors, affinities and tolerations."""
+"""Translates a pod's node selectors, affinities and tolerations.
+
+A field's `.kept()`, `.to()` and `.left_out()` only write its line in the import's report (see
+`fields`).
+"""
 
 import re
 import shlex

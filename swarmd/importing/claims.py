@@ -1,4 +1,8 @@
-"""Finds the PersistentVolume that has the data of a claim."""
+"""Finds the PersistentVolume that has the data of a claim.
+
+A field's `.kept()`, `.to()` and `.left_out()` only write its line in the import's report (see
+`fields`).
+"""
 
 from swarmd.importing.fields import Field
 from swarmd.importing.manifests import Pod, identity

@@ -1,4 +1,8 @@
-"""Translates Kubernetes Services to network aliases and published ports."""
+"""Translates Kubernetes Services to network aliases and published ports.
+
+A field's `.kept()`, `.to()` and `.left_out()` only write its line in the import's report (see
+`fields`).
+"""
 
 import re
 from collections.abc import Sequence

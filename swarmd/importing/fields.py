@@ -1,4 +1,16 @@
-"""Typed access to an imported document, with a record of what becomes of each field."""
+"""Typed access to an imported document, with a record of what becomes of each field.
+
+An import ends with a *report*, which tells the user the outcome of every field of the input.  The
+translators write it as they go, by calling one of three methods on each `Field` that they handle:
+
+    field.kept(where)       the stack file has the same value, at `where`
+    field.to(what)          the field was translated to `what`
+    field.left_out(why)     the stack file has nothing for it
+
+These methods convert nothing and do not change the stack file.  They only set the field's line in
+the report, and return the field, so that a reader can follow: `app["cpus"].to("…").number()`.  A
+later call replaces an earlier one.  A field that nobody has marked is reported as left out.
+"""
 
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass

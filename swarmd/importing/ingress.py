@@ -3,6 +3,9 @@
 Each Ingress has its own annotations, but all routes of a service share their options. If an access
 restriction would be lost, the service's routes are closed: they require passwords from a secret
 that does not exist.
+
+A field's `.kept()`, `.to()` and `.left_out()` only write its line in the import's report (see
+`fields`).
 """
 
 import re

@@ -1,4 +1,8 @@
-"""Translates the annotations and secrets of an Ingress to the options of routes."""
+"""Translates the annotations and secrets of an Ingress to the options of routes.
+
+A field's `.kept()`, `.to()` and `.left_out()` only write its line in the import's report (see
+`fields`).
+"""
 
 import re
 from dataclasses import dataclass, field

@@ -1,4 +1,8 @@
-"""Translates Kubernetes workloads and their autoscalers."""
+"""Translates Kubernetes workloads and their autoscalers.
+
+A field's `.kept()`, `.to()` and `.left_out()` only write its line in the import's report (see
+`fields`).
+"""
 
 import math
 import re

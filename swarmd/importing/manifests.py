@@ -1,4 +1,8 @@
-"""The Kubernetes objects of an import, and the pods that they define."""
+"""The Kubernetes objects of an import, and the pods that they define.
+
+A field's `.kept()`, `.to()` and `.left_out()` only write its line in the import's report (see
+`fields`).
+"""
 
 import base64
 import math

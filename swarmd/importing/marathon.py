@@ -1,4 +1,10 @@
-"""Translates Marathon's apps, groups and pods."""
+"""Translates Marathon's apps, groups and pods.
+
+The input is read through `Field` objects.  Their methods `.kept(where)`, `.to(what)` and
+`.left_out(why)` convert nothing: they write the field's line in the *report*, which tells the user
+what became of each field, and they return the field (see `fields`).  A *step* is an instruction that
+the user has to follow before deploying.  The steps are printed at the top of the stack file.
+"""
 
 import math
 import posixpath
@@ -71,11 +77,15 @@ def translate(stack: Stack, definitions: Sequence[Field]) -> None:
         titled = Field(definition.value, f"{definition.origin}: {definition['id'].text('/')}")
         stack.objects.append((titled, _REASONS))
         imported += _translate_definition(stack, titled, "/", [])
+    # Dependencies are resolved last, when all services exist.  Each is the path of an app or a pod,
+    # or of a group, which stands for everything below it.
     for _, service, dependencies in imported:
         for source, path in dependencies:
+            # This line of the report stands unless `source.to` below replaces it.
             source.left_out("it names no imported app")
             for other in imported:
-                if f"{other.path}/".startswith(f"{path}/") and other.service is not service:
+                is_at_or_below_path = f"{other.path}/".startswith(f"{path}/")
+                if is_at_or_below_path and other.service is not service:
                     service.at("depends_on")[other.service.name] = {"condition": "service_healthy"}
                     source.to("depends_on")
 
@@ -109,8 +119,10 @@ def _translate_definition(
         ]
     containers = definition["containers"].each()
     images = [container["image.id"] for container in containers]
+    # A pod needs an image for each of its containers.  An app has no `containers`, and one image.
     if not all(images or [definition["container.docker.image"]]):
         definition.left_out(_NO_IMAGE)
+        # `inert` replaces the characters that a shell would interpret.
         stack.steps.append(f"Add a service for {inert(path)}, which has no Docker image.")
         return []
     definition["id"].required()
@@ -137,7 +149,7 @@ def _translate_app(stack: Stack, app: Field, service: Section) -> None:
     app["container.type"].to("a Docker container")
     _translate_shell(app["cmd"], service)
     _translate_resources(app, service)
-    stack.ask_grants(service)
+    stack.ask_grants(service)  # This adds a step if the nodes must allow privileged mode or GPUs.
     _translate_upgrade(app["upgradeStrategy"], service)
     for constraint in app["constraints"].each():
         _constrain(stack, service, constraint, constraint.texts())
@@ -164,7 +176,7 @@ def _translate_pod(stack: Stack, pod: Field, main: Section) -> None:
         service = main
         if index > 0:  # the other containers are sidecars of the first
             service = stack.service(name, f"{main.name}-{name.required()}")
-            service.follow(main)
+            service.follow(main)  # It runs beside each task of `main`, and shares its network.
         service.copy(pod, _SHARED_CONTAINER_FIELDS).copy(container, _CONTAINER_FIELDS)
         container["image.kind"].to("a Docker container")
         if container["exec.overrideEntrypoint"].to("entrypoint").flag():
@@ -201,6 +213,7 @@ def _translate_upgrade(strategy: Field, service: Section) -> None:
     if min_healthy.number() > 1:
         raise min_healthy.error("must be between 0 and 1")
     if min_healthy:
+        # A setting is one of swarmd's own labels on the service.
         service.setting(min_healthy, settings.MIN_RUNNING, f"{round(min_healthy.number() * 100)}%")
     surge = int(strategy["maximumOverCapacity"].to("deploy.update_config").number(1) * replicas)
     max_unavailable = replicas - math.ceil(min_healthy.number(1) * replicas)

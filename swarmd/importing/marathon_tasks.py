@@ -1,4 +1,8 @@
-"""Translates the ports, variables, volumes and health checks of Marathon's containers."""
+"""Translates the ports, variables, volumes and health checks of Marathon's containers.
+
+A field's `.kept()`, `.to()` and `.left_out()` only write its line in the import's report (see
+`fields`).
+"""
 
 import posixpath
 import re

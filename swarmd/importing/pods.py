@@ -1,4 +1,8 @@
-"""Translates a pod spec: each container becomes a service."""
+"""Translates a pod spec: each container becomes a service.
+
+A field's `.kept()`, `.to()` and `.left_out()` only write its line in the import's report (see
+`fields`).
+"""
 
 from swarmd.importing.fields import Field, Table
 from swarmd.importing.manifests import Pod, memory, quantity

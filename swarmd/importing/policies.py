@@ -1,4 +1,8 @@
-"""Translates the Kubernetes objects that apply to other workloads, or says what replaces them."""
+"""Translates the Kubernetes objects that apply to other workloads, or says what replaces them.
+
+A field's `.kept()`, `.to()` and `.left_out()` only write its line in the import's report (see
+`fields`).
+"""
 
 from collections.abc import Sequence
 

@@ -1,4 +1,10 @@
-"""The stack that an import builds, and the translations that all systems share."""
+"""The stack that an import builds, and the translations that all systems share.
+
+The input is read through `Field` objects.  Their methods `.kept(where)`, `.to(what)` and
+`.left_out(why)` convert nothing: they write the field's line in the *report*, which tells the user
+what became of each field, and they return the field (see `fields`).  A *step* is an instruction that
+the user has to follow before deploying.  The steps are printed at the top of the stack file.
+"""
 
 import copy
 import hashlib
@@ -96,7 +102,7 @@ class Section:
         return self
 
     def setting(self, source: Field, label: str, value: object) -> None:
-        """Translate a field to a service label."""
+        """Translate a field to one of swarmd's settings, which are labels of the service."""
         self.at("deploy.labels")[label] = str(value)
         source.to(f"the label {label}")
 
@@ -163,7 +169,7 @@ class Section:
                 self.add("networks.default.aliases", name)
 
     def follow(self, main: "Section") -> None:
-        """Make this service a sidecar: one task beside each task of `main`, in its network."""
+        """Make this service a sidecar of `main`: one task beside each task of `main`, in its network."""
         self.put("network_mode", f"service:{main.name}")
         deploy = main.at("deploy")
         is_global = deploy.get("mode") == "global"
@@ -192,22 +198,26 @@ class Stack:
     #: The top-level sections: networks, volumes, secrets and configs.
     top: Section = field(default_factory=Section)
     files: dict[str, bytes] = field(default_factory=dict, repr=False)
-    #: Each imported object, with the reasons that its system gives for leaving out fields.
+    #: The objects that the report covers.  Each comes with its translator's table of reasons, which
+    #: maps the name of a field that nobody has marked to the report's text on why it is left out.
     objects: list[tuple[Field, Mapping[str, str]]] = field(default_factory=list)
     #: what the user has to do before deploying
     steps: list[str] = field(default_factory=list)
     #: the directory of the stack file, as the user's shell sees it
     directory: str = "."
-    #: For each namespace and claim, the services that expect to share its data.
+    #: The services that expect to share the data of each Kubernetes PersistentVolumeClaim, by the
+    #: claim's namespace and name.
     volume_users: dict[tuple[str, str], set[str]] = field(default_factory=dict)
     #: For each volume of the old system, the paths inside it that are mounted.
     volume_parts: dict[tuple[str, ...], set[str]] = field(default_factory=dict)
-    #: For each PersistentVolume that names no claim, the namespace whose claim got it.
+    #: A Kubernetes PersistentVolume need not name its PersistentVolumeClaim.  The import then
+    #: matches it to a claim, and notes that claim's namespace here, by the volume's name.
     claimed: dict[str, str] = field(default_factory=dict)
-    #: For each volume key, the data of the old system that the volume stands for.
+    #: For each key in the stack file's `volumes`, the namespace and the words that identify the
+    #: volume in the old system.  It reveals when two volumes would get the same key.
     _volumes: dict[str, tuple[str, ...]] = field(default_factory=dict)
     #: For each variable of the deploying shell, where its value was in the old system.
-    _asked: dict[str, str] = field(default_factory=dict)
+    _variable_origins: dict[str, str] = field(default_factory=dict)
 
     def service(self, source: Field, name: str, *, is_derived: bool = True) -> Section:
         """Add a service, and shorten a derived name.  Raises InvalidArgumentError if it is taken."""
@@ -229,32 +239,37 @@ class Stack:
 
     def payload(self, section: str, name: str, data: bytes) -> dict[str, Any]:
         """Declare a secret or config.  Only the text of configs goes into the stack file."""
-        if problem := payload_problem(section[:-1], len(data)):
+        kind = section[:-1]  # the singular of "secrets" or "configs"
+        if problem := payload_problem(kind, len(data)):
             raise InvalidArgumentError(f"{name}: {problem}. Split it, or put it into a volume")
         text = data.decode(errors="replace")
         if section == "configs" and text.encode() == data:
             entry = {"content": text}
         else:
-            entry = {"file": self.file(f"{section[:-1]}-{name}", data)}
+            entry = {"file": self.file(f"{kind}-{name}", data)}
         self.top.at(section)[name] = entry
         return entry
 
     def external(self, section: str, name: str, flags: Iterable[str] = ()) -> None:
         """Declare a secret or config whose data is not in the input."""
         self.top.at(section)[name] = {"external": True}
-        self.steps.append(f"swarmd {section[:-1]} create {shlex.join([*flags, name])} FILE")
+        kind = section[:-1]  # the singular of "secrets" or "configs"
+        self.steps.append(f"swarmd {kind} create {shlex.join([*flags, name])} FILE")
 
     def ask_variable(self, service: Section, name: str, source: Field, origin: str) -> None:
         """Take a variable from the deploying shell.  `origin` says where its value was."""
         shell_name = _shell_name(_SHELL_PREFIX + name)
-        while self._asked.setdefault(shell_name, origin) != origin:
+        while self._variable_origins.setdefault(shell_name, origin) != origin:
             shell_name = _shell_name(f"{shell_name}_{service.name}".upper())
         service.at("environment")[name] = ShellVariable(shell_name)
         source.to("environment; the value comes from the shell that deploys")
         self.steps.append(f"export {shell_name}=VALUE  # {inert(origin)}")
 
     def ask_grants(self, service: Section) -> None:
-        """Add a step for each kind of host access that the service needs."""
+        """Add a step that tells the user to allow privileged mode or GPUs, if the service needs them.
+
+        A node runs such a task only if its daemon has the matching *grant*, which `--allow` gives.
+        """
         for grant in ("privileged", "gpus"):
             if service.body.get(grant):
                 self.steps.append(f"Start swarmd on the nodes with `--allow {grant}`.")
@@ -300,7 +315,10 @@ def network_check(source: Field, target: Target) -> list[str] | None:
 
 
 def inert(text: str) -> str:
-    """Replace the characters that a shell would interpret, because users paste steps into one."""
+    """Return text from the input in a form that is safe to put into a step.
+
+    Users paste steps into a shell, so each character that a shell would interpret becomes `?`.
+    """
     return re.sub(r"[^\w.,:/@+= -]", "?", text)
 
 

@@ -1,4 +1,8 @@
-"""Translates the volume mounts of a Kubernetes container."""
+"""Translates the volume mounts of a Kubernetes container.
+
+A field's `.kept()`, `.to()` and `.left_out()` only write its line in the import's report (see
+`fields`).
+"""
 
 import posixpath
 import re

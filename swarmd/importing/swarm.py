@@ -1,4 +1,10 @@
-"""Translates the objects of a Docker swarm, as its API lists them."""
+"""Translates the objects of a Docker swarm, as its API lists them.
+
+The input is read through `Field` objects.  Their methods `.kept(where)`, `.to(what)` and
+`.left_out(why)` convert nothing: they write the field's line in the *report*, which tells the user
+what became of each field, and they return the field (see `fields`).  A *step* is an instruction that
+the user has to follow before deploying.  The steps are printed at the top of the stack file.
+"""
 
 import base64
 import posixpath
@@ -74,6 +80,7 @@ def _read_ulimits(source: Field) -> dict[str, object]:
 
 
 def _unchanged(**paths: str) -> Table:
+    """Return a table of fields that keep their values, from `ApiName="compose_path"` pairs."""
     return {key: (path, _read_value) for key, path in paths.items()}
 
 
@@ -158,7 +165,8 @@ _PORT = _unchanged(
     TargetPort="target", PublishedPort="published", Protocol="protocol", PublishMode="mode"
 )
 _FILE = _unchanged(Name="target", UID="uid", GID="gid", Mode="mode")
-_STEP = "a step at the top"
+#: What the report says of a field that went into a step's command, and not into the stack.
+_REPORTED_AS_STEP = "a step at the top"
 _SCRIPT_HEAD = """\
 # Gives the nodes the labels that their hosts had in Docker's swarm. Run it on a manager.
 # It reports the hosts that have not joined yet, and labels the others.
@@ -169,7 +177,10 @@ Lists = Mapping[str, Sequence[dict[str, Any]]]
 
 
 def import_swarm(stack: Stack, lists: Lists, only: str) -> None:
-    """Translate the stack named `only`, or else that service outside stacks, or all services.
+    """Translate the swarm's services, and what they use, into `stack`.
+
+    `only` limits the import to the stack of that name.  If there is no such stack, it must name a
+    service that belongs to no stack.  If it is empty, all services are imported.
 
     `lists` may also have the "containers" of one engine, whose anonymous volumes are then mounted.
     Raises InvalidArgumentError.
@@ -212,29 +223,30 @@ def _stack_of(spec: Mapping[str, Any]) -> str:
 def _find_assigned_port(port: Mapping[str, Any], service: Mapping[str, Any]) -> dict[str, int]:
     """Return the published port that the old swarm chose, because clients already use it."""
     for actual in (service.get("Endpoint") or {}).get("Ports") or ():
+        # The spec's port matches the actual one that has all of its keys with the same values.
         if port and actual and port.items() <= actual.items() and actual.get("PublishedPort"):
             return {"published": actual["PublishedPort"]}
     return {}
 
 
 def _template_flag(spec: Field) -> list[str]:
-    driver = spec["Templating.Name"].to(_STEP).text()
+    driver = spec["Templating.Name"].to(_REPORTED_AS_STEP).text()
     return ["--template-driver", driver] if driver else []
 
 
 def _build_network_command(source: Field) -> str:
     """The command that creates a network with the same options."""
-    driver = source["Driver"].to(_STEP).text()
+    driver = source["Driver"].to(_REPORTED_AS_STEP).text()
     words = ["-d", driver, *(() if driver == "overlay" else ("--scope", "swarm"))]
     switches = {"Internal": "--internal", "Attachable": "--attachable", "EnableIPv6": "--ipv6"}
-    words += [flag for key, flag in switches.items() if source[key].to(_STEP).flag()]
-    if template := source["ConfigFrom.Network"].to(_STEP).text():
+    words += [flag for key, flag in switches.items() if source[key].to(_REPORTED_AS_STEP).flag()]
+    if template := source["ConfigFrom.Network"].to(_REPORTED_AS_STEP).text():
         words += ["--config-from", template]
     else:
         words += [f"--opt={k}={v}" for k, v in _read_network_options(source["Options"]).items()]
     words += [f"--label={key}={value}" for key, value in _read_labels(source["Labels"]).items()]
     for key in ("Options", "Labels", "Name"):
-        source[key].to(_STEP)
+        source[key].to(_REPORTED_AS_STEP)
     source["IPAM"].left_out("the new swarm chooses a free subnet: add `--subnet` to fix one")
     return f"swarmd network create {shlex.join([*words, source['Name'].text()])}"
 
@@ -269,6 +281,7 @@ class _SwarmImporter:
         return source
 
     def _is_own(self, spec: Mapping[str, Any]) -> bool:
+        """Return whether the object belongs to the imported stack.  All do if none was named."""
         return self._stack_name in ("", _stack_of(spec))
 
     def add_service(self, record: Mapping[str, Any]) -> None:
@@ -358,6 +371,7 @@ class _SwarmImporter:
         if self._is_own(spec.value) or owner not in stacks:
             return False
         spec.left_out(f"it belongs to the stack {owner}")
+        # `inert` replaces the characters that a shell would interpret.
         self._stack.steps.append(f"Import and deploy the stack {inert(owner)} first.")
         return True
 
@@ -417,9 +431,10 @@ class _SwarmImporter:
         if self._hidden_services:
             stack.steps.append(advise_on_hidden(self._hidden_services))
         for section in ("configs", "secrets"):
+            kind = section[:-1]  # the singular: "config" or "secret"
             for spec in (payload["Spec"] for payload in self._lists[section]):
                 if self._is_own(spec) or spec["Name"] in stack.top.body.get(section, ()):
-                    self._declare_payload(section, self._add_to_report(section[:-1], spec))
+                    self._declare_payload(section, self._add_to_report(kind, spec))
         for network in self._lists["networks"]:
             is_used = network["Name"] in stack.top.body.get("networks", ())
             if network.get("Scope") == "swarm" and self._is_own(network) and not is_used:

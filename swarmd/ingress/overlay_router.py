@@ -1,4 +1,10 @@
-"""Writes the routes that `overlay_routes` plans, for the bridges that exist on the host."""
+"""Writes the routes that `overlay_routes` plans, for the bridges that exist on the host.
+
+The engine adds a route to the host's main table for each overlay's bridge.  That route would hide
+real hosts that have the same addresses, so it is moved to a table of its own.  The host's programs
+then no longer reach the containers.  Where they have to, as the engine's `docker-proxy` does, the
+container gets a *direct* route to its one address.
+"""
 
 import contextlib
 import logging
@@ -33,14 +39,20 @@ class OverlayRouter:
     async def write(
         self, links: Sequence[Link], plane: DataPlane | None, direct: Collection[TaskID] = ()
     ) -> bool:
-        """Reconcile with the kernel; return whether that undid another program's change.
+        """Bring the routes and rules up to date.  Raises OSError.
 
-        The host's programs reach the containers in `direct`.  Raises OSError.
+        `direct` has the ids of the tasks that need a direct route.  `plane` is None while the node has no
+        data plane yet.  Then only the routes of bridges without containers are moved.
+
+        Return True if this was a repair: the inputs were the same as last time, and yet something had to
+        be added, so another program must have deleted it.
         """
         is_ipv6 = self._family is IPV6
         routes = await self._kernel.list_routes(is_ipv6=is_ipv6)
         if plane is None and has_old_routes(routes):
-            return False  # the mesh must move those first
+            # Versions up to 0.4 wrote routes to tasks into the main table.  Change nothing while
+            # they are there, until the mesh's loop calls this method with a plane.
+            return False
         rules = await self._kernel.list_rules(is_ipv6=is_ipv6)
         bridges = list_bridges(links, self._family)
         direct_addresses = None if plane is None else _direct_addresses(plane, direct, routes)
@@ -74,9 +86,11 @@ class OverlayRouter:
 
 
 async def separate_unused_overlays(kernel: Kernel) -> None:
-    """Move the routes of bridges without containers, as after a reboot.  A failure is logged.
+    """Move the routes of overlays without containers out of the main table.  A failure is logged.
 
-    This needs no data plane, so a locked manager can be reached from those subnets too.
+    After a reboot, the engine creates the overlays' bridges again, with routes in the main table.
+    Those cut this host off from real hosts in the same subnets.  This function needs no data plane,
+    so it also helps a manager that is still locked, and has to be reached to be unlocked.
     """
     try:
         links = await kernel.list_links()

@@ -1,4 +1,9 @@
-"""Records the state that a project's plan assumes, from before its builds until it is committed.
+"""Detects whether a stack has changed between the planning of a deployment and its commit.
+
+`swarmd up` reads the stack's state, makes a plan, and may then build images for minutes.  The facts
+that the plan relies on are its *premises*: what deploys the stack (files, a branch or an app), the
+version of each service, and the nodes of each volume.  The client gets them with the state, and
+sends them back with the commit.  The manager refuses the commit if they no longer hold.
 
 Preparing a plan adds volumes, so a new volume does not count as a change.
 """

@@ -1,7 +1,22 @@
-"""Turns what older versions have left, and what hosts remember, into records.
+"""Fills gaps in the swarm's records of where data is, from old labels and from the nodes' reports.
 
-All other code decides from those records, in the same way at every feature level.  Only the code
-for the following events may import this module, which `lint-imports` checks:
+The records can have gaps for two reasons.  Older versions of swarmd kept less: only node labels,
+and no records of volumes.  And a restore from a backup turns the records back, while the data stays
+where it has moved since.  The terms are:
+
+    home      the node that has a sticky slot's data
+    label     the slot's key, `swarmd.home.SERVICE.SLOT`; its home has that key in `Node.homes`, and
+              also shows it as a node label
+    change    a `HomeChange`: the time at which a node became a slot's home, or ceased to be.  The
+              node's record has these, and its host *remembers* them on its own disk too.  (The type
+              `Change` is something else: any write to the store.)
+    binding   the change that made a node the home that it now is according to the records
+    claim     a host's report that it became a slot's home, while the records do not show it as one
+    old copy  a copy of a volume that another copy has replaced
+    rival     a copy of a volume that may have writes which the current copy lacks
+
+All other code decides from the records, in the same way at every feature level.  Only the code for
+the following events may import this module, which `lint-imports` checks:
 
     a node enters the store                         `adopt_labels`
     a host reports, or is told what to remember     `forgotten_changes`, `recorded_changes`
@@ -39,10 +54,11 @@ from swarmd.store.volume_records import (
 
 
 def adopt_labels(node: Node) -> Node:
-    """Return the node with the homes and old copies that its labels name, unless it records any.
+    """Return the node with `homes` and `old_copies` filled in from its labels, if both are empty.
 
-    A version before 0.6 writes only the labels, and drops both fields from each node that it reads.
-    So fields that are there were written together with the labels, and are never outdated.
+    A version before 0.6 knows only the labels.  It drops the two fields from each node that it reads,
+    so they must be rebuilt.  If either field is set, the node was last written by a newer version,
+    which writes fields and labels together.  Then the fields are current, and are left alone.
     """
     if node.homes or node.old_copies or not node.spec.labels:
         return node
@@ -57,9 +73,10 @@ def adopt_labels(node: Node) -> Node:
 
 
 def recorded_changes(view: View, node: Node) -> HomeChanges:
-    """Return the changes of home labels that a node must store on its disk.
+    """Return the node's home changes according to the records, which its host is told to remember.
 
-    There are none while an older manager could change labels without recording that.
+    They include the binding of each of its present homes.  The result is empty while an older manager
+    could change a home label without recording the change.
     """
     if level_of(view.cluster) < HOME_CHANGES_LEVEL:
         return NO_CHANGES
@@ -67,25 +84,27 @@ def recorded_changes(view: View, node: Node) -> HomeChanges:
 
 
 def forgotten_changes(view: View, node: Node, remembered: HomeChanges) -> HomeChanges:
-    """Return those of a node's reported changes that the records may have lost.
+    """Return those changes that a host remembers, and that the records may have lost.
 
-    The records can lose only what happened before a restore, or before the node joined.  So a later
-    decision always wins, whatever the node reports.
+    The records can lose only what happened before the swarm's last restore, or before the node joined.
+    A reported change from after that is ignored, so a later decision of the leader always wins.
     """
     if view.cluster is None or level_of(view.cluster) < HOME_CHANGES_LEVEL:
         return NO_CHANGES
     cutoff = max(view.cluster.begun_at, to_logical_time(view.cluster, node.meta.created_at))
     unknown = newer(remembered, recorded_changes(view, node))
+    # Merging with nothing only applies the limits on the number and length of labels.
     return merged(
         NO_CHANGES, {label: change for label, change in unknown.items() if change.at < cutoff}
     )
 
 
 def overruled(view: View, now: Timestamp) -> Iterator[Node]:
-    """Yield each node whose claims predate another node's home, with those claims marked lost.
+    """Yield an updated record for each node with a claim that is older than the slot's binding.
 
-    Such a claim is ignored while the newer home exists.  Unless it is marked, it would count again
-    once that home is gone.
+    The slot has got another home since, so the claim is outdated, and is ignored while that home
+    exists.  But it would count again once that home is gone.  To prevent that, the updated record
+    says that the claiming node has ceased to be the slot's home `now`.
     """
     loss_of_home = HomeChange(is_home=False, at=to_logical_time(view.cluster, now))
     for node in view.nodes_marked(REMEMBERING):
@@ -117,11 +136,16 @@ def add_known_copies(view: View, record: VolumeRecord, home: Node) -> VolumeReco
 
 
 def _find_former_target(view: View, name: str, home: Node) -> Node | None:
-    """Return the node to which the volume last moved from this home, unless a label undid that.
+    """Return the node to which the volume last moved from `home`, if the slot is still at home there.
 
-    Before there were records, a rollback across a rename could return to the copy that had stayed
-    behind.
+    Before volumes had records, this could happen: a service was renamed, its data moved to another
+    node, and a rollback brought back the old name, whose home was still the first node.  The service
+    then ran on the copy that had stayed behind.  The other node's copy may have writes that this copy
+    lacks, so it is a rival.
+
+    The result is None if that node has lost the slot's label since, or has a record of the volume.
     """
+    # The finished operations that have put this volume on `home`, or taken it from there.
     switches = [
         operation
         for operation in view.operations().values()
@@ -133,16 +157,16 @@ def _find_former_target(view: View, name: str, home: Node) -> Node | None:
     last = max(switches, key=lambda operation: operation.since, default=None)
     if last is None or last.node_id == home.id or (node := view.node(last.node_id)) is None:
         return None
-    is_home = home_label(last.service, last.slot) in node.homes
+    is_still_home = home_label(last.service, last.slot) in node.homes
     has_record = any(record.node_id == node.id for record in view.volumes_named(name))
-    return node if is_home and not has_record else None
+    return node if is_still_home and not has_record else None
 
 
 def request_home(view: View, label: str, node: Node) -> Iterator[Change]:
-    """Yield the changes that let the records of a slot's volumes follow a node's claim to the slot.
+    """Yield the writes that point the records of a slot's volumes to a node that claims the slot.
 
-    A volume is left alone if a slot of another name has used it elsewhere since, unless the node's
-    copy is a rival.
+    A volume is left alone if a slot of another name has used it elsewhere since, as after the rename of
+    a service.  But if the node's copy is a rival, the claim counts even then.
     """
     for record in list_slot_records(view, label, node):
         copy = record.find_copy(node.id)
@@ -153,11 +177,17 @@ def request_home(view: View, label: str, node: Node) -> Iterator[Change]:
 
 
 def _has_moved_on(view: View, record: VolumeRecord, label: str, claimant: Node) -> bool:
-    """Return whether the current copy is no longer that of the slot which the node claims."""
+    """Return whether the volume's current copy now belongs to another slot than the claimed one.
+
+    `label` names the claimed slot.  The copy still belongs to that slot if its node is the slot's home.
+    It also does if its node was the slot's last home before a loss, unless another slot uses the volume
+    there.
+    """
     current = find_current_node(view, record)
     loss = view.losses().get(label)
     if current is None or label in current.homes:
         return False
     is_last_home = loss is not None and loss.node_id == current.id
+    # The slots that are at home on the current copy's node, except those that the claimant claims too.
     unclaimed_homes = current.homes.keys() - claims(claimant).keys()
     return not is_last_home or not unclaimed_homes.isdisjoint(record.homes)

@@ -1,6 +1,13 @@
 """The leader notices between two backups that a repository is gone, or that the bucket refuses its keys.
 
-A probe takes no lock and writes nothing.  The store is written only when the answer changes.
+The backup location has one restic repository for the swarm's state, and one for each service.  A
+*probe* checks that one of them can be opened.  Its *answer* is the text of the problem, or "" if
+there is none.  A probe takes no lock and writes nothing.  The failures are kept in the cluster's
+record, which is written only when they change.
+
+An `access` is a string that identifies the location and the secret with its credentials
+(`find_access`).  Answers hold only for the access with which they were got, so they are dropped if a
+user changes the location or the secret meanwhile.
 """
 
 import asyncio
@@ -84,12 +91,14 @@ class RepositoryWatch:
             return
         used = _list_used_repositories(view)
         answers = await self._probe_and_confirm(view, used) if used else {}
-        if not _record_answers(self._store.glance(), find_access(view), answers):
+        # Try the decision first, so that no write is queued in the usual case that nothing is new.
+        # The write then decides again, on the state that it finds.
+        if not _plan_failure_update(self._store.glance(), find_access(view), answers):
             return
         write = Write(
             request_id=RequestID(""),
             principal="repository probes",
-            decide=lambda current, _: _record_answers(current, find_access(view), answers),
+            decide=lambda current, _: _plan_failure_update(current, find_access(view), answers),
         )
         try:
             await self._store.write(write)
@@ -178,14 +187,20 @@ def _list_used_repositories(view: View) -> set[str]:
         operation.service
         for operation in view.operations().values()
         if operation.action is Action.BACKUP and (backup := last_good(view, operation))
-        if backup.id not in backup.former_names.values()  # that is in a former name's repository
+        # A backup from before a service was renamed is in the repository of its former name.  It
+        # does not show that a repository with the present name exists.
+        if backup.id not in backup.former_names.values()
         if operation.service == _STATE or view.service_named(operation.service)
     }
     return used | {_STATE} if used else used
 
 
-def _record_answers(view: View, access: str, answers: Mapping[str, str]) -> Sequence[Change]:
-    """Return the change that stores what probes with this `access` have found, if anything is new."""
+def _plan_failure_update(view: View, access: str, answers: Mapping[str, str]) -> Sequence[Change]:
+    """Return the change that brings the stored failures up to date with the probes' answers.
+
+    This writes nothing itself.  The result is empty if nothing is new, or if `access`, with which the
+    probes were made, is no longer the current one.
+    """
     if view.cluster is None or access != find_access(view):
         return ()
     location = location_of(view)

@@ -93,7 +93,7 @@ async def create(call: Call) -> Response:
     """Create a service (201).  Its id derives from the request id, so a retry is safe."""
     request = call.request
     sent = with_default_limits(call.view, _read_spec(request))
-    spec, kept_warnings = _keep_protection(call, None, _as_written(call, sent))
+    spec, kept_warnings = _keep_protection(call, None, _apply_caller_rights(call, sent))
     # The check needs a name.  The final one is chosen in the write, where all other names are
     # known.
     invented = invented_name(call.request_id, 0)
@@ -118,8 +118,13 @@ async def create(call: Call) -> Response:
     return respond.json({"ID": identity, "Warnings": warnings or None, **risks}, status=201)
 
 
-def _as_written(call: Call, spec: ServiceSpec) -> ServiceSpec:
-    """Return the spec to store, after applying the caller's limits.  Raises SwarmError."""
+def _apply_caller_rights(call: Call, spec: ServiceSpec) -> ServiceSpec:
+    """Return the spec to store, which depends on who sent it.  Raises SwarmError.
+
+    For any caller, this checks the swap settings, and decides what a mount of Docker's socket shows.
+    A caller with limited rights is also refused unknown fields, and the use of a stored registry login
+    for another repository.
+    """
     template = spec.task_template
     has_mounts = template.container_spec and template.container_spec.mounts
     if has_mounts or (template.resources and spec.swap_settings):
@@ -136,6 +141,8 @@ def _as_written(call: Call, spec: ServiceSpec) -> ServiceSpec:
         )
     if not _registry_auth(call.request):
         check_kept_login(call.view, spec, caller)
+    # `as_written` fits the spec to the caller's grants.  For example, it adds a constraint that keeps
+    # the tasks off the managers.
     return as_written(call.view, spec, caller)
 
 
@@ -280,7 +287,7 @@ async def update(call: Call) -> Response:
     """Update a service's spec, unless it has changed since the client read it."""
     request = call.request
     version = read_object_version(request, "service")
-    spec = _as_written(call, with_default_limits(call.view, _read_spec(request)))
+    spec = _apply_caller_rights(call, with_default_limits(call.view, _read_spec(request)))
     is_rollback = _is_rollback(request)
     auth_from = request.query.get("registryAuthFrom", "") or "spec"
     if auth_from not in ("spec", "previous-spec"):
@@ -288,7 +295,10 @@ async def update(call: Call) -> Response:
     view = call.view
     service = view.service_named(spec.name)
     if service and not sees(call.rights, "service", view.spec(service)):
-        service = None  # the write refuses the other name
+        # The service was looked up by the name in the body, and not by the id in the path.  The
+        # warnings below must reveal nothing about a service that the caller may not see, so we go
+        # on as if there were none.  The write then refuses the spec for its name.
+        service = None
     stored = view.spec(service) if service else None
     may_drop_protection = stored and not stored.labels.keys().isdisjoint(KEPT_LABELS)
     kept_warnings: Sequence[str] = ()
@@ -568,7 +578,9 @@ def _job_state(view: View, service: Service, failed: set[SlotKey], remaining: se
 def _count_serving(view: View, service: Service) -> ServiceCounts:
     """Count the running and the desired tasks of a service that is not a job.
 
-    A global service desires those of its tasks whose nodes may serve.
+    For a replicated service, the desired number is its number of slots.  A global service has no such
+    number (`slots` is None).  For it, we count the tasks that should run, except those on nodes that
+    are down and whose hosts do not answer either.
     """
     running = 0
     on_serving_nodes = 0

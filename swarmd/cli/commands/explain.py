@@ -30,7 +30,8 @@ def explain(session: Session, args: list[str], /, **flags: bool) -> None:
         explanation["RouteProblems"] = [
             *problems(session.client.get("/swarmd/routes", {"service": explanation["Service"]}))
         ]
-    _print(explanation, told(explanation), is_json=flags["json"])
+    lines = told(explanation)
+    _print(explanation, lines, is_json=flags["json"])
 
 
 @command("explain", "TASK", count=(1, 1))
@@ -52,7 +53,7 @@ def _print(explanation: Json, lines: Iterator[str], *, is_json: bool) -> None:
 
 
 def task_lines(found: Json, now: float) -> Iterator[str]:
-    """Yield a task's explanation as human-readable lines."""
+    """Yield the lines that `swarmd task explain` prints.  `found` is the API's explanation."""
     where = f" on {found['Hostname']}" if found["Hostname"] else ""
     yield f"{found['Name']} ({short_id(found['ID'])}): {found['State']}{where}."
     if found["Placement"]:
@@ -71,7 +72,11 @@ def task_lines(found: Json, now: float) -> Iterator[str]:
 
 
 def told(found: Json, now: float = 0) -> Iterator[str]:
-    """Yield a service's explanation as human-readable lines."""
+    """Yield the lines that `swarmd service explain` prints.
+
+    `found` is the API's explanation of the service.  `now` is the time from which the ages of
+    failures are counted, or 0 for the present.
+    """
     name = found["Service"]
     wanted = found["Wanted"]
     running = found["Running"]

@@ -1,4 +1,13 @@
-"""The parts of `swarmd restore --from`: the swarm's state from a repository, then its volumes."""
+"""The parts of `swarmd restore --from`: the swarm's state from a repository, then its volumes.
+
+A *state* is one backup of the managers' records.  Several swarms may have saved states at the same
+location.  Mostly they are *twins*: a swarm and one that was recovered or rebuilt from it, which has
+the same id.  To tell them apart, each state has a `mark` of the form `SWARM_ID.EPOCH`.  The epoch is
+the time of the swarm's last recovery or rebuild, or 0 if there was none.
+
+A *rival* of the chosen state is the last state of any other swarm at that location, twin or not.
+The user may have meant to restore that one instead.  See `volumes.ancestry`.
+"""
 
 import asyncio
 from collections.abc import Sequence
@@ -52,8 +61,8 @@ from swarmd.wire.packed import pack, unpack
 from swarmd.wire.times import rfc3339
 
 _POLL_INTERVAL_S = 0.5
-#: Twins are swarms that save their state to the same location.  A twin that stopped saving this
-#: long before the chosen state is no longer offered as a choice.
+#: If another swarm stopped saving its state this long before the chosen state, the user is only
+#: warned of it, and does not have to choose.
 _TWIN_SILENCE = 7 * 24 * HOUR
 
 
@@ -148,6 +157,7 @@ def find_volume_time(location: str, secret_file: str, at: str) -> str:
     chosen = next((state for state in reversed(states) if state.id.startswith(at)), None)
     if chosen is None:
         return at  # `at` is not an id but a Unix time.
+    # States with the same mark come from the same swarm, in the same epoch.
     is_last = all(state.at <= chosen.at for state in states if state.mark == chosen.mark)
     return "" if is_last else f"{rfc3339(chosen.at)[:19]}Z"
 
@@ -235,7 +245,7 @@ def _is_refused(client: Client, location: str) -> bool:
 
 
 def format_restore_command(at: str) -> str:
-    """Return the command that restores the lost slots as of `at`, a result of `pin_time`."""
+    """Return the command that restores the lost slots as of `at`, a result of `find_volume_time`."""
     return advise_restoring_lost("restore them", at).command
 
 

@@ -1,6 +1,13 @@
 """Translates the keys that only Compose's dialect honours.
 
-Those that version 2 files have too are in `legacy`.
+A file is read in one of two *dialects*: as `docker stack deploy` reads it, or as Docker Compose does
+on a single host.  Compose honours keys that a stack ignores, such as `pid` and `post_start`.  Those
+that version 2 files have too are in `legacy`.
+
+The parameter `one` is the `Translation` of the one service that is being translated, and `services`
+has those of all services.  `one.service` is the service, which is changed in place.
+`one.written(key)` returns a key's unchecked value, and `one.at(key)` its place in the files, for
+notes and errors.
 """
 
 import base64
@@ -26,7 +33,7 @@ _SELINUX = ("user", "role", "type", "level")
 def translate(one: Translation, services: Services) -> None:
     """Give the service's own keys Compose's meaning.  Raises ComposeError."""
     service = one.service
-    _name_services(one, services)
+    _replace_container_references(one, services)
     _resolve_contradictions(one)
     if one.written("network_mode") in ("host", "none") and service.get("networks"):
         raise one.at("network_mode").refusal("it excludes `networks`: remove one of the two")
@@ -45,8 +52,8 @@ def translate(one: Translation, services: Services) -> None:
         with one.leniently(key):
             value = str(one.written(key) or "")
             # `relations` translates the values that name another service.
-            names_service = key != "runtime" and value.startswith("service:")
-            if value and value not in defaults and not names_service:
+            refers_to_service = key != "runtime" and value.startswith("service:")
+            if value and value not in defaults and not refers_to_service:
                 one.set_options(key, {label: value})
     for key, label in (("post_start", POST_START), ("pre_stop", PRE_STOP)):
         with one.leniently(key):
@@ -55,14 +62,14 @@ def translate(one: Translation, services: Services) -> None:
                 one.set_options(key, {label: json.dumps(converted, ensure_ascii=False)})
 
 
-def _resolve_contradictions(one: Translation) -> None:
+def _resolve_contradictions(translation: Translation) -> None:
     """Drop the keys that others override.  Compose accepts them, and Docker's stacks do not."""
-    deploy = one.service.get("deploy", {})
+    deploy = translation.service.get("deploy", {})
     if deploy.get("mode", "").startswith("global") and deploy.get("replicas"):
         del deploy["replicas"]  # a zero is refused later, since Compose would start nothing
         why = "a global service runs once on each node: remove this key, or `mode`"
-        one.at("deploy.replicas").note(Severity.IGNORED, why)
-    for uses in (one.service.get("secrets", []), one.service.get("configs", [])):
+        translation.at("deploy.replicas").note(Severity.IGNORED, why)
+    for uses in (translation.service.get("secrets", []), translation.service.get("configs", [])):
         # Of several references with the same target, the last one wins.
         uses[:] = {use.get("target") or use.get("source"): use for use in uses}.values()
 
@@ -76,33 +83,37 @@ def _convert_hook(written: dict[str, Any]) -> dict[str, Any]:
     return {**set_keys, "command": shlex.join(written.get("command", ()))}
 
 
-def _name_services(translation: Translation, services: Services) -> None:
+def _replace_container_references(translation: Translation, services: Services) -> None:
     """Replace `container:NAME` by the service that has this `container_name`."""
 
-    def named(key: str, value: str) -> str:
+    def to_service_reference(key: str, value: str) -> str:
         if not value.startswith("container:"):
             return value
-        name, colon, mode = value.removeprefix("container:").partition(":")
+        container_name, colon, mode = value.removeprefix("container:").partition(":")
         for other in services.values():
-            if other.written("container_name") == name:
+            if other.written("container_name") == container_name:
                 return f"service:{other.name}{colon}{mode}"
         raise translation.at(key).refusal(
-            f"no service of this deployment has the container_name {name}, and a task cannot join "
+            f"no service of this deployment has the container_name {container_name}, and a task cannot join "
             "other containers: make that one a service, and write service:NAME"
         )
 
     changed: dict[str, Any] = {
-        key: named(key, value)
+        key: to_service_reference(key, value)
         for key in ("network_mode", "pid", "ipc")
         if isinstance(value := translation.written(key), str)
     }
     if sources := translation.service.get("volumes_from"):
-        changed["volumes_from"] = [named("volumes_from", entry) for entry in sources]
+        changed["volumes_from"] = [to_service_reference("volumes_from", entry) for entry in sources]
     translation.service.update(cast("model.Service", changed))
 
 
 def add_name(one: Translation, services: Services) -> None:
-    """Make `container_name` resolve, once the service's networks are known."""
+    """Add the service's `container_name` as a network alias, so that other containers resolve it.
+
+    Call this once the service's networks are known.  If the service shares another service's network,
+    that other service gets the alias.
+    """
     if name := one.written("container_name"):
         network_owner(one, services).add_alias(str(name))
 
@@ -137,6 +148,8 @@ def privileges(options: list[str], read: Callable[[str], bytes]) -> dict[str, An
         elif name == "apparmor" and value in ("unconfined", "docker-default"):
             members["AppArmor"] = {"Mode": "disabled" if value == "unconfined" else "default"}
         elif name == "label" and (value == "disable" or selinux_key in _SELINUX):
+            # `label=user:NAME` becomes `{"User": "NAME"}`.  `label=disable` has no value after a
+            # colon, and becomes `{"Disable": True}`.
             members.setdefault("SELinuxContext", {})[selinux_key.capitalize()] = (
                 selinux_value or True
             )

@@ -1,4 +1,9 @@
-"""Joins a swarm: a manager admits this node, which then starts."""
+"""Joins a swarm: a manager admits this node, which then starts.
+
+The `NodeRunner` starts and stops the daemon's one node.  `begin` gets a certificate and starts the
+node, and `await_joined` then waits until the node works.  If it fails instead, `runner.undo` stops
+it and deletes its files, so that the user can try again.
+"""
 
 import asyncio
 
@@ -76,6 +81,8 @@ async def await_joined(node: Node, runner: NodeRunner) -> None:
 
     Raises UnavailableError.  The join is undone if the node stopped, but not on a timeout.
     """
+    # Within `on_trial`, a failure of the node is passed to the client that waits here, and does not
+    # end the daemon.
     with runner.on_trial():
         try:
             async with asyncio.timeout(READY_S):
@@ -83,6 +90,8 @@ async def await_joined(node: Node, runner: NodeRunner) -> None:
         except TimeoutError:
             raise UnavailableError(STILL_JOINING) from None
         except UnavailableError:
+            # `changing` is the lock that is held while the node starts or stops.  Another request,
+            # such as a leave, may have removed or replaced our node before we get it.
             async with runner.changing:
                 if runner.node is node:
                     await runner.undo()

@@ -1,9 +1,18 @@
 """Reconciles this node's overlay networks with the newest data plane.
 
-A round observes, plans and applies.  It runs when networks change, when a caller waits for one,
+The *data plane*, or plane, is the leader's description of the networks and endpoints that this node
+must know.  On the node, an overlay is a bridge network of the engine with a VXLAN port.  For each
+endpoint on another node, the kernel needs two *entries*: a neighbour entry (IP address → MAC
+address) and a forwarding entry (MAC address → node).
+
+A network is *standing*, or ready, once it is set up here.  It is *open* if the engine does not
+filter the packets that reach it, so that swarmd's own firewall rules must keep other hosts out.  It
+is *exposed* while those rules are missing, and no task may start in it then.
+
+A *round* observes, plans and applies.  It runs when networks change, when a caller waits for one,
 after the engine returns, and every few seconds to repair changes by other programs.  If only tasks
-changed or nodes joined, their entries are written without observing first.  Nothing is changed before the
-first plane arrives, so a restarted daemon without a manager does not disturb traffic.
+changed or nodes joined, their entries are written without observing first.  Nothing is changed
+before the first plane arrives, so a restarted daemon without a manager does not disturb traffic.
 """
 
 import asyncio
@@ -180,12 +189,20 @@ class OverlayLoop:
             for network in networks
             if network.id in self._exposed
         )
-        hiding = (
+        # `hidden` returns a warning if a network's subnet overlaps a route of the host, so that its
+        # containers cannot reach those addresses.  Otherwise it returns "".
+        overlap_warnings = (
             hidden(network.name, network.subnets, self._host)
             for network in networks
             if network.id in self._ready_networks
         )
-        candidates = (*missing, *exposed, *hiding, self.tunnel.warning, self.tunnel.problem)
+        candidates = (
+            *missing,
+            *exposed,
+            *overlap_warnings,
+            self.tunnel.warning,
+            self.tunnel.problem,
+        )
         return tuple(filter(None, candidates))
 
     async def _read_host(self) -> None:
@@ -218,11 +235,13 @@ class OverlayLoop:
         """Write only the entries of changed endpoints.  Return False if a full round is needed."""
         if not self._applied_plane or self._refused:
             return False
-        lines = moved(self._applied_plane, plane)
-        if lines is None:
+        # `moved` compares the planes.  It returns None if new entries alone cannot make up the
+        # difference.
+        entry_changes = moved(self._applied_plane, plane)
+        if entry_changes is None:
             return False
         try:
-            await self._kernel.entries(lines.neighbours, lines.forwarding)
+            await self._kernel.entries(entry_changes.neighbours, entry_changes.forwarding)
         except OSError as error:
             log.debug(_ENTRIES_FAILED, extra={"reason": str(error)})
             return False
@@ -290,8 +309,9 @@ class OverlayLoop:
             await write_rules(self._kernel, plane, observed)
             await self._read_host()
             guarded_vnis = await self._list_guarded_vnis() if self._list_guarded_vnis else ()
-            # A container that has started since the listing has no port in it, and would appear to
-            # be cut off.
+            # The plan repairs containers whose interface is missing from their bridge.  One that
+            # started after `observe_kernel` listed the interfaces would wrongly seem to be such a
+            # container, so only the tasks that ran before that listing are passed on.
             tasks = [task for task in by_segment(plane, self._tasks) if task.pid in known_pids]
             work = plan(plane, observed, tasks, engine=quirks, guarded=guarded_vnis)
             outcome = await carry_out(self._engine, self._kernel, work)
@@ -300,6 +320,8 @@ class OverlayLoop:
             log.warning(
                 "could not update the overlay networks, trying again", extra={"reason": str(error)}
             )
+            # `ended` records the result of this round for `swarmd doctor` and `docker info`.  Its
+            # text is the failure, and an empty text means success.
             self._repairs.ended(_COMPONENT, f"{_COMPONENT} could not be updated: {error}")
         else:
             self._log_refusals(outcome.refused)
@@ -337,7 +359,7 @@ class OverlayLoop:
         return [
             f"{repair} of network {names[network.id]}"
             for network in work.networks
-            for repair in mended(network)
+            for repair in mended(network)  # the parts that the work rewrites, in words
             if network.id in existing
         ]
 

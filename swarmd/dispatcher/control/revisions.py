@@ -1,5 +1,8 @@
 """Makes services follow the name of a secret or config to its newest revision.
 
+Secrets and configs, together called *payloads*, can get new data under the same name.  Each state
+of the data is a *revision*, which is a record with an id of its own.
+
 A spec refers to one revision of a secret or config by id.  When the name gets new data, each
 service with an older revision gets a new spec version that refers to the new one.  That starts a
 normal rolling update, and the old spec becomes the previous one.  If a client's update is running
@@ -12,6 +15,14 @@ here never makes a client's update fail, because a client only has to have seen
 
 A service may keep an older revision on purpose, above all when it is rolled back.  Then it has
 *declined* the newest, and is left alone until a newer one comes.
+
+The main functions:
+
+    renew       the leader's pass: waits for the grace period, then updates one service
+    renewed     builds the writes of such an update, without any waiting
+    choose      for a client's create or update: decides which revisions its spec gets
+    unused      when specs are deleted: deletes the older revisions that no spec needs any more
+    outdated    finds the revisions in a spec that are no longer the newest
 """
 
 from collections.abc import Iterable, Mapping
@@ -34,7 +45,8 @@ from swarmd.store.view import View
 
 #: The time that clients get to update the services themselves, counted from the newest revision.
 GRACE = 10 * SECOND
-#: The limit of that time if revisions keep coming, counted from the first that no service has yet.
+#: Each new revision starts `GRACE` again, so a steady stream of them could put the update off for
+#: ever.  This is the longest wait, counted from the first revision that no service has got yet.
 LONGEST_GRACE = 60 * SECOND
 
 
@@ -68,7 +80,10 @@ def renewed(
     changed = msgspec.structs.replace(
         service,
         spec_version=stored.version,
+        # The new update starts without a status.  Only if a user has paused the former update does
+        # `kept_pause` return one, so that the new update is paused too.
         update_status=service.update_status and service.update_status.kept_pause(now or view.time),
+        # This is not a client's change, so a client that read the service before it has no conflict.
         client_version=service.seen_version,
     )
     if not _is_updating(service):
@@ -92,9 +107,11 @@ def _is_updating(service: Service) -> bool:
 
 
 def ahead_since(view: View, newest: Payload, now: Timestamp) -> Timestamp:
-    """Return since when the name has had data that no service uses.
+    """Return the `ahead_since` field for a new revision, which is about to replace `newest`.
 
-    The result is stored in the revision that follows `newest`.
+    The field says since when the name has had newer data than any service uses, and `LONGEST_GRACE`
+    counts from it.  If a service uses `newest`, that time begins now.  Otherwise it began with
+    `newest` or even earlier, and the new revision inherits it.
     """
     if view.users(newest.id):
         return now

@@ -1,4 +1,11 @@
-"""The record of a sticky slot that has lost its home, and with it its data."""
+"""The record of a sticky slot that has lost its home, and with it its data.
+
+A sticky slot stays on its *home*, the node that has its data.  It loses that home if the node is
+removed from the swarm, or ceases to be the home while no other node has the data.  The slot then
+waits for a restore, or goes on without the data.  It may get another home that way and lose that
+too.  There is still only one record: `hostname` and `lost_at` describe the first loss, and `node_id`
+and `bound_at` the home that was lost last.  `store.losses` writes the records.
+"""
 
 from swarmd.lib.advice import NextStep
 from swarmd.model.ids import NodeID
@@ -7,14 +14,16 @@ from swarmd.ports import Timestamp
 
 
 class Loss(SlotRecord, frozen=True, kw_only=True):
-    """The loss of a slot's data; from `LOSSES_LEVEL` on.
+    """The loss of a slot's data.
 
-    It lasts until the slot has its data again, or a user accepts the loss.
+    It lasts until the slot has its data again, or a user accepts the loss.  Such records are written
+    only once the swarm's feature level has reached `features.LOSSES_LEVEL`.
     """
 
     #: the hostname of the node that had the data
     hostname: str
-    #: when the data was lost; this and `bound_at` are logical times (`time_reset`)
+    #: When the data was lost.  This and `bound_at` are logical times, which keep their order even
+    #: if the cluster's clock is set back (see `time_reset`).
     lost_at: Timestamp
     #: the slot's last home; all earlier homes have old copies
     node_id: NodeID
@@ -26,13 +35,18 @@ class Loss(SlotRecord, frozen=True, kw_only=True):
     has_started: bool = False
     #: whether a user has given up the data; the record then ends when the slot has a new home
     is_accepted: bool = False
-    #: cluster time at which the short lease of a last home that was down ends; from
-    #: `features.LOSS_FENCES_LEVEL` on
+    #: A home that is down may only be cut off, and may run the slot's task until its lease ends.
+    #: This is the cluster time of that end, and a restore on another node waits for it, so that two
+    #: tasks never write at once.  It is 0 unless the last home was down and had a short lease, and
+    #: always 0 below `features.LOSS_FENCES_LEVEL`.
     fenced_at: Timestamp = 0
 
     @property
     def is_first(self) -> bool:
-        """Whether `node_id` had the data itself, and did not become the home after the loss."""
+        """Whether `node_id` is the first home that was lost, and so the node with the lost data.
+
+        Otherwise it became the slot's home only after the loss, and was then lost too.
+        """
         return self.bound_at <= self.lost_at
 
 

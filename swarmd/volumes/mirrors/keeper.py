@@ -1,5 +1,14 @@
 """Watches a node's pool, and runs the rounds of the mirrors whose target the node is.
 
+A *mirror* keeps a copy of one slot's volumes on a second node.  Its *source* is the slot's home,
+which has the data, and its *target* is the node with the copy.  Both keep the data in their *pool*,
+a btrfs file system.  In each *round*, the target fetches a new snapshot from the source, and reports
+it to the leader.  The leader names a node's mirrors and operations in the agent's *session*.
+
+A `subject` is the name of a slot, such as `db.1`.  Snapshots and locks are kept under that name.
+`mirror.run` is not a method but an id.  It changes when the slot gets another home or other data,
+so that earlier copies no longer count, and the rounds then start anew.
+
 Rounds go on without a leader.  A restore takes the newest snapshot that the node has, which is never
 older than the one that the leader has recorded.
 """
@@ -183,6 +192,7 @@ class MirrorKeeper:
 
     async def run(self, on_pool_change: Callable[[], None]) -> None:
         """Run the mirrors until cancelled.  Calls `on_pool_change` when `pool_state` changes."""
+        # The task that runs each mirror's rounds, by the mirror's id and its `run` id.
         rounds: dict[tuple[str, str], asyncio.Task[None]] = {}
         standby_images: dict[str, tuple[StandbyImages, asyncio.Task[None]]] = {}
         async with asyncio.TaskGroup() as group:
@@ -212,18 +222,28 @@ class MirrorKeeper:
                 await self._bell.wait()
 
     def _list_incoming_mirrors(self) -> list[Mirror]:
-        """Return the mirrors that target this node, except while a move or restore here replaces them."""
-        busy = {
+        """Return the mirrors for which this node should run rounds now.
+
+        These are the mirrors whose target it is.  A mirror pauses while a move or a restore by snapshots
+        brings the same slot to this node, until that operation starts the services.
+        """
+        arriving_slots = {
             operation.subject
             for operation in self._operations
             if operation.uses_snapshots and operation.node_id == self._node_id
             if not operation.starts_services
         }
         mirrors = (mirror for mirror in self._mirrors or () if mirror.target == self._node_id)
-        return [mirror for mirror in mirrors if mirror.source and mirror.subject not in busy]
+        return [
+            mirror for mirror in mirrors if mirror.source and mirror.subject not in arriving_slots
+        ]
 
     def _list_standby_mirrors(self) -> set[str]:
-        """Return the ids of the mirrors whose slots may fail over to this node, now or after a round."""
+        """Return the ids of the mirrors whose slots may fail over to this node, now or after a round.
+
+        The node either has the mirror's latest copy, or is its target and will get the next one.  These
+        are two different nodes after a change of target, until the new target has finished a round.
+        """
         return {
             mirror.id
             for mirror in self._mirrors or ()
@@ -389,7 +409,13 @@ class MirrorKeeper:
         return interval_s if is_recorded else min(interval_s, _RETRY_INTERVAL_S)
 
     async def _run_round(self, mirror: Mirror) -> Round:
-        """Fetch one snapshot, and return the report for the leader."""
+        """Fetch one snapshot, and return the report for the leader.
+
+        A round normally fetches an incremental stream, with only the changes since an earlier snapshot.
+        If such streams keep failing to apply, a full stream (`is_whole`) may help.  So `_failures` counts
+        those failures, and a round that finds the count at `_MAX_FAILURES` asks for a full stream.
+        """
+        # The count is taken out, so it is back at 0 unless one of the two cases below stores it.
         failures = self._failures.pop(mirror.id, 0)
         source = Source(
             mirror.subject,
@@ -406,10 +432,12 @@ class MirrorKeeper:
         except (SwarmError, OSError) as error:
             if isinstance(error, PoolFullError) and not failures:
                 # An incremental stream sends a new hole in a file as zeros, while a full stream
-                # keeps it sparse and may fit.
+                # keeps it sparse and may fit.  So the count jumps to its limit, and the next round
+                # asks for a full stream.
                 self._failures[mirror.id] = _MAX_FAILURES
             elif isinstance(error, ProgramError) or source.is_whole:
-                # After a full stream has failed, the count starts again at 1.
+                # Count the failure.  After a failed full stream, the remainder wraps the count
+                # around to 1, so that incremental streams are tried before the next full one.
                 self._failures[mirror.id] = failures % _MAX_FAILURES + 1
             problem = str(error) or type(error).__name__
             needs_move = isinstance(error, OutsidePoolError)

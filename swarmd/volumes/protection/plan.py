@@ -1,4 +1,17 @@
-"""Decides on the pools, moves and settings that protect a project."""
+"""Decides on the pools, moves and settings that protect a project.
+
+`swarmd protect` gives a project's data backups, a mirror on a second node, and a fail-over to that
+mirror.  This module only makes the plan.  Its terms are:
+
+    home     here a group of services that stay with the same volumes, on one node (`Home`)
+    unit     one or more homes that will be kept on one node and mirrored together, so that each
+             copy has all their data from the same moment
+    pool     a node's btrfs file system for mirrored data, either on a device or in a file on the
+             node's own disk; both ends of a mirror need one
+    policy   the settings that a service is to have: backup, mirror and fail-over
+
+`options.pool_bytes` is the size of new pool files.  None lets the plan choose, and 0 forbids them.
+"""
 
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
@@ -64,8 +77,9 @@ class _Unit(NamedTuple):
 
     homes: Sequence[Home]
     node: Node
-    #: the nodes that are to have a pool for the unit, beginning with its own node
-    pools: Sequence[Node]
+    #: The nodes that are to have a pool for the unit, beginning with its own node.  It is empty if
+    #: the unit gets no mirror.
+    pool_nodes: Sequence[Node]
     #: why the unit cannot be placed; empty if it can
     problem: str = ""
 
@@ -90,14 +104,14 @@ class Planner:
     def plan(self, homes: Sequence[Home]) -> Plan:
         """Return the plan that protects these homes.  Raises PreconditionError, with the remedy."""
         units = list(self._form_units(homes))
-        if not (self._location or any(unit.pools for unit in units)):
+        if not (self._location or any(unit.pool_nodes for unit in units)):
             raise PreconditionError(
                 f"no second host can keep a copy of {self._stack}: add one with `swarmd node add`, "
                 "or name a place for backups with --backup-to"
                 if units
                 else f"{self._stack} has no data in volumes: there is nothing to protect"
             )
-        nodes = {node.id: node for unit in units for node in unit.pools}
+        nodes = {node.id: node for unit in units for node in unit.pool_nodes}
         nodes |= {node.id: node for node in map(self._view.node, self._options.devices) if node}
         pools = [
             self._plan_pool(node) for node in nodes.values() if not self._survey.hosts[node.id].pool
@@ -131,7 +145,7 @@ class Planner:
                         unit = joined
                         waiting.remove(home)
             self._planned_bytes.update(
-                {node.id: self._count_new_bytes(unit.homes) for node in unit.pools}
+                {node.id: self._count_new_bytes(unit.homes) for node in unit.pool_nodes}
             )
             yield unit
 
@@ -147,12 +161,18 @@ class Planner:
 
         node = max(places, key=measure_local_data)
         others = [other for other in places if other.id != node.id]
+        # The user has forbidden new pool files, so both ends of the mirror must do without one.
         if self._options.pool_bytes == 0:
-            others = list(filter(self._needs_no_file, others)) if self._needs_no_file(node) else []
+            others = (
+                list(filter(self._has_pool_or_device, others))
+                if self._has_pool_or_device(node)
+                else []
+            )
         if not others:
             return _Unit(homes, node, ())
         size = self._count_new_bytes(homes)
-        others.sort(key=lambda other: not self._needs_no_file(other))
+        # Nodes that need no new pool file come first.
+        others.sort(key=lambda other: not self._has_pool_or_device(other))
         nodes_with_room = [other for other in others if not self._check_room(other, size, 0)]
         arriving_bytes = self._measure([home for home in homes if home.node.id != node.id])
         problem = self._check_room(node, size, arriving_bytes)
@@ -160,14 +180,18 @@ class Planner:
             problem = self._check_room(others[0], size, 0)
         return _Unit(homes, node, [node, *nodes_with_room][:_POOLS_PER_UNIT], problem)
 
-    def _needs_no_file(self, node: Node) -> bool:
-        """Return whether the node has a pool already, or a device for a new pool."""
+    def _has_pool_or_device(self, node: Node) -> bool:
+        """Return whether the node has a pool already, or the user has named a device for a new one.
+
+        Any other node would need a new pool in a file.
+        """
         return bool(self._survey.hosts[node.id].pool) or node.id in self._options.devices
 
     def _can_run_all(self, homes: Sequence[Home], node: Node) -> bool:
-        """Return whether the node can run all of these homes.
+        """Return whether the node can run all of these homes together.
 
-        Each may fit alone, but not together.
+        The caller knows that each fits there alone.  So the first home that has to move needs no check.
+        Each further one is checked against a view in which the earlier ones have moved already.
         """
         moved: dict[str, str] = {}
         for home in (home for home in homes if home.node.id != node.id):
@@ -263,7 +287,7 @@ class Planner:
 
     def _choose_policy(self, unit: _Unit) -> set[str]:
         policy = {BACKUP} if self._location else set[str]()
-        if unit.pools:
+        if unit.pool_nodes:
             policy.add(MIRROR)
             if has_enough_managers(self._view) and not unit.homes[0].obstacles:
                 policy.add(FAILOVER_MAX_LOSS)
@@ -303,6 +327,7 @@ class Planner:
         labels = view.spec(unit.homes[0].owner).labels
         for home in _list_moved(unit):
             yield f"Move {name_homes(view, [home])} from {name_of(home.node)} to {node}."
+        # One snapshot covers the whole unit, so the data of its homes is consistent in each copy.
         if unit.is_merged:
             yield f"Keep {title} together, so that each copy has their data of one moment."
         size = size_text(self._measure(unit.homes))
@@ -318,9 +343,10 @@ class Planner:
         title = name_homes(self._view, unit.homes)
         policy = self._choose_policy(unit)
         labels = self._view.spec(unit.homes[0].owner).labels
-        if unit.pools and (unit.is_merged or not self._is_mirrored(unit.homes[0])):
-            count = "for each move, and once more" if _list_moved(unit) else "once,"
-            yield f"There is a short stop of {title} {count} as the data enters the pool."
+        if unit.pool_nodes and (unit.is_merged or not self._is_mirrored(unit.homes[0])):
+            how_often = "for each move, and once more" if _list_moved(unit) else "once,"
+            yield f"There is a short stop of {title} {how_often} as the data enters the pool."
+        # The costs of a fail-over are named only if this plan adds it, and the service has none yet.
         if FAILOVER_MAX_LOSS in policy - labels.keys():
             yield f"{describe_failover_cost(title)}."
             yield f"A drain of that host stops {title}, unless the data is moved first."

@@ -1,4 +1,18 @@
-"""A manager asks the nodes for a project's installations and passes orders on, and they answer."""
+"""Both ends of the calls between a manager and the nodes during a take-over or a hand-back.
+
+A *take-over* moves a running Docker Compose project into the swarm, and a *hand-back* returns it to
+Compose with the current data.  The node on which Compose has its containers does the work.  A
+manager first asks all nodes what they have, and then tells that node how far to go:
+
+                  a node describes the project as    the manager sends    the node answers
+    take-over     an `Installation`                  an `Order`           a `Status`
+    hand-back     a `Site`                           the `Handover`       a `Step`
+
+An `Installation` lists the containers and networks that Compose has created on a node.  A `Site`
+lists what Compose would start from again.  An `Order` names the phase to reach, and the `Handover`
+is the leader's record, which has the current stage.  `Status` and `Step` both report progress.  The
+work goes on in the background, so the sender repeats its call until the work is done.
+"""
 
 from collections.abc import Callable
 from typing import TYPE_CHECKING
@@ -76,7 +90,12 @@ class TakeOverCalls:
             raise PreconditionError(str(error)) from error
 
     async def _handle_hand_back(self, _peer: Peer, payload: bytes) -> bytes:
-        """Work on the stage if this is Compose's node, or else let that node fetch the volumes."""
+        """Do this node's part in the current stage of a hand-back, and return a packed `Step`.
+
+        The volumes must return to Compose's node, which is `record.node_id`.  That node does the work of
+        the stage.  Any other node is called only because it has some of those volumes now.  It allows
+        Compose's node to fetch them, and has no progress to report.
+        """
         from swarmd.volumes.take_over._hand_back import HandBack  # noqa: PLC0415 - seldom used
 
         record, addresses = unpack(payload, tuple[Handover, dict[str, str]])
@@ -86,6 +105,7 @@ class TakeOverCalls:
                 if item.move.source == node_id:
                     self._transfers.offer(item.move)
             return pack(Step())
+        # The record's `id` is the project's name, and its `run` tells one attempt from the next.
         job = self._hand_backs.get(record.id)
         if job is None or job.record.run != record.run:
             if job:
