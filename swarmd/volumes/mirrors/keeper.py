@@ -224,10 +224,11 @@ class MirrorKeeper:
     def _list_incoming_mirrors(self) -> list[Mirror]:
         """Return the mirrors for which this node should run rounds now.
 
-        These are the mirrors whose target it is.  A mirror pauses while a move or a restore by snapshots
-        brings the same slot to this node, until that operation starts the services.
+        These are the mirrors whose target it is.  A mirror pauses while an operation on this node, such
+        as a move or a restore, uses the same slot's snapshots.  It does not pause for a trial that
+        starts the services (`starts_services`).
         """
-        arriving_slots = {
+        paused_slots = {
             operation.subject
             for operation in self._operations
             if operation.uses_snapshots and operation.node_id == self._node_id
@@ -235,7 +236,7 @@ class MirrorKeeper:
         }
         mirrors = (mirror for mirror in self._mirrors or () if mirror.target == self._node_id)
         return [
-            mirror for mirror in mirrors if mirror.source and mirror.subject not in arriving_slots
+            mirror for mirror in mirrors if mirror.source and mirror.subject not in paused_slots
         ]
 
     def _list_standby_mirrors(self) -> set[str]:
