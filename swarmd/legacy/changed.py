@@ -89,6 +89,7 @@ MEMBERS = {
     "compose.project.data:Swarm.explain_doubt": "legacy.deploy:explain_doubt",
     "compose.project.data:Swarm.explain_silence": "legacy.deploy:explain_silence",
     "compose.project.data:Swarm.labelled": "legacy.deploy:find_labelled_nodes",
+    "compose.project.take_over:Origin.advise_swarm_data": "legacy.deploy:advise_swarm_data",
     "config:AgentConfig.lead_away_s": "drain_connections_s",
     "console.summary:ListedTask.is_waiting": "legacy.console:is_waiting",
     "daemon.daemon:Daemon.plain_containers": "standalone_containers",

@@ -124,6 +124,13 @@ def find_origin(client: Client, stack: str, swarm: Swarm, node: str | None, warn
     return _installations.find_origin(ClientFacts(client), stack, swarm, node, warn)
 
 
+def advise_swarm_data(self: Origin) -> str:
+    return (
+        "To go on with the swarm's data, stop Compose for good, and deploy with "
+        f"--ignore-node {self.host} and without --take-over"
+    )
+
+
 def check_installations(
     client: Client, stack: str, loaded: Loaded, swarm: Swarm, names: Collection[str]
 ) -> Iterator[str]:

@@ -1,12 +1,14 @@
 """Asks for confirmation before a command replaces a followed branch, an app or data."""
 
 import sys
+from collections.abc import Sequence
 
 import click
 
 from swarmd.cli.command import switch
 from swarmd.deploy.sources import DeployedProject
 from swarmd.errors import PreconditionError
+from swarmd.lib.advice import NextStep
 from swarmd.lib.printable import one_line
 from swarmd.model.deployment.project import Source
 
@@ -34,10 +36,16 @@ def can_ask() -> bool:
     return sys.stdin.isatty() and sys.stderr.isatty()
 
 
-def confirm(problem: str, action: str, flag: str) -> None:
-    """Ask on a terminal, and name the flag elsewhere.  Raises PreconditionError without a yes."""
+def confirm(problem: str, action: str, flag: str, others: Sequence[NextStep] = ()) -> None:
+    """Ask on a terminal, and name the flag elsewhere.  Raises PreconditionError without a yes.
+
+    That error has the steps of `others`, which are the ways on without the action.
+    """
     if not can_ask():
+        if others:
+            agree = NextStep(f"to {action}, add {flag}", loses_data=True)
+            raise PreconditionError(problem).with_steps(*others, agree)
         raise PreconditionError(f"{problem}. To {action}, add {flag}")
     click.echo(f"{problem[0].upper()}{problem[1:]}.", err=True)
     if not click.confirm(f"{action[0].upper()}{action[1:]}?", err=True):
-        raise PreconditionError("nothing was changed")
+        raise PreconditionError("nothing was changed").with_steps(*others)

@@ -259,8 +259,10 @@ def _show_plan(
 def _ask_about_conflicts(plan: ProjectPlan) -> None:
     """Ask before Compose's data replaces the swarm's, or the console's edits are dropped."""
     if plan.take_over and (conflict := plan.take_over.describe_conflict()):
-        advice = one_line(plan.take_over.origin.advise_swarm_data())
-        confirm(f"{conflict}. {advice}", "go on with Compose's data", "--replace")
+        handover = plan.request.deployed and plan.request.deployed.handover
+        is_returned = handover and handover.is_returned  # then only a take-over moves it in
+        others = () if is_returned else (plan.take_over.advise_choosing_swarm(),)
+        confirm(conflict, "go on with Compose's data", "--replace", others)
     if problem := one_line(describe_undone_edits(plan)):
         confirm(problem, "deploy your files as they are", "--replace to `swarmd up`")
 

@@ -19,7 +19,6 @@ from swarmd.compose.project.mounts import list_ancestors
 from swarmd.compose.project.protection import link_protected
 from swarmd.errors import ErrorCode, PreconditionError
 from swarmd.lib.advice import Advice, NextStep, decode_advice, merge_steps, name_administrator
-from swarmd.lib.printable import quote_word
 from swarmd.model.containers.container_options import PARTNER_LABELS
 from swarmd.model.features import ROLLOUT_LEVEL
 from swarmd.model.node_names import choose_reference
@@ -223,10 +222,6 @@ class Swarm:
         return " and ".join(
             sorted(found.get("Hostname") or key for key, found in described.items())
         )
-
-    def refer_to(self, node_id: str) -> str:
-        """Return the word for a node in a printed command, quoted for a shell."""
-        return quote_word(self.name_argument(node_id))
 
     def name_argument(self, node_id: str) -> str:
         """Return the argument that means this node in a `NextStep`."""

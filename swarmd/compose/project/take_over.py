@@ -4,7 +4,7 @@ A mount of a container corresponds to the mount of the same service at the same 
 """
 
 import posixpath
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
@@ -24,6 +24,7 @@ from swarmd.compose.project.mounts import (
 )
 from swarmd.compose.project.trees import find_roots
 from swarmd.errors import PreconditionError
+from swarmd.lib.advice import NextStep, chain_steps
 from swarmd.lib.printable import one_line
 from swarmd.model.features import HANDOVER_LEVEL
 from swarmd.model.settings import home_label, is_sticky
@@ -36,7 +37,7 @@ from swarmd.model.storage.folders import (
 from swarmd.model.storage.places import Assumption
 from swarmd.model.storage.take_over import Copy, Installation
 from swarmd.model.storage.volumes import expand_slot, home_slot
-from swarmd.model.storage.writers import describe_source, is_within
+from swarmd.model.storage.writers import advise_stopping_compose, describe_source, is_within
 from swarmd.ports.compose import ComposeContainer, ComposeMount
 
 
@@ -86,8 +87,6 @@ class Origin:
     node_id: str
     host: str
     installation: Installation
-    #: How a printed command names the node.
-    reference: str = ""
 
     def list_replicas(self, service: str) -> list[ComposeContainer]:
         """Return a service's containers, in the order of their slots."""
@@ -193,11 +192,23 @@ class Origin:
             }
         )
 
-    def advise_swarm_data(self) -> str:
-        """Return the advice on how to give up what Compose has written."""
-        return (
-            f"To go on with the swarm's data, stop Compose for good, and deploy with "
-            f"--ignore-node {self.reference or self.host} and without --take-over"
+    def has_rivals(self, loaded: Loaded, swarm: Swarm) -> bool:
+        """Return whether the swarm has a copy of its own of any mount, so that a side is chosen."""
+        roots = find_roots(loaded)
+        return any(
+            self.find_rivals(use, self.name_volume(loaded, use, roots), swarm)
+            for use in self.list_uses(loaded.model["services"])
+        )
+
+    def advise_choosing_swarm(self, swarm: Swarm, left_behind: Sequence[str] = ()) -> NextStep:
+        """Return the step that gives up what Compose has written, in the place of a take-over."""
+        stop = advise_stopping_compose(self.stack, self.host)
+        loss = "what Compose has written stays behind"
+        if left_behind:
+            loss += f", and the swarm has no copy of {' and '.join(left_behind)}"
+        return chain_steps(
+            stop._replace(purpose="go on with the swarm's data, stop Compose for good"),
+            swarm.advise_ignoring(self.node_id, "deploy without a take-over", loss),
         )
 
     def check_containers(self, loaded: Loaded) -> None:
@@ -385,8 +396,10 @@ class Origin:
         is_other_volume = copy.volume != use.mount.source
         if is_other_volume and swarm.copies(copy.volume) and not has_handovers(swarm):
             raise self.refuse(
-                f"volume {copy.volume} exists already, and may have newer data than {use.title}. "
-                f"{self.advise_swarm_data()}. To go on with Compose's, first upgrade all managers"
+                f"volume {copy.volume} exists already, and may have newer data than {use.title}"
+            ).with_steps(
+                NextStep("to go on with Compose's data, first upgrade all managers"),
+                self.advise_choosing_swarm(swarm),
             )
         for writer in self._list_foreign_writers(swarm):
             is_shared = any(is_within(source, use.mount.source) for source in writer["Sources"])

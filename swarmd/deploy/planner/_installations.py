@@ -1,7 +1,7 @@
 """Finds where Docker Compose has a project, and keeps a plain `up` from starting without its data."""
 
 import re
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 
 import msgspec
@@ -32,13 +32,7 @@ def _read_installations(
 
 def _make_origins(installations: Mapping[str, object], stack: str, swarm: Swarm) -> list[Origin]:
     return [
-        Origin(
-            stack,
-            node_id,
-            swarm.names({node_id}),
-            msgspec.convert(found, Installation),
-            swarm.refer_to(node_id),
-        )
+        Origin(stack, node_id, swarm.names({node_id}), msgspec.convert(found, Installation))
         for node_id, found in sorted(installations.items())
         if node_id in swarm.nodes
     ]
@@ -120,18 +114,34 @@ def check_installations(
         is_running = any(container.is_running for container in origin.installation.containers)
         state = f"{stack} {'runs' if is_running else 'is stopped'} under Docker Compose on {origin.host}"
         if left_behind := origin.find_left_behind(loaded, swarm, new):
-            lines = [
-                f"{state}, and would start here without this data:",
-                *(f"  {title}" for title in left_behind),
-            ]
-            raise PreconditionError("\n".join(map(one_line, lines))).with_steps(
-                _advise_take_over("bring it along"),
-                NextStep("for a second, empty installation, give another --project-name"),
-            )
+            _check_left_behind(origin, loaded, swarm, left_behind, state)
+            yield one_line(f"{state}, and starts here without {' and '.join(left_behind)}")
+            continue
         _check_diverged(facts, origin, loaded, swarm, new)
         yield one_line(f"{state}. `swarmd up --take-over` replaces it, with its images and data")
     for node_id, reason in missing.items():
         yield from _check_unsearched(stack, loaded, swarm, new, (node_id, reason))
+
+
+def _check_left_behind(
+    origin: Origin, loaded: compose.Loaded, swarm: Swarm, left_behind: Sequence[str], state: str
+) -> None:
+    """Refuse to start without this data, unless the user has chosen the swarm's own copies."""
+    has_rivals = origin.has_rivals(loaded, swarm)
+    if has_rivals and swarm.is_ignored(origin.node_id):
+        return
+    lines = [
+        f"{state}, and would start here without this data:",
+        *(f"  {title}" for title in left_behind),
+    ]
+    steps = [
+        _advise_take_over("bring it along"),
+        NextStep("for a second, empty installation, give another --project-name"),
+    ]
+    if has_rivals and not any(container.has_run for container in origin.installation.containers):
+        # A take-over would set the swarm's data aside for containers that never ran.
+        steps.insert(0, origin.advise_choosing_swarm(swarm, left_behind))
+    raise PreconditionError("\n".join(map(one_line, lines))).with_steps(*steps)
 
 
 def _check_diverged(

@@ -184,6 +184,12 @@ class TakeOver:
         ]
         return "\n".join(map(one_line, lines))
 
+    def advise_choosing_swarm(self) -> NextStep:
+        """Return the step that decides the conflict for the swarm's side."""
+        swarm = self._current_swarm
+        left_behind = self.origin.find_left_behind(self.loaded, swarm, self._names)
+        return self.origin.advise_choosing_swarm(swarm, left_behind)
+
     def describe_release(self) -> dict[str, object]:
         """Return the request that marks the swarm's copies as old, or {} if none is in the way."""
         swarm = self._current_swarm

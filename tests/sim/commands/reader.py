@@ -40,12 +40,13 @@ _BY_HAND = {
     "check .* that its host is in `swarmd node ls`": "revive",
     "deploy (it as )?blog_db again": "deploy_as db",
     "deploy (it as )?blog_pg again": "deploy_as pg",
+    "deploy each volume with a service of its own": "layout apart",
     "add a host (with a pool|that can run it)": "add_host worker",
     "run three managers": "add_host manager manager",
     "docker (update --restart=no|stop|kill|compose -p blog stop)": "stop_compose",
     "^(deploy|try) again$": "nothing",  # the refused command is typed again anyway
     "load the image on": "load_images",
-    "give all of the project's files": "use_composes_files",
+    "give all of the project's files|mount that absolute path at": "use_composes_files",
     "give it another `name`": "rename_volume",
     "to give the swarm new keys, export|export new keys": "rotate_keys",
 }
@@ -79,7 +80,6 @@ _TIMEOUT = "has passed"
 _QUESTION = re.compile(
     r"add:? (--yes|--discard-changes|--abandon-data|(?<=replace it, add )--replace)\.?$"
 )
-_SWARMS_DATA = re.compile(r"Compose for good, and deploy with (--ignore-node \w+) and without")
 _NEEDLESS_FLAG = re.compile(r"leave out( --[\w-]+)$", re.MULTILINE)
 _REMOVED_HOST = re.compile(r"join (\w+) to the swarm again, if that host still has the data")
 _HANDED_BACK = re.compile(r"Docker Compose on (\w+), which has its data: let Compose create")
@@ -175,13 +175,13 @@ class Reader(User):
         """Follow a refusal's first advice, and return the command to type again."""
         if flag := _NEEDLESS_FLAG.search(refusal):
             return re.sub(f"{flag[1]}( never)?", "", command)  # --pull has a value
-        if flag := _SWARMS_DATA.search(refusal):
-            self.do_stop_compose()
-            return command.replace("--take-over", flag[1])
         if _QUESTION.search(refusal):
             self._log("the user says yes")
         elif self._steps:
-            self._take_step(self._steps[0])
+            step = self._steps[0]
+            self._take_step(step)
+            if any("without a take-over" in part.purpose for part in step.then):
+                return command.replace(" --take-over", "")
         elif not (self._follow_sentence(refusal) or self._mend_first()):
             self.judge.failures.append(f"no advice for `{command}`: {refusal}")
         return command
@@ -267,14 +267,15 @@ class Reader(User):
             self._take_step(part, is_over)
 
     def _follow_sentence(self, text: str) -> bool:
-        """Advice that is no step has not said that it loses anything."""
+        """Advice that is no step may lose data only if it says so just before its command."""
         if _TIMEOUT in text:
             return False
         if not self._work_by_hand(text):
             commands = _list_quoted_commands(text)
             if not commands:
                 return False
-            self._run_advised(commands[0], may_lose=False)
+            may_lose = f"(it loses the later writes), run `{commands[0]}`" in text
+            self._run_advised(commands[0], may_lose=may_lose)
         self._terminal.wait(_EFFECT_S)
         return True
 

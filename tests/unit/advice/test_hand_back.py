@@ -55,7 +55,7 @@ class MovingBlog(Blog):
             ("compose" if container.id == ID else "swarm", host.engine)
             for host in self.site.world.machines
             for container in host.engine.containers.values()
-            if container.status == "running"
+            if container.status == "running" and container.id != "run"  # a one-off writes no rows
         ]
 
     def _write_row(self) -> None:
@@ -311,6 +311,55 @@ def test_if_both_sides_have_written_the_user_chooses(
     copies = {**blog.other.engine.directories}.items() | blog.engine.directories.items()
     assert any(of_swarm in rows for path, rows in copies if "dir.media" in path)
     assert of_compose in blog.engine.directories[volume_path(ANONYMOUS)]
+
+
+@pytest.mark.parametrize("has_run", [True, False])
+def test_the_swarms_side_can_be_chosen_although_it_lacks_a_volume(
+    blog: MovingBlog, *, has_run: bool
+) -> None:
+    blog.move_in("h3")
+    blog.ok("swarmd down")
+    blog.user.wait(10)
+    of_swarm = blog.rows[-1]
+    blog.start_by_hand()
+    if not has_run:  # as if Compose had created it anew
+        blog.engine.exited(ID, 0)
+        container = blog.engine.containers[ID]
+        blog.engine.containers[ID] = replace(container, status="created", started_at=0)
+    blog.write_file(volumes=["rows:/rows", "./media:/media", "new:/cache"])
+    project = json.loads(Path("compose.yaml").read_text())
+    project["volumes"]["new"] = None
+    Path("compose.yaml").write_text(json.dumps(project))
+    refusal = blog.refused("swarmd up -d")
+    if has_run:
+        (take_over,) = find_commands(refusal)
+        refusal = blog.refused(take_over)
+    assert "the swarm has no copy of the anonymous volume at /cache" in refusal
+    assert find_host_commands(refusal) == [("docker compose -p blog stop", "h2")]
+    blog.engine.exited(ID, 0)
+    blog.user.wait(10)
+    ran = blog.user.run(blog.manager, find_commands(refusal)[1])
+    assert (ran.code, "starts here without the anonymous volume" in ran.err) == (0, True), ran
+    assert [side for side, _ in blog.list_running()] == ["swarm"]
+    assert of_swarm in read_rows(blog.other.engine, volume_path("blog_dir.media"))
+
+
+def test_ignoring_composes_node_is_no_choice_if_the_swarm_has_no_data(blog: MovingBlog) -> None:
+    assert "would start here without this data" in blog.refused("swarmd up -d --ignore-node h2")
+
+
+def test_a_one_off_of_compose_is_stopped_by_its_name(blog: MovingBlog) -> None:
+    blog.move_in()
+    blog.add_stopped_container("run", IMAGE_ID)
+    one_off, made = blog.engine.projects["blog"]
+    blog.engine.projects["blog"] = [replace(one_off, service="db", is_one_off=True), made]
+    blog.site.swarm.loop.call_soon(blog.engine.started, blog.engine.containers["run"])
+    blog.user.wait(1)
+    assert find_host_commands(blog.refused(HAND_BACK)) == [("docker stop blog_run_1", "h2")]
+    blog.engine.exited("run", 0)
+    assert "Compose has run since the take-over" in blog.refused(HAND_BACK)
+    blog.ok(f"{HAND_BACK} --yes")
+    blog.check_runs_under("compose")
 
 
 def test_old_copies_serve_only_by_choice_once_compose_is_gone(blog: MovingBlog) -> None:
