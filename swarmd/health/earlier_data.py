@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from swarmd.health.hosts import node_key
 from swarmd.health.problem import DAY, SLOW, Problem, Topic, of_service, stack_of
-from swarmd.health.upkeep import last_backup_key
+from swarmd.health.upkeep import advise_choosing_data, last_backup_key
 from swarmd.lib.advice import NextStep
 from swarmd.model.deployment.project import is_compose
 from swarmd.model.node import Node
@@ -57,29 +57,8 @@ def list_earlier_backups(view: View) -> Iterator[EarlierBackup]:
             if not spec.labels.get(BACKUP):
                 remark += ", and no further one is scheduled"
                 unprotected = stack_of(view, service) or service.name
-            steps = _advise_choosing(subject, unprotected)
+            steps = advise_choosing_data(subject, unprotected)
             yield EarlierBackup(service, subject, home, backup.at, remark, steps)
-
-
-def _advise_choosing(subject: str, unprotected: str) -> tuple[NextStep, ...]:
-    """Return the ways to both kinds of data.  `unprotected` is a name for `protect`, or ""."""
-    protect = NextStep(
-        "start the backups again", ("swarmd", "protect", unprotected), needs_administrator=True
-    )
-    restore = NextStep(
-        "bring that backup back, if data is missing",
-        ("swarmd", "volume", "restore", subject),
-        "it replaces what was written since",
-        loses_data=True,
-        then=(protect,) if unprotected else (),
-    )
-    keep = NextStep(
-        "go on with the present data",
-        ("swarmd", "volume", "backup", "--allow-empty", subject),
-        "the earlier backup is then no longer the last, and may be pruned",
-        loses_data=True,
-    )
-    return restore, keep
 
 
 def find_earlier_backups(view: View) -> Iterator[Problem]:

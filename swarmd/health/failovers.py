@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from swarmd.dispatcher.scheduler.data_steps import advise_accepting, advise_taking_mirror
 from swarmd.dispatcher.scheduler.reverted_data import find_mirror_conflict
 from swarmd.health.hosts import node_key
-from swarmd.health.losses import unusable_key
+from swarmd.health.losses import loss_key, unusable_key
 from swarmd.health.mirrors import advise_on_mirror, format_image_key
 from swarmd.health.problem import BRIEF, CERTAIN, PLANNED, Problem, Topic, of_service
 from swarmd.health.stranded import assess_slots, is_relayed
@@ -111,6 +111,9 @@ def _describe_risk(
         problem = _make_problem(service, slot, title, recovery.obstacle)
         if record := find_awaited_volume(view, service, slot):
             problem = replace(problem, follows=unusable_key(record))
+        elif (label := home_label(service.name, slot)) in view.losses():
+            # Its mirror rests until the user has decided about the loss.
+            problem = replace(problem, follows=loss_key(label))
         elif recovery.lacks_nodes:
             down = (node for node in view.nodes().values() if node.status.state is NodeState.DOWN)
             causes = (node_key(node.id) for node in down if not node.status.has_left)

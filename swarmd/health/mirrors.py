@@ -10,6 +10,7 @@ from swarmd.health.hosts import node_key
 from swarmd.health.node_faults import REPORTED, Reported
 from swarmd.health.pools import advise_on_filling_pool
 from swarmd.health.problem import BRIEF, PLANNED, SLOW, Problem, Topic, of_service
+from swarmd.health.upkeep import advise_removing_predecessor
 from swarmd.lib.advice import Advice, NextStep
 from swarmd.lib.golang import duration_text
 from swarmd.lib.printable import quote_word
@@ -258,6 +259,9 @@ def _advise_on_move(view: View, mirror: Mirror, home: Node) -> Advice:
     move = find_move_into_pool(view, mirror)
     if move and not move.has_ended:
         return Advice("its volumes are moving into the pool", (_WAIT,))
+    service = view.service_named(mirror.service)
+    if service and (removal := advise_removing_predecessor(view, service, mirror.slot, home)):
+        return Advice("its volumes cannot move into the pool while they are in use", (removal,))
     args = ("swarmd", "volume", "move", mirror.subject, refer_to_node(view, home))
     step = NextStep("move them into the pool now", args, "it takes one short stop")
     if move and move.phase is Phase.FAILED:

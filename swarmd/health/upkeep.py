@@ -11,7 +11,9 @@ from swarmd.health.hosts import node_key
 from swarmd.health.problem import CERTAIN, DAY, SLOW, Problem, Topic, of_service
 from swarmd.lib.advice import NextStep
 from swarmd.lib.printable import quote_word
+from swarmd.model.node import Node
 from swarmd.model.receiver import Severity
+from swarmd.model.service import Service
 from swarmd.model.settings import BACKUP
 from swarmd.model.storage.credentials import LASTING_KEYS, format_key_command, is_key_refusal
 from swarmd.model.storage.operation import Action, Operation
@@ -23,7 +25,7 @@ from swarmd.store.losses import find_last_backup
 from swarmd.store.view import View
 from swarmd.volumes import status
 from swarmd.volumes.lookups import homes_of
-from swarmd.volumes.recovery import Disaster, forecast_recovery
+from swarmd.volumes.recovery import Disaster, find_earlier_backup, forecast_recovery
 from swarmd.volumes.repository import (
     describe_repository_failure,
     find_repository_failures,
@@ -41,6 +43,8 @@ _EXPIRY_NOTICE = 14 * DAY
 _TWIN_SILENCE = 2 * DAY
 #: How much of restic's error is quoted, so that a cause has room for the advice.
 _QUOTED_CHARS = 300
+#: No command starts a prune.
+_PRUNE_OUTLOOK = "This is listed until one succeeds. The swarm tries again, at most once a day"
 
 
 def backups(view: View, now: Timestamp) -> Iterator[Problem]:
@@ -61,6 +65,9 @@ def backups(view: View, now: Timestamp) -> Iterator[Problem]:
         )
         if is_key_refusal(location_of(view), operation.failure):
             problem = replace(problem, command=format_key_command(location_of(view)))
+        elif operation.action is Action.PRUNE and not (is_late or operation.has_found_damage):
+            cause = f"{problem.cause.removesuffix('.')}. {_PRUNE_OUTLOOK}"
+            problem = replace(problem, cause=cause)
         elif not (is_late or operation.has_found_damage):
             problem = replace(problem, steps=_advise_retrying(view, operation, now))
         if operation.has_found_damage:
@@ -95,15 +102,49 @@ def _advise_backup(view: View, subject: str, purpose: str, now: Timestamp) -> Se
         return refusal.advice.steps
     service, slot = find_slot(view, subject)
     for home in homes_of(view, service.name, slot):
-        # Only the slot's own tasks may run during its backup.
-        if successor := find_successor(view, service, slot, home):
-            removal = NextStep(
-                f"remove {service.name}, whose volumes {successor.name} uses now",
-                ("swarmd", "service", "rm", service.name),
-                f"the volumes stay, and only {successor.name} can back them up",
-            )
+        if removal := advise_removing_predecessor(view, service, slot, home):
             return (removal,)
+        if find_earlier_backup(view, service, slot, home):  # the node refuses a plain backup
+            return advise_choosing_data(subject, unprotected="")
     return (NextStep(purpose, ("swarmd", "volume", "backup", subject)),)
+
+
+def advise_removing_predecessor(
+    view: View, service: Service, slot: int, home: Node
+) -> NextStep | None:
+    """Return the step that removes an idle service whose volumes another one uses now, or None.
+
+    Its backups and moves would fail, because only the slot's own tasks may run during those.
+    """
+    successor = find_successor(view, service, slot, home)
+    if successor is None:
+        return None
+    return NextStep(
+        f"remove {service.name}, whose volumes {successor.name} uses now",
+        ("swarmd", "service", "rm", service.name),
+        f"the volumes stay, and only {successor.name} can back them up",
+    )
+
+
+def advise_choosing_data(subject: str, unprotected: str) -> tuple[NextStep, ...]:
+    """Return the ways to both kinds of data.  `unprotected` is a name for `protect`, or ""."""
+    protect = NextStep(
+        "start the backups again", ("swarmd", "protect", unprotected), needs_administrator=True
+    )
+    restore = NextStep(
+        "bring that backup back, if data is missing",
+        ("swarmd", "volume", "restore", subject),
+        "it replaces what was written since",
+        loses_data=True,
+        then=(protect,) if unprotected else (),
+    )
+    keep = NextStep(
+        "go on with the present data",
+        ("swarmd", "volume", "backup", "--allow-empty", subject),
+        "the earlier backup is then no longer the last, and may be pruned",
+        loses_data=True,
+    )
+    return restore, keep
 
 
 def last_backup_key(subject: str) -> str:

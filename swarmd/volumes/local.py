@@ -55,8 +55,10 @@ class LocalVolumes:
             if volume is None or await self._files.has_files(volume.path) is None:
                 if volume and volume.link:
                     raise PreconditionError(describe_missing_files(volume))
+                # The operation keeps these words, so they are also read after a restore.
+                restore = advise_taking_backup(operation.subject)
                 raise PreconditionError(f"volume {name} is missing").with_steps(
-                    advise_taking_backup(operation.subject)
+                    restore._replace(purpose=f"{restore.purpose}, if it is still missing")
                 )
             await self._check_stamp(operation, volume)
             volumes.append(volume)

@@ -77,6 +77,92 @@ def test_a_service_that_shares_a_home_stands_for_it(site: Site) -> None:
     assert "Cancelled the backup of blog_db.1" in run(site, "swarmd volume cancel blog_web")
 
 
+def test_a_detached_operation_names_the_command_that_ends_it(site: Site) -> None:
+    site.swarm.second.engine.copy_s = 1e9
+    notice = run(site, "swarmd volume backup -d blog_db")
+    site.user.wait(2)
+    assert "Cancelled the backup of blog_db.1" in site.user.follow(site.swarm.first, notice)
+
+
+def read_problem(site: Site, title: str) -> str:
+    """The paragraph of `status` that has this title."""
+    paragraphs = site.user.run(site.swarm.first, "swarmd status --all").out.split("\n\n")
+    return next((text for text in paragraphs if title in text.partition("\n")[0]), "")
+
+
+def test_a_backup_that_new_volumes_have_failed_is_not_merely_tried_again(site: Site) -> None:
+    write(db=mount("data", backup="@yearly"))
+    run(site, UP)
+    run(site, "swarmd volume backup blog_db")
+    run(site, "swarmd down --volumes")
+    run(site, UP)
+    run(site, "swarmd volume backup blog_db", 1)
+    for _ in ("restore", "back up"):
+        problem = read_problem(site, "the backup of blog_db.1 failed")
+        step = next(line for line in problem.splitlines() if line.lstrip().startswith("To "))
+        site.user.follow(site.swarm.first, step)
+        site.user.wait(10)
+    assert not read_problem(site, "the backup of blog_db.1 failed")
+    assert any(ROW in read(host) for host in site.find_hosts())
+
+
+def test_a_missing_volume_is_restored_only_while_it_is_missing(site: Site) -> None:
+    run(site, "swarmd volume backup blog_db")
+    run(site, "swarmd stop")
+    del site.swarm.second.engine.directories[volume_path("blog_data")]
+    failure = run(site, "swarmd volume backup blog_db", 1)
+    assert "if it is still missing" in failure
+    site.user.follow(site.swarm.first, failure)
+    assert ROW in read(site.swarm.second)
+
+
+def test_a_mirror_of_a_renamed_service_is_not_moved_into_the_pool(site: Site) -> None:
+    rename(site, "db", "swarmd up -d --pull never", pg=mount("data"))
+    for host in site.world.machines[1:]:
+        site.stop(host)
+        host.engine.has_pool = True
+        site.start(host)
+    site.user.wait(20)
+    run(site, "swarmd service update -d --no-resolve-image --label-add swarmd.mirror=5s blog_db")
+    run(site, "swarmd -p blog stop db")
+    site.user.wait(20)
+    problem = read_problem(site, "the mirror of blog_db.1")
+    site.user.follow(site.swarm.first, problem.partition("more:")[0])
+    assert not read_problem(site, "the mirror of blog_db.1")
+    assert ROW in read(site.swarm.second)
+
+
+def test_a_mirror_that_rests_for_a_loss_is_a_part_of_that_problem(site: Site) -> None:
+    first, second, third = site.world.machines
+    site.stop(third)
+    third.engine.has_pool = True
+    site.start(third)
+    site.lose(second)
+    run(site, "swarmd node rm --force h2")
+    site.user.wait_until(lambda: third in site.find_hosts())
+    run(
+        site,
+        "swarmd service update -d --no-resolve-image --mirror 5s --failover-max-loss 1h blog_db",
+    )
+    site.user.wait(10)
+    problem = read_problem(site, "has started without the data")
+    assert "because of it: blog_db.1 could not fail over" in problem
+    site.user.follow(first, problem.partition("more:")[0])
+    assert not read_problem(site, "has started without the data")
+
+
+def test_a_failed_prune_says_how_it_ends(site: Site) -> None:
+    def is_pruning() -> bool:
+        return "blog_db.1/prune" in site.swarm.first.daemon.view().operations()
+
+    write(db=mount("data", backup="@yearly"))
+    run(site, UP)
+    site.user.run(site.swarm.first, "swarmd volume backup -d blog_db")
+    site.user.wait_until(is_pruning)
+    assert "Cancelled the prune" in run(site, "swarmd volume cancel blog_db")
+    assert "The swarm tries again" in read_problem(site, "the prune of blog_db.1 failed")
+
+
 def test_a_sharer_shows_a_token_no_backups_of_another_stack(site: Site) -> None:
     labels = f"-l {NAMESPACE_LABEL}=shop -l {SHARED_HOME}=blog_db"
     run(site, f"swarmd service create -d --name shop_web --sticky {labels} busybox")

@@ -34,9 +34,6 @@ AT_HELP = 'The last backup up to this time ("yesterday", "6h", "2026-12-24 18:00
 _DRY_RUN = switch("--dry-run", text="Show what would happen, without doing it")
 #: The longest wait for a slot to run again.
 _START_TIMEOUT_S = 300.0
-_BACKGROUND_NOTICE = (
-    "It goes on in the background: see `swarmd volume ps`, and `swarmd volume cancel`."
-)
 _HAND_OVER_TIMEOUT_S = 60.0
 
 
@@ -442,14 +439,22 @@ def carry_out(
         for plan, request in zip(plans, requests, strict=True)
     ]
     if detach:
-        click.echo(_BACKGROUND_NOTICE)
+        _print_background_notice(begun)
         return False
     try:
         _follow(client, begun)
     except KeyboardInterrupt:
-        click.echo(_BACKGROUND_NOTICE)
+        _print_background_notice(begun)
         raise
     return True
+
+
+def _print_background_notice(begun: Sequence[Json]) -> None:
+    click.echo("It goes on in the background: see `swarmd volume ps`.")
+    for operation in begun:
+        if slot := operation["Slot"]:  # the swarm's state has none
+            step = NextStep(f"end the {operation['Title']}", ("swarmd", "volume", "cancel", slot))
+            click.echo("\n".join(format_step(step)))
 
 
 def _post(client: Client, request: Json, query: dict[str, str]) -> Json:
