@@ -194,7 +194,7 @@ class TakeOver:
     def advise_choosing_swarm(self) -> NextStep:
         """Return the step that decides the conflict for the swarm's side."""
         swarm = self._current_swarm
-        left_behind = self.origin.find_left_behind(self.loaded, swarm, self._names)
+        left_behind = self.origin.find_left_behind(self.loaded, swarm, self._service_names)
         return self.origin.advise_choosing_swarm(swarm, left_behind)
 
     def describe_release(self) -> dict[str, object]:
