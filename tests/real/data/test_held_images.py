@@ -89,6 +89,8 @@ def prune(swarm: RealSwarm) -> None:
     pruned_at = time.perf_counter()
     swarm.eventually("the mirror's image is back", lambda: "db" in list_held(swarm, 3))
     print(f"{pruned}held again after {time.perf_counter() - pruned_at:.0f} s")  # noqa: T201
+    # The engine may delete an image while it creates a new holder, which then proves nothing.
+    swarm.eventually("all images are back", lambda: list_images(swarm, 3) == NAMES, 90)
     await_held(swarm, 3, NAMES)
 
 
