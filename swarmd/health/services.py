@@ -260,7 +260,11 @@ class Examiner:
         elif not follows:
             follows = _find_save_obstacle(view, service)
             corrections = advise_on_constraints(nodes)
-            steps = _advise_on_wait(view, service, first, self._now) or corrections
+            steps = (
+                _advise_on_wait(view, service, first, self._now)
+                or _advise_saving_again(view, service)
+                or corrections
+            )
             needs_action = needs_action or bool(corrections)
         return replace(
             base,
@@ -424,6 +428,15 @@ def _advise_on_wait(view: View, service: Service, task: Task, now: Timestamp) ->
             args = ("swarmd", "service", "scale", f"{service.name}=0")
             return (NextStep(f"leave the files to {server}", args, f"{service.name} stays off"),)
     return ()
+
+
+def _advise_saving_again(view: View, service: Service) -> Sequence[NextStep]:
+    """Return the step for a service that a failed save holds.  Any update repeats the save."""
+    save = find_awaited_save(view, view.current(service))
+    if not (save and save.problem):
+        return ()
+    args = ("swarmd", "service", "update", service.name)
+    return (NextStep("try the save again, once you have mended the cause", args),)
 
 
 def _may_be_server(spec: ServiceSpec) -> bool:

@@ -211,7 +211,12 @@ def _advise_on_removed(
         return Advice("", (advise_restoring_copy(slot, copy, now),))
     if saved := find_saved_slot(view, record):
         cause = f"its backups are those of {format_slots([saved])}"
-        return Advice(cause, (advise_former_name(saved[0]),))
+        step = advise_former_name(saved[0])
+        if view.service_named(saved[0]):  # that name is taken
+            step = NextStep(
+                f"mount {record.name} in {saved[0]} too, at an unused path, so that you can restore it"
+            )
+        return Advice(cause, (step,))
     copies = sorted(record.copies, key=lambda copy: copy.generation, reverse=True)
     if other := next(filter(None, (view.node(copy.node_id) for copy in copies)), None):
         purpose = f"use the old copy on {_name(other)}"

@@ -30,6 +30,7 @@ from swarmd.model.scheduling.schedule import is_scheduled
 from swarmd.model.service import Service, StoredSpec
 from swarmd.model.settings import DEPENDS_ON_OPTIONAL, SCHEDULE
 from swarmd.model.spec import ServiceSpec
+from swarmd.model.storage.saves import NOT_SAVED, UNDECIDED
 from swarmd.model.task import NOT_HEALTHY, UNPLACED_STATES, Task, TaskState
 from swarmd.ports import Timestamp
 from swarmd.store.data_location import find_awaited_volume
@@ -39,7 +40,7 @@ from swarmd.store.view import View
 #: The `Wait.name` of a wait for the stack's data to be saved.
 _DATA = "the data"
 #: The `Wait.name` of that same wait, while the save needs a person's decision about a lost volume.
-_LOST_DATA = "your decision about a lost volume: see `swarmd status`"
+_LOST_DATA = f"{UNDECIDED}: see `swarmd status`"
 #: The beginning of the error of a task that is held back.
 _WAITING = "waiting for "
 _GOALS = {
@@ -174,7 +175,7 @@ class _Outlook:
 def _list_unmet(view: View, stored: StoredSpec, since: Timestamp) -> list[Wait]:
     if save := find_awaited_save(view, stored):
         problem = save.problem and (
-            f"could not be saved ({save.problem}). Correct that and deploy again, or do without by "
+            f"{NOT_SAVED} ({save.problem}). Correct that and deploy again, or do without by "
             f"the service label {SAVE_BEFORE_RELEASE}=no"
         )
         is_undecided = not problem and _awaits_decision(view, stored)

@@ -18,6 +18,10 @@ from swarmd.ports import Timestamp
 KEPT_SAVES = 5
 #: For how many days a save is kept.
 KEPT_DAYS = 7
+#: These words are in the error of a task that is held by a failed save.
+NOT_SAVED = "could not be saved"
+#: These words are there instead while the save waits for a person.
+UNDECIDED = "your decision about a lost volume"
 
 
 class SavedHome(Record, frozen=True, kw_only=True):

@@ -40,6 +40,7 @@ _BY_HAND = {
     "check .* that its host is in `swarmd node ls`": "revive",
     "deploy (it as )?blog_db again": "deploy_as db",
     "deploy (it as )?blog_pg again": "deploy_as pg",
+    "mount blog_data in blog_web too": "layout lent",
     "deploy each volume with a service of its own": "layout apart",
     "add a host (with a pool|that can run it)": "add_host worker",
     "run three managers": "add_host manager manager",

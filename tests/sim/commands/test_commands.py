@@ -1,6 +1,7 @@
 """Seeds of the real commands.  `python -m tests.sim.commands FIRST LAST` runs others."""
 
 import os
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -147,6 +148,7 @@ DEAD_ENDS = {
     "a one-off command waits for a host that is down": (81, 10),
     "a renamed service cannot be stopped on a host that is down": (82, 15),
     "a hand-back misses a volume whose loss was accepted": (192, 12),
+    "a stack file gives two protected homes one volume": (238, 32),
 }
 
 
@@ -243,6 +245,14 @@ def test_a_sequence_that_has_lost_rows(seed: int, steps: str) -> None:
 @pytest.mark.parametrize(("seed", "count"), DEAD_ENDS.values(), ids=DEAD_ENDS)
 def test_advice_that_was_a_dead_end(seed: int, count: int) -> None:
     assert run(seed, draw(seed)[:count]) == ""
+
+
+def test_advice_leads_out_of_a_failed_save(capsys: pytest.CaptureFixture[str]) -> None:
+    assert run(203, draw(203)[:18]) == ""
+    story = capsys.readouterr().out
+    assert "the user follows: try the save again" in story
+    assert "the user follows: mount blog_data in blog_web too" in story
+    assert not re.search(r"\$ swarmd volume restore.*\n.*lost patience", story)
 
 
 @pytest.mark.parametrize(

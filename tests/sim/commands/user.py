@@ -224,6 +224,8 @@ class User:
         web = {"image": _WEB, "volumes": ["files:/files"], "deploy": {"placement": placement}}
         if self._layout == "together":
             database["volumes"].append("files:/files")
+        elif self._layout == "lent":
+            web["volumes"].append("data:/lent")
         elif self._layout == "plain":
             web["volumes"] = []
         volumes = {"data": {"name": self._volume_name, "external": self._is_external}, "files": {}}
