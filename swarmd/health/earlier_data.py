@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from swarmd.health.hosts import node_key
 from swarmd.health.problem import DAY, SLOW, Problem, Topic, of_service, stack_of
-from swarmd.health.upkeep import advise_choosing_data, last_backup_key
+from swarmd.health.upkeep import advise_choosing_data, advise_removing_predecessor, last_backup_key
 from swarmd.lib.advice import NextStep
 from swarmd.model.deployment.project import is_compose
 from swarmd.model.node import Node
@@ -57,7 +57,8 @@ def list_earlier_backups(view: View) -> Iterator[EarlierBackup]:
             if not spec.labels.get(BACKUP):
                 remark += ", and no further one is scheduled"
                 unprotected = stack_of(view, service) or service.name
-            steps = advise_choosing_data(subject, unprotected)
+            removal = advise_removing_predecessor(view, service, slot, home)
+            steps = (removal,) if removal else advise_choosing_data(subject, unprotected)
             yield EarlierBackup(service, subject, home, backup.at, remark, steps)
 
 
