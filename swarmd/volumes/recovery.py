@@ -41,6 +41,7 @@ from swarmd.store.homes import may_follow_former_managers
 from swarmd.store.losses import describe_unreachable_mirror, find_newest_copy
 from swarmd.store.view import View
 from swarmd.volumes import failover
+from swarmd.volumes.former_names import find_former_names
 from swarmd.volumes.lookups import describe_full_pool, has_quorum_without, name_of, sharers
 from swarmd.volumes.repository import (
     KEYS_REFUSED,
@@ -354,11 +355,18 @@ def _list_backup_failures(view: View, slot: _Slot, backup: Backup) -> Iterator[s
 
 
 def find_earlier_backup(view: View, service: Service, slot: int, home: Node) -> Backup | None:
-    """Return the slot's last backup if its volumes were made after that, and not from a backup."""
+    """Return the slot's last backup if its volumes were made after that, and not from a backup.
+
+    An inherited backup counts only while the slot may read the repository of that former name.
+    """
     place = _Slot(service, slot, home)
     operation = _find_operation(view, place, Action.BACKUP)
     backup = last_good(view, operation) if operation else None
-    return backup if backup and _is_of_earlier_volumes(view, place, backup) else None
+    if backup is None or not _is_of_earlier_volumes(view, place, backup):
+        return None
+    is_inherited = backup.id in backup.former_names.values()
+    is_readable = backup.id in find_former_names(view, service.name, slot).values()
+    return None if is_inherited and not is_readable else backup
 
 
 def _describe_outdated_backup(view: View, slot: _Slot, backup: Backup) -> str:

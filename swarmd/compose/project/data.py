@@ -146,10 +146,6 @@ class Swarm:
             if node_id not in node_ids or self.is_ignored(node_id):
                 continue
             name = node["Hostname"] or node_id
-            if self.nodes.get(node_id, {}).get("Status", {}).get("State") == "down":
-                reach = NextStep(f"start {name} again, or mend its network")
-            else:
-                reach = NextStep(f"wait until {name} answers")
             ignore = self.advise_ignoring(
                 node_id,
                 f"go on without {name}, if it never had this project's data",
@@ -157,9 +153,16 @@ class Swarm:
             )
             remark, restores = _read_advice(node)
             cause = f"{name} may have {what}, and gave no list ({node['Error']})"
-            steps = merge_steps((reach, *restores, ignore))
+            steps = merge_steps((*self._advise_reaching(node_id, name), *restores, ignore))
             return Advice(". ".join(filter(None, (cause, remark))), steps)
         return None
+
+    def _advise_reaching(self, node_id: str, name: str) -> Iterator[NextStep]:
+        """Yield the step that makes a silent node answer, unless its host has joined as a new one."""
+        if self.nodes.get(node_id, {}).get("Status", {}).get("State") != "down":
+            yield NextStep(f"wait until {name} answers")
+        elif node_id in self.find_named(name):
+            yield NextStep(f"start {name} again, or mend its network")
 
     def advise_ignoring(self, node_id: str, purpose: str, loss: str) -> NextStep:
         """Return the step that deploys without a node's data.
