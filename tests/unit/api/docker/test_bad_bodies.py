@@ -89,7 +89,8 @@ def check_form(answer: Response, what: str) -> None:
     assert isinstance(answer.body, bytes)
     if answer.status < 400:
         return
-    message = msgspec.json.decode(answer.body, type=dict[str, str])["message"]
+    message = msgspec.json.decode(answer.body, type=dict[str, object])["message"]
+    assert isinstance(message, str), what
     assert message, what
     assert answer.status != 500 or message.startswith(KNOWN_500), (what, message)
 
