@@ -158,9 +158,10 @@ class NodeLogs:
         try:
             if answer.status == HTTPStatus.OK:
                 return msgspec.json.decode(answer.body, type=NodeLog)
-            reason = msgspec.json.decode(answer.body, type=dict[str, str]).get("message", "")
+            refusal = msgspec.json.decode(answer.body, type=dict[str, object])
         except UNREADABLE as error:
             raise _make_no_answer_error(node, "its answer cannot be read") from error
+        reason = str(refusal.get("message", ""))
         if answer.headers.get(ERROR_CODE_HEADER) == ErrorCode.UNREACHABLE:
             raise _make_no_answer_error(node, reason.removeprefix(UNREACHED)[:_MAX_REASON_CHARS])
         raise UnavailableError(f"{name}: {reason[:_MAX_REASON_CHARS]}")
