@@ -237,9 +237,10 @@ def _advise_saving(
     if is_set_aside:
         purpose = f'find the name of each COPY on {host} that "has lost writes"'
         yield NextStep(purpose, ("swarmd", "volume", "ls"))
-    export = ("swarmd", "volume", "export", "--node", refer_to_node(view, node))
+    reference = refer_to_node(view, node)
     for volume in writes.volumes:
-        args = (*export, "COPY" if is_set_aside else volume, f"{volume}-{host}.tar")
+        copy = "COPY" if is_set_aside else volume
+        args = ("swarmd", "volume", "export", "--node", reference, copy, f"{volume}-{host}.tar")
         yield NextStep(f"save the old copy of {volume}{condition}", args)
 
 

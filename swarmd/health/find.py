@@ -141,7 +141,7 @@ def examine(view: View, facts: Facts, crypto: Crypto, now: Timestamp) -> Iterato
     yield from find_node_faults(view, reported)
     yield from find_mirror_problems(view, reported, now)
     yield None
-    yield from find_blocked_paths(view, facts, reported, now)
+    yield from find_blocked_paths(view, reported, facts, now)
     yield from find_floating_problems(view, reported)
     judge = Judge(view, now)
     examiner = Examiner(judge)

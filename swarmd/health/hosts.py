@@ -222,10 +222,10 @@ def advise_three_managers(view: View) -> Sequence[NextStep]:
     if missing == 1:
         return (_advise_third_manager(view),)
     has_choice = len(workers) > missing
-    references = (
+    first, *others = (
         ["NODE"] * missing if has_choice else [refer_to_node(view, node) for node in workers]
     )
-    args = ("swarmd", "node", "promote", *references)
+    args = ("swarmd", "node", "promote", first, *others)
     cost = "those hosts get all secrets, and full control of the swarm"
     return (NextStep("make managers of two workers", args, cost, needs_administrator=True),)
 

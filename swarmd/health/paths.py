@@ -13,6 +13,7 @@ from swarmd.health.problem import BRIEF, Facts, Problem, Topic, of_service
 from swarmd.model.cluster import to_logical_time
 from swarmd.model.faults import FaultKind
 from swarmd.model.ids import NetworkID, NodeID, ServiceID
+from swarmd.model.node import Node
 from swarmd.model.receiver import Severity
 from swarmd.model.spec import SECOND
 from swarmd.model.task import Task
@@ -29,17 +30,26 @@ _TRAFFIC = {FaultKind.OVERLAY_PATH: "overlay", FaultKind.ENCRYPTED_PATH: "encryp
 
 
 def find_blocked_paths(
-    view: View, facts: Facts, reported: Sequence[Reported], now: Timestamp
+    view: View, reported: Sequence[Reported], facts: Facts | None = None, now: Timestamp = 0
 ) -> Iterator[Problem]:
-    """Yield a warning for the paths, and a critical effect for each service that is cut off."""
+    """Yield a warning for the paths, and a critical effect for each service that is cut off.
+
+    After a recovery, a lost host still counts as ready for a while.  With `facts` and `now`, paths
+    to such a host are left out.
+    """
+
+    def may_be_lost(node: Node) -> bool:
+        if facts is None or node.id in facts.reports:
+            return False
+        return may_follow_former_managers(view, node, now)
+
     for kind in _TRAFFIC:
         paths = [
             item
             for item in reported
             if item.fault.kind == kind and item.fault.subject != item.node.id
             if (target := view.node(item.fault.subject)) and is_working(target)
-            # After a recovery, a lost host still counts as ready for a while.
-            if target.id in facts.reports or not may_follow_former_managers(view, target, now)
+            if not may_be_lost(target)
             if item.since + item.fault.age_s * SECOND >= target.status.since + _SETUP_TIME
         ]
         if paths:

@@ -217,7 +217,7 @@ class Stack:
     #: volume in the old system.  It reveals when two volumes would get the same key.
     _volumes: dict[str, tuple[str, ...]] = field(default_factory=dict)
     #: For each variable of the deploying shell, where its value was in the old system.
-    _variable_origins: dict[str, str] = field(default_factory=dict)
+    _asked: dict[str, str] = field(default_factory=dict)
 
     def service(self, source: Field, name: str, *, is_derived: bool = True) -> Section:
         """Add a service, and shorten a derived name.  Raises InvalidArgumentError if it is taken."""
@@ -259,7 +259,7 @@ class Stack:
     def ask_variable(self, service: Section, name: str, source: Field, origin: str) -> None:
         """Take a variable from the deploying shell.  `origin` says where its value was."""
         shell_name = _shell_name(_SHELL_PREFIX + name)
-        while self._variable_origins.setdefault(shell_name, origin) != origin:
+        while self._asked.setdefault(shell_name, origin) != origin:
             shell_name = _shell_name(f"{shell_name}_{service.name}".upper())
         service.at("environment")[name] = ShellVariable(shell_name)
         source.to("environment; the value comes from the shell that deploys")

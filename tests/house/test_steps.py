@@ -15,13 +15,13 @@ from tests.house.tree import PRODUCT, files, parsed
 
 
 def list_commands() -> Iterator[object]:
-    """Each tuple that begins with `swarmd`, in the modules that make steps."""
+    """Each tuple that begins with `swarmd` and a verb, in the modules that make steps."""
     for file in files():
         if "NextStep(" not in file.read_text():
             continue
         for node in ast.walk(parsed(file)):
             match node:
-                case ast.Tuple(elts=[ast.Constant(value="swarmd"), *_] as words):
+                case ast.Tuple(elts=[ast.Constant(value="swarmd"), ast.Constant(), *_] as words):
                     args = [
                         word.value if isinstance(word, ast.Constant) else "name"
                         for word in words

@@ -130,3 +130,8 @@ class StackData(Record, frozen=True, kw_only=True):
             pending=self.pending and changed(self.pending),
             undo=undo and replace(undo, set_aside=tuple(map(change, undo.set_aside))),
         )
+
+
+def needs_person(wait_reason: str) -> bool:
+    """Return whether a pending task's reason to wait is a save that only a person can get going."""
+    return NOT_SAVED in wait_reason or UNDECIDED in wait_reason

@@ -55,9 +55,9 @@ def test_no_firewall_is_blamed_for_a_host_that_is_silent_since_the_recovery(site
     assert view.node(lost_id).is_ready
     fault = Fault(kind=FaultKind.OVERLAY_PATH, subject=lost_id)
     reported = [Reported(view.node(second.node_id), fault, view.time)]
-    assert not list(find_blocked_paths(view, Facts(), reported, view.time))
+    assert not list(find_blocked_paths(view, reported, Facts(), view.time))
     heard = Facts(reports={lost_id: NodeReport(received_at=view.time)})
-    assert list(find_blocked_paths(view, heard, reported, view.time))
+    assert list(find_blocked_paths(view, reported, heard, view.time))
 
 
 def test_a_recovery_says_that_lost_data_needs_a_restore(site: Site) -> None:

@@ -27,7 +27,7 @@ from swarmd.client.polling import poll, retry
 from swarmd.errors import InvalidArgumentError, PreconditionError, SwarmError
 from swarmd.lib.advice import Advice, NextStep, chain_steps, format_step, name_administrator
 from swarmd.lib.printable import in_values, one_line
-from swarmd.model.storage.saves import NOT_SAVED, UNDECIDED
+from swarmd.model.storage.saves import needs_person
 from swarmd.model.storage.volumes import NO_PLACE_FOR_BACKUPS, SHARED_HOME
 from swarmd.model.storage.writers import advise_removing_containers
 
@@ -627,8 +627,7 @@ def _wait_for_start(client: Client, slot: str) -> str:
         first_task_id = first_task_id or task["ID"]
         if task["ID"] != first_task_id:  # The first task was replaced before it ran.
             break
-        error = task["Status"].get("Err", "")
-        if NOT_SAVED in error or UNDECIDED in error:  # Only a person can end that wait.
+        if needs_person(task["Status"].get("Err", "")):
             break
     return f"{slot} has not started: {advice}"
 
