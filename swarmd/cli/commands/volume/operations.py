@@ -24,9 +24,10 @@ from swarmd.client.operations import (
     local_time,
 )
 from swarmd.client.polling import poll, retry
-from swarmd.errors import InvalidArgumentError, PreconditionError, SwarmError
+from swarmd.errors import ErrorCode, InvalidArgumentError, PreconditionError, SwarmError
 from swarmd.lib.advice import Advice, NextStep, chain_steps, format_step, name_administrator
 from swarmd.lib.printable import in_values, one_line
+from swarmd.model.settings import BACKUP_TO
 from swarmd.model.storage.saves import needs_person
 from swarmd.model.storage.volumes import NO_PLACE_FOR_BACKUPS, SHARED_HOME
 from swarmd.model.storage.writers import advise_removing_containers
@@ -262,11 +263,16 @@ def _request_best_copy(client: Client, slot: str, mirror: Json | None, at: str, 
     return _request_backup_restore(backup, node)
 
 
+def _has_repository(client: Client) -> bool:
+    labels = client.get("/swarm")["Spec"].get("Labels") or {}
+    return bool(labels.get(BACKUP_TO))
+
+
 def _choose_lost_backup(client: Client, slot: str, at: str) -> Json:
     try:
         backups = client.list("/swarmd/backups", {"of": slot, "all": "1"})
     except SwarmError as error:
-        if NO_PLACE_FOR_BACKUPS not in str(error):
+        if error.code is not ErrorCode.FAILED_PRECONDITION or _has_repository(client):
             raise
         # Its advice to set one would not bring back the data of a dead host.
         raise _NoBackupError(f"{slot} has no backup, as {NO_PLACE_FOR_BACKUPS}") from None

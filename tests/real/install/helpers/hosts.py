@@ -52,6 +52,8 @@ class Outside:
         (folder / "checkout/tools/package").touch()
         recorded = json.dumps({"url": self.dist.parent.as_uri()})
         (folder / "swarmd-1.dist-info/direct_url.json").write_text(recorded)
+        # Python 3.15 passes over a distribution without this file.
+        (folder / "swarmd-1.dist-info/METADATA").write_text("Name: swarmd\nVersion: 1\n")
         for number, host in enumerate(hosts):
             shutil.copytree(ROOT, host.given / "sshd", symlinks=True)
             for name in ("host", "user.pub"):
