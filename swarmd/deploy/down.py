@@ -36,8 +36,8 @@ from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.settings import home_service, is_one_off
 from swarmd.model.storage.data_labels import old_copy_label
 from swarmd.model.storage.folders import FILE_SUFFIX, is_store
-from swarmd.model.storage.handover import advise_handing_back
 from swarmd.model.storage.operation import KEPT_SUFFIX
+from swarmd.model.storage.storage_steps import advise_handing_back
 from swarmd.model.storage.volumes import REPLICA_SUFFIX, expand_slot, home_slot
 from swarmd.model.storage.volumes import volumes as volumes_of
 from swarmd.model.storage.writers import advise_on_holders

@@ -47,8 +47,8 @@ from swarmd.model.storage.credentials import (
     read_credentials,
     select_keys,
 )
-from swarmd.model.storage.loss import advise_restoring_lost
 from swarmd.model.storage.operation import Backup
+from swarmd.model.storage.storage_steps import advise_restoring_lost
 from swarmd.ports import Timestamp
 from swarmd.ports.volumes import Repository
 from swarmd.store.apply import restore, snapshot

@@ -43,7 +43,7 @@ from swarmd.deploy.ship.steps import with_images
 from swarmd.errors import PreconditionError
 from swarmd.lib.advice import Advice
 from swarmd.model.names import BUILT, NOT_BUILT, built_name
-from swarmd.model.storage.loss import advise_restoring_lost
+from swarmd.model.storage.storage_steps import advise_restoring_lost
 from swarmd.model.storage.writers import is_within
 
 #: The mode of a folder that Compose creates.

@@ -10,7 +10,8 @@ from swarmd.errors import NotPermittedError, PreconditionError
 from swarmd.lib.advice import Advice
 from swarmd.lib.printable import one_line
 from swarmd.model.features import HANDOVER_LEVEL
-from swarmd.model.storage.handover import Report, Stage, advise_handing_back
+from swarmd.model.storage.handover import Report, Stage
+from swarmd.model.storage.storage_steps import advise_handing_back
 
 #: How long to wait for a revert.  The tasks start again at once, and only the removal of the copies
 #: needs the node.

@@ -22,7 +22,8 @@ from swarmd.lib.advice import Advice
 from swarmd.lib.golang import size_text
 from swarmd.lib.printable import one_line
 from swarmd.model.names import NAMESPACE_LABEL
-from swarmd.model.storage.handover import Report, Stage, advise_handing_back
+from swarmd.model.storage.handover import Report, Stage
+from swarmd.model.storage.storage_steps import advise_handing_back
 from swarmd.model.storage.take_over import CLIENT_TIMEOUT_S, Phase, Status
 from swarmd.model.task import UNPLACED_STATES, TaskState
 

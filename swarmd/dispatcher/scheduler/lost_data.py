@@ -21,9 +21,10 @@ from swarmd.model.node_steps import advise_joining
 from swarmd.model.settings import home_label, home_service
 from swarmd.model.spec import SECOND, ServiceSpec
 from swarmd.model.storage.data_labels import old_copy_label
-from swarmd.model.storage.loss import Loss, advise_restoring_lost
+from swarmd.model.storage.loss import Loss
 from swarmd.model.storage.mirror import Mirror
 from swarmd.model.storage.operation import Action, Backup, Phase
+from swarmd.model.storage.storage_steps import advise_restoring_lost
 from swarmd.model.storage.volumes import home_slot
 from swarmd.ports import Timestamp
 from swarmd.store.data_location import (

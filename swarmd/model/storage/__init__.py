@@ -39,6 +39,7 @@ How it is protected:
     mirror         the record of a slot whose volumes a second node copies at an interval
     failover       the record of a slot that continues from a copy when its host dies
     loss           the record of a slot that has lost its home, and with it its data
+    storage_steps  the advice to restore lost slots, and to hand a project back
     saves          the records of a stack's data from before its releases
     protection     the labels of a protected stack, and the messages of `swarmd protect`
     credentials    the password of the backups, and the keys of their bucket

@@ -6,7 +6,6 @@ from enum import StrEnum
 
 import msgspec
 
-from swarmd.lib.advice import NextStep
 from swarmd.model.base import Record
 from swarmd.model.ids import NodeID
 from swarmd.model.storage.operation import Operation
@@ -187,9 +186,3 @@ class Report(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     kept: tuple[str, ...] = ()
     error: str = ""
     revert_error: str = ""
-
-
-def advise_handing_back(stack: str, purpose: str) -> NextStep:
-    """Return the step that hands a project back.  Without `stack`, the folder names the project."""
-    project = ("-p", stack) if stack else ()
-    return NextStep(purpose, ("swarmd", "down", *project, "--hand-back"), needs_administrator=True)

@@ -7,7 +7,6 @@ too.  There is still only one record: `hostname` and `lost_at` describe the firs
 and `bound_at` the home that was lost last.  `store.losses` writes the records.
 """
 
-from swarmd.lib.advice import NextStep
 from swarmd.model.ids import NodeID
 from swarmd.model.storage.homes import SlotRecord
 from swarmd.ports import Timestamp
@@ -48,10 +47,3 @@ class Loss(SlotRecord, frozen=True, kw_only=True):
         Otherwise it became the slot's home only after the loss, and was then lost too.
         """
         return self.bound_at <= self.lost_at
-
-
-def advise_restoring_lost(purpose: str, at: str = "") -> NextStep:
-    """Return the step that restores the lost slots as of `at`, which is a value of `--at`."""
-    flags = ("--at", at) if at else ()
-    args = ("swarmd", "volume", "restore", "--lost", *flags)
-    return NextStep(purpose, args, "it loses the writes after the backups", loses_data=True)

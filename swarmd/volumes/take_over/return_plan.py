@@ -18,16 +18,10 @@ from swarmd.model.settings import is_one_off, is_sticky
 from swarmd.model.spec import Mount, ServiceSpec
 from swarmd.model.storage.coverage import list_data_mounts
 from swarmd.model.storage.folders import FILE_SUFFIX
-from swarmd.model.storage.handover import (
-    Return,
-    Site,
-    Taken,
-    advise_handing_back,
-    hash_variable,
-    needs_replacement,
-)
+from swarmd.model.storage.handover import Return, Site, Taken, hash_variable, needs_replacement
 from swarmd.model.storage.operation import Action, Operation, SlotVolume
 from swarmd.model.storage.stamps import Condition
+from swarmd.model.storage.storage_steps import advise_handing_back
 from swarmd.model.storage.volume_record import VolumeRecord
 from swarmd.model.storage.writers import (
     advise_stopping_compose,
