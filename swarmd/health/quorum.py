@@ -13,9 +13,8 @@ from swarmd.dispatcher.scheduler.stateful import label_of
 from swarmd.health.find import Found
 from swarmd.health.notify.incidents import Watch
 from swarmd.health.problem import IMMEDIATE, Problem, Topic, called, of_service
-from swarmd.lib.advice import NextStep
 from swarmd.lib.golang import duration_text
-from swarmd.model.node_steps import advise_continuing_alone
+from swarmd.model.node_steps import QUORUM_STEPS
 from swarmd.model.receiver import Receiver, Severity
 from swarmd.ports import Timestamp
 from swarmd.store.view import View
@@ -24,10 +23,6 @@ KEY = "quorum"
 _CONSEQUENCE = (
     "Unless the others still have a majority among themselves, nothing is changed or replaced, and "
     "tasks without a lease run on"
-)
-QUORUM_STEPS = (
-    NextStep("start the managers that are off, and check the network to them"),
-    advise_continuing_alone("let one manager continue alone, only if the others are lost for good"),
 )
 _MAX_NAMES = 4
 

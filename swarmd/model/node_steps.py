@@ -89,3 +89,10 @@ def advise_restoring_swarm(purpose: str, *, host: str = "HOST") -> NextStep:
     """The step that restores the swarm's state from a file, on a host that is in no swarm."""
     cost = "it loses the later changes"
     return NextStep(purpose, ("swarmd", "restore", "FILE"), cost, loses_data=True, host=host)
+
+
+#: The ways on for a swarm without a leader.
+QUORUM_STEPS = (
+    NextStep("start the managers that are off, and check the network to them"),
+    advise_continuing_alone("let one manager continue alone, only if the others are lost for good"),
+)

@@ -8,11 +8,10 @@ import msgspec
 
 from swarmd.health.clocks import clock_key
 from swarmd.health.doctor.facts import Answered, Finding, Reach, Severity
-from swarmd.health.quorum import QUORUM_STEPS
 from swarmd.lib.advice import Advice, NextStep, chain_steps
 from swarmd.model.network import MTU_OPTION
 from swarmd.model.networking.devices import BRIDGE_PREFIX, RESOLVER_PORT
-from swarmd.model.node_steps import advise_joining, advise_leaving, advise_removing
+from swarmd.model.node_steps import QUORUM_STEPS, advise_joining, advise_leaving, advise_removing
 
 #: A larger offset between clocks harms certificates and logs.
 _MAX_CLOCK_OFFSET_S = 5.0

@@ -15,8 +15,8 @@ from swarmd.cli.main import root, run
 from swarmd.client import https, remembered
 from swarmd.errors import PreconditionError
 from swarmd.health.doctor.swarm_findings import _advise_on_certificate
-from swarmd.health.quorum import QUORUM_STEPS
 from swarmd.lib.advice import Advice, encode_advice
+from swarmd.model.node_steps import QUORUM_STEPS
 from swarmd.wire.errors import LEAVE_SWARM_MODE, explain_expiry
 from tests.unit.cli.canned import Answer, serving
 from tests.unit.cli.conftest import Ran
