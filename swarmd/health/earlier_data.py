@@ -21,7 +21,7 @@ from swarmd.ports import Timestamp
 from swarmd.stacks.content import revisions
 from swarmd.store.view import View
 from swarmd.store.volume_records import find_current_node, list_kept_names
-from swarmd.volumes.recovery import find_earlier_backup
+from swarmd.volumes.recovery import find_earlier_backup, is_readable
 from swarmd.volumes.repository import location_of
 from swarmd.volumes.slots import bound_slots
 from swarmd.wire.times import rfc3339
@@ -49,8 +49,10 @@ def list_earlier_backups(view: View) -> Iterator[EarlierBackup]:
         return
     for service, slot, home in bound_slots(view):
         backup = find_earlier_backup(view, service, slot, home)
+        if backup is None or not is_readable(view, service, slot, backup):
+            continue
         spec = view.spec(service)
-        if backup and slot <= max(1, spec.replicas, view.scaled_spec(service).replicas):
+        if slot <= max(1, spec.replicas, view.scaled_spec(service).replicas):
             subject = f"{service.name}.{slot}"
             remark = "before its present volumes"
             unprotected = ""

@@ -29,7 +29,7 @@ from swarmd.store.view import View
 from swarmd.volumes import status
 from swarmd.volumes.lookups import homes_of, sharers
 from swarmd.volumes.protection.homes import group_by_data, list_placed_tasks, list_stack_services
-from swarmd.volumes.recovery import Disaster, find_earlier_backup, forecast_recovery
+from swarmd.volumes.recovery import Disaster, find_earlier_backup, forecast_recovery, is_readable
 from swarmd.volumes.repository import (
     describe_repository_failure,
     find_repository_failures,
@@ -110,8 +110,10 @@ def _advise_backup(view: View, subject: str, purpose: str, now: Timestamp) -> Se
             return (removal,)
         if merger := _advise_sharing_home(view, service, slot, home):
             return (merger,)
-        if find_earlier_backup(view, service, slot, home):  # the node refuses a plain backup
-            return advise_choosing_data(subject, unprotected="")
+        if backup := find_earlier_backup(view, service, slot, home):
+            # The node refuses a plain backup.
+            restore, keep = advise_choosing_data(subject, unprotected="")
+            return (restore, keep) if is_readable(view, service, slot, backup) else (keep,)
     return (NextStep(purpose, ("swarmd", "volume", "backup", subject)),)
 
 

@@ -355,18 +355,18 @@ def _list_backup_failures(view: View, slot: _Slot, backup: Backup) -> Iterator[s
 
 
 def find_earlier_backup(view: View, service: Service, slot: int, home: Node) -> Backup | None:
-    """Return the slot's last backup if its volumes were made after that, and not from a backup.
-
-    An inherited backup counts only while the slot may read the repository of that former name.
-    """
+    """Return the slot's last backup if its volumes were made after that, and not from a backup."""
     place = _Slot(service, slot, home)
     operation = _find_operation(view, place, Action.BACKUP)
     backup = last_good(view, operation) if operation else None
-    if backup is None or not _is_of_earlier_volumes(view, place, backup):
-        return None
-    is_inherited = backup.id in backup.former_names.values()
-    is_readable = backup.id in find_former_names(view, service.name, slot).values()
-    return None if is_inherited and not is_readable else backup
+    return backup if backup and _is_of_earlier_volumes(view, place, backup) else None
+
+
+def is_readable(view: View, service: Service, slot: int, backup: Backup) -> bool:
+    """Return whether a slot may read its last backup, which can lie under a former name."""
+    if backup.id not in backup.former_names.values():
+        return True
+    return backup.id in find_former_names(view, service.name, slot).values()
 
 
 def _describe_outdated_backup(view: View, slot: _Slot, backup: Backup) -> str:
