@@ -544,7 +544,7 @@ def _describe_change(node: NodeSays, gaps: Sequence[Gap]) -> str:
 
 
 def choose_nodes_to_change(nodes: Sequence[NodeSays]) -> list[NodeSays]:
-    """Of nodes sorted by cost, return the one that commands should make eligible.
+    """Return the node that the advice should make eligible.  `nodes` are sorted by cost.
 
     Only the node with the slot's data counts, if there is one.  Otherwise it is the one that lacks
     least.  Several are returned if they lack the same labels: only the user knows which deserves them.

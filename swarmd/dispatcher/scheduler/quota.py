@@ -222,7 +222,10 @@ def _admitted_tasks(view: View, service: Service) -> list[Task]:
     tasks = view.tasks_of(service.id).values()
     status = service.update_status
     is_rolling_back = status is not None and status.state is UpdateState.ROLLBACK_STARTED
-    failed_slots = {_slot_key(task) for task in tasks if task.has_failed} if is_rolling_back else ()
+    # A rollback puts back what ran in the slots whose new tasks have failed.
+    failed_slots = set()
+    if is_rolling_back:
+        failed_slots = {_slot_key(task) for task in tasks if task.has_failed}
     admitted = []
     for task in tasks:
         if not task.is_wanted:
