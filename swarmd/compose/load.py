@@ -17,12 +17,13 @@ from swarmd.compose.dialects import legacy, single_host
 from swarmd.compose.dialects.host_access import denied_keys, translate_host_access
 from swarmd.compose.dialects.relations import Services, translate_relations
 from swarmd.compose.dialects.translation import Translation
+from swarmd.compose.errors import ComposeError
 from swarmd.compose.format import shapes
 from swarmd.compose.model import Model
 from swarmd.compose.notes import Note, Severity
 from swarmd.compose.reading import profiles
 from swarmd.compose.reading.budget import Budget
-from swarmd.compose.reading.document import Document, Path, Place, parse
+from swarmd.compose.reading.document import EMPTY_FILE, Document, Path, Place, parse
 from swarmd.compose.reading.folder import Folder, ReadFile
 from swarmd.compose.reading.include import combined, without_erased
 from swarmd.compose.reading.reader import SECTIONS, Reader, section
@@ -108,6 +109,8 @@ def load(  # noqa: PLR0913 - all that the outcome depends on
             for document in parse(name, text, budget, is_compose=is_compose)
         ]
     )
+    if all(document.is_blank for document in documents):
+        raise ComposeError(EMPTY_FILE, file=documents[0].name, line=1)
     version = DEFAULT_VERSION if is_compose else _read_version(documents)
     is_version_3 = any(document.major_version == "3" for document in documents)
     variables = environment if isinstance(environment, Variables) else Variables(environment)
@@ -194,9 +197,12 @@ def within_grants(loaded: Loaded, node_grants: Callable[[], Sequence[Collection[
             key: labels for key, labels in services[name]["options"].items() if key not in denied
         }
         services[name] = {**services[name], "options": allowed_options}
+        all_grants = dict.fromkeys(grant for grants in denied.values() for grant in grants)
         for key, grants in denied.items():
             at = loaded.place("services", name, *key.split("."))
-            remedy = f"start swarmd on a node with {allow_flags(grants)}, then deploy again"
+            # A refusal hides the service's other keys, so it names their grants too.
+            flags = allow_flags(all_grants if loaded.is_compose else grants)
+            remedy = f"start swarmd on a node with {flags}, then deploy again"
             if loaded.is_compose:
                 raise at.refusal(f"no node allows it: {remedy}")
             why = f"no node allows it, so the service runs without it: {remedy}"

@@ -36,6 +36,7 @@ _MAX_DEPTH = 100
 #: deeper than it is long.
 _SAFE_LENGTH = 10_000
 _EXCESSIVE = "yaml: document contains excessive aliasing or nesting"
+EMPTY_FILE = "top-level object must be a mapping; the file is empty"
 #: The node whose line is reported, and the node of the value.
 _Child: TypeAlias = tuple[yaml.Node, yaml.Node]
 
@@ -89,6 +90,8 @@ class Document:
     _keys: dict[yaml.Node, dict[str, _Child]] = field(
         default_factory=dict, repr=False, compare=False
     )
+    #: Whether the file has nothing but comments.
+    is_blank: bool = False
 
     @property
     def major_version(self) -> str:
@@ -257,7 +260,8 @@ def parse(
 ) -> tuple[Document, ...]:
     """Parse one file into its YAML documents, usually one.
 
-    Raises ComposeError, with the line, if a document is not valid YAML or not a mapping.
+    Raises ComposeError, with the line, if a document is not valid YAML or not a mapping.  In
+    Compose's dialect, a file without content counts as one empty mapping.
     """
     budget = budget or Budget()
     if not budget.take(file_steps(text)):
@@ -267,8 +271,14 @@ def parse(
         Note(severity, name, line, "", "", message)
         for line, (severity, message) in repaired.notes.items()
     ]
+    roots = _parse_roots(name, repaired, budget)
+    is_blank = not roots
+    if is_blank:
+        if not is_compose:
+            raise ComposeError(EMPTY_FILE, file=name, line=1)
+        roots = _compose_nodes(name, "{}", budget)
     documents: list[Document] = []
-    for root in _parse_roots(name, repaired, budget):
+    for root in roots:
         if not isinstance(root, yaml.MappingNode):
             line = root.start_mark.line + 1
             raise ComposeError("top-level object must be a mapping", file=name, line=line)
@@ -286,12 +296,10 @@ def parse(
                 is_compose,
                 notes,
                 budget=budget,
+                is_blank=is_blank,
             )
         )
         notes = []
-    if not documents:
-        problem = "top-level object must be a mapping; the file is empty"
-        raise ComposeError(problem, file=name, line=1)
     return tuple(documents)
 
 

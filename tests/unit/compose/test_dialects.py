@@ -1,5 +1,6 @@
 """One file means one thing to Docker's stacks and another to Compose; a stack says where."""
 
+import re
 import textwrap
 from functools import partial
 from typing import Any
@@ -195,6 +196,29 @@ def test_only_a_privileged_hook_needs_a_grant() -> None:
     with pytest.raises(ComposeError, match=r"pre_stop: no node allows it.*--allow privileged"):
         within_grants(read(service("pre_stop: [{command: a, privileged: true}]")), list)
     assert told(service("post_start: [{command: a b}]")) == ["post_start"]
+
+
+def test_a_refusal_names_every_grant_that_the_service_lacks() -> None:
+    found = read(service("privileged: true\npid: host\ndevices: [/dev/kmsg]"))
+    with pytest.raises(ComposeError) as caught:
+        within_grants(found, list)
+    grants = re.findall(r"--allow ([^ ,]+)", str(caught.value))
+    assert sorted(grants) == ["device=/dev/kmsg", "privileged"]
+    assert not within_grants(found, lambda: [grants]).notes
+
+
+@pytest.mark.parametrize("blank", ["", "# Add your own services here.\n"])
+def test_a_blank_file_adds_nothing_to_a_project(blank: str) -> None:
+    base = ("base.yml", "services: {web: {image: x}}")
+    extras = ("extras.yml", blank)
+    including = ("base.yml", "include: [extras.yml]\nservices: {web: {image: x}}")
+    expected = load([base], {}, is_compose=True).model
+    for files in ([base, extras], [extras, base], [including]):
+        assert load(files, {}, read_file=lambda _path: blank, is_compose=True).model == expected
+    with pytest.raises(ComposeError, match=r"extras.yml:1: .* the file is empty"):
+        load([extras], {}, is_compose=True)
+    with pytest.raises(ComposeError, match=r"extras.yml:1: .* the file is empty"):
+        load([base, extras], {})
 
 
 def test_the_hosts_namespaces_and_other_runtimes_need_their_grants() -> None:
