@@ -57,5 +57,5 @@ def _note_difference(loaded: Loaded, use: Use, file: LocalFile) -> Iterator[Note
     yield use.at.remark(
         Severity.DIFFERENT,
         f"{path} gets mode 444 in place of {mode:o}, so {effect}. To keep its mode, write "
-        f"`{keys}` beside its `source` here",
+        f"`{keys}` beside `source` in the long syntax of its entry here",
     )

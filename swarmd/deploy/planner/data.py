@@ -113,7 +113,8 @@ class DataPlan:
         """Yield the plan as lines for the user."""
         for name, service in self.files.loaded.written["services"].items():
             if "build" in service:
-                yield f"{name} is built here, and changes too if its sources have changed"
+                brief = "built here, and changes too if its sources have changed"
+                yield Remark(f"{name} is {brief}", brief, name)
         yield from self.files.lines
         display_names = self._name_data()
         for group in self.groups:

@@ -138,9 +138,11 @@ def describe_volume(item: FolderPlan, *, is_uncopied: bool = False) -> str:
     elif is_uncopied or item.scan.entries.keys() - {ROOT}:
         initial_content = ", and is new and empty"
     else:
-        initial_content = (
-            ", and starts with the image's files, if any"  # the engine fills an empty volume
-        )
+        # The engine fills an empty volume.
+        initial_content = ", and starts with the image's files, if any"
+        if not has_changes:
+            brief = "new data directory, which starts with the image's files, if any"
+            return Remark(line + initial_content, brief, folder.shown)
     return Remark(line + initial_content, f"{folder.shown} {label}{initial_content}")
 
 

@@ -153,8 +153,15 @@ def test_a_service_that_shares_something_of_its_host_is_asked_for_a_node(
 def test_a_missing_folder_is_said_to_get_the_files_of_the_image() -> None:
     made = plan(a="volumes: ['./conf:/conf']")
     assert not get_container(made)["Mounts"][0]["VolumeOptions"].get("NoCopy")
-    line = "./conf is a data directory, and starts with the image's files, if any"
+    line = "new data directory, which starts with the image's files, if any: ./conf"
     assert line in word(made).lines
+
+
+def test_missing_folders_share_one_line() -> None:
+    lines = word(plan(a="volumes: ['./one:/one', './two:/two']")).lines
+    assert [line for line in lines if "the image's files" in line] == [
+        "new data directory, which starts with the image's files, if any: ./one, ./two"
+    ]
 
 
 def test_a_global_service_is_told_how_a_port_reaches_its_own_node() -> None:
