@@ -1,7 +1,8 @@
-"""How many tasks each metric asks for: the total load divided by the target for one task.
+"""Computes how many tasks each metric asks for: the total load divided by the target per task.
 
-Incomplete figures give a range.  A service grows by its lower end and shrinks by its upper end, so
-a missing figure never causes a change.
+If some nodes or tasks have not reported their usage, the result is a range instead of a number.  A
+service grows only to the lower end of the range, and shrinks only to the upper end.  So a missing
+measurement never changes the number of replicas.
 """
 
 import math
@@ -64,10 +65,12 @@ def measured(view: View, service: Service, policy: Policy, usage: Usage) -> Iter
 def _measure_connections(view: View, policy: Policy, loads: Mapping[NodeID, Load]) -> Demand:
     target = policy.targets.get("connections")
     rate = sum(load.connections for load in loads.values())
-    ready = (node.id for node in view.nodes().values() if node.status.state is NodeState.READY)
+    ready_node_ids = (
+        node.id for node in view.nodes().values() if node.status.state is NodeState.READY
+    )
     # A queue's worker follows its query or timetable, even if a node does not answer.
     is_server = policy.is_published or policy.needs_vip_counts
-    problem = _describe_missing_nodes(view, ready, loads) if is_server else ""
+    problem = _describe_missing_nodes(view, ready_node_ids, loads) if is_server else ""
     text = f"{rate:.1f} connections arrived per second" if rate else "no connections arrived"
     if target is None:  # any traffic needs one task
         low = 1 if rate > 0 else 0
@@ -78,8 +81,10 @@ def _measure_connections(view: View, policy: Policy, loads: Mapping[NodeID, Load
 
 def _measure_requests(view: View, target: float, loads: Mapping[NodeID, Load]) -> Demand:
     rate = sum(load.requests for load in loads.values())
-    ready = (node.id for node in view.nodes().values() if node.status.state is NodeState.READY)
-    problem = _describe_missing_nodes(view, ready, loads)
+    ready_node_ids = (
+        node.id for node in view.nodes().values() if node.status.state is NodeState.READY
+    )
+    problem = _describe_missing_nodes(view, ready_node_ids, loads)
     text = f"{rate:.1f} requests arrived per second (target: {target:g} per task)"
     return Demand(rate / target, math.inf if problem else rate / target, text, problem)
 
@@ -96,25 +101,28 @@ def _measure_resource(
     if not reported_tasks:
         hint = f"no task reports its {metric} usage: see `swarmd service ps {service.name}`"
         return Demand(problem=problem or hint)
-    used = {
+    usage_by_node = {
         node_id: load.cores if metric == "cpu" else load.memory_bytes
         for node_id, load in loads.items()
     }
-    total = sum(used.values())
+    total = sum(usage_by_node.values())
     # Neither the work of starting up nor extra tasks during an update may cause more tasks.
     starting_nodes = {task.node_id for task in tasks if not task.is_running}
     # A node without a task of the service can neither cause growth nor prevent it.
-    hosts = [node_id for node_id in loads if node_id in expected_tasks]
-    low = sum(used[node_id] for node_id in hosts if node_id not in starting_nodes) / target
-    measured_tasks = sum(loads[node_id].tasks for node_id in hosts)
+    host_ids = [node_id for node_id in loads if node_id in expected_tasks]
+    low = (
+        sum(usage_by_node[node_id] for node_id in host_ids if node_id not in starting_nodes)
+        / target
+    )
+    measured_tasks = sum(loads[node_id].tasks for node_id in host_ids)
     low *= min(1, view.scaled_spec(service).replicas / max(1, measured_tasks))
-    unmeasured = sum(
+    unmeasured_tasks = sum(
         max(0, expected_count - loads.get(node_id, _NO_LOAD).tasks)
         for node_id, expected_count in expected_tasks.items()
     )
-    high = math.inf if problem else total / target + unmeasured
-    show = "{:.3g} cores".format if metric == "cpu" else size_text
-    text = f"a task used {show(total / reported_tasks)} on average (target: {show(target)})"
+    high = math.inf if problem else total / target + unmeasured_tasks
+    to_text = "{:.3g} cores".format if metric == "cpu" else size_text
+    text = f"a task used {to_text(total / reported_tasks)} on average (target: {to_text(target)})"
     return Demand(0, 0, text) if high < _IDLE_DEMAND[metric] else Demand(low, high, text, problem)
 
 

@@ -1,6 +1,6 @@
 """The leader's loop that reads metrics and stores the autoscaler's decisions.
 
-While no service is autoscaled, it has no timer and asks no node.
+While no service is autoscaled, the loop sleeps, and requests no metrics from the nodes.
 """
 
 import asyncio
@@ -46,23 +46,27 @@ class Autoscaler:
         unwatch = self._store.watch(self._on_change)
         try:
             self._on_change(None)
-            busy: dict[ServiceID, asyncio.Task[None]] = {}
+            running_decisions: dict[ServiceID, asyncio.Task[None]] = {}
             async with asyncio.TaskGroup() as group:
                 while True:
                     while not self._scalers:
                         await self._bell.wait()
                     # All services start together, so that they share one collection of usage.  A
                     # service that is still busy skips its turn.
-                    busy = {key: task for key, task in busy.items() if not task.done()}
+                    running_decisions = {
+                        key: task for key, task in running_decisions.items() if not task.done()
+                    }
                     for service_id, scaler in self._scalers.items():
-                        if service_id not in busy:
-                            busy[service_id] = group.create_task(self._scale(service_id, scaler))
+                        if service_id not in running_decisions:
+                            running_decisions[service_id] = group.create_task(
+                                self._scale(service_id, scaler)
+                            )
                     await asyncio.sleep(PERIOD_S)
         finally:
             unwatch()
 
     async def wake(self, service_id: str) -> None:
-        """Start a service at zero, for which a node has seen a connection."""
+        """Scale a service from zero to one replica, because a node has seen a connection to it."""
         await self._write(lambda view: woken(view, service_id))
 
     def _on_change(self, touched: Sequence[Touched] | None) -> None:

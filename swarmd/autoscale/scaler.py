@@ -1,8 +1,12 @@
-"""Turns demands into a number of replicas, by the rules of Kubernetes' HPA.  It does no I/O.
+"""Turns demands into a number of replicas, as Kubernetes does.  This module does no I/O.
+
+A `Demand` is the number of tasks that one metric asks for.  The algorithm is that of Kubernetes'
+Horizontal Pod Autoscaler.
 
 Each metric recommends a number, and the highest counts.  A service shrinks to the highest
-recommendation of its scale-down window, and grows to the lowest of its scale-up window.  The
-windows are not stored: a new leader starts them again, which can only delay a change.
+recommendation of its scale-down window, and grows to the lowest of its scale-up window.  A window
+is a period that ends now.  Past recommendations are kept only in memory, so a new leader starts
+with empty windows, which can only delay a change.
 """
 
 import math
@@ -47,7 +51,10 @@ class Scaler:
         now: Timestamp,
         room: Room | None = None,
     ) -> Scaling:
-        """Return the next decision, which equals `current` if there is nothing to record."""
+        """Return the next decision, which equals `current` if there is nothing to record.
+
+        `room` says how many replicas the stack's quota allows.  It is None if no quota applies.
+        """
         current_replicas = current.replicas
         replicas = 0
         why = ""
@@ -64,22 +71,26 @@ class Scaler:
             replicas = scheduled
             why = f"the timetable asked for {scheduled}"
         replicas = policy.limited(replicas)
-        bound = ""
+        limiting_quota_text = ""
         if room and replicas > room.replicas:
-            replicas, bound = room
+            replicas = room.replicas
+            limiting_quota_text = room.bound
         self._decided = replicas
         return Scaling(
             replicas=replicas,
             why=current.why if replicas == current_replicas else why,
             problem=self._debounce_problem(current.problem, demands, now),
-            bound=bound,
+            bound=limiting_quota_text,
         )
 
     def _stabilize(
         self, policy: Policy, current_replicas: int, recommended: int, now: Timestamp
     ) -> int:
         """Record a recommendation, and return the number of replicas that the windows allow."""
-        if current_replicas != self._decided:  # the first decision, or the service was woken
+        if current_replicas != self._decided:
+            # This scaler did not choose the current number: it has just started, or a connection
+            # has scaled the service up from zero.  Count that number as recommended a moment ago,
+            # so that the windows delay the next change.
             self._last_recommended_at[current_replicas] = now - 1
         self._last_recommended_at[recommended] = now
         self._last_had_at[current_replicas] = now
@@ -91,12 +102,18 @@ class Scaler:
             for count, at in self._last_recommended_at.items()
             if at >= now - policy.down_window
         )
-        base = min(count for count, at in self._last_had_at.items() if at > now - GROWTH_PERIOD)
-        growth_limit = max(2 * base, base + GROWTH_TASKS)
+        recent_minimum = min(
+            count for count, at in self._last_had_at.items() if at > now - GROWTH_PERIOD
+        )
+        growth_limit = max(2 * recent_minimum, recent_minimum + GROWTH_TASKS)
         scaled_up = max(current_replicas, min(lowest, growth_limit))
         return min(scaled_up, highest)
 
     def _debounce_problem(self, recorded: str, demands: Sequence[Demand], now: Timestamp) -> str:
+        """Return the text about missing metrics to store.  `recorded` is the text stored now.
+
+        A new problem replaces the stored text only after it has lasted for `PROBLEM_DELAY`.
+        """
         problem = "; ".join(dict.fromkeys(demand.problem for demand in demands if demand.problem))
         if problem in ("", recorded):
             self._problem_since = None
@@ -132,7 +149,11 @@ def current_scaling(view: View, service: Service) -> Scaling:
 
 
 def rescaled(view: View, seen: Service, scaling: Scaling | None) -> list[Change]:
-    """Return the change that stores a decision, or none if the service has changed since `seen`."""
+    """Return the change that stores the decision `scaling` in the service's record.
+
+    `seen` is the record on which the decision was based.  The result is empty if the service has
+    changed since, is stopped, or no longer has enough room in its stack's quota.
+    """
     service = view.service(seen.id)
     if not service or (service.spec_version, service.scaling) != (seen.spec_version, seen.scaling):
         return []
@@ -147,7 +168,10 @@ def rescaled(view: View, seen: Service, scaling: Scaling | None) -> list[Change]
 
 
 def woken(view: View, service_id: str) -> list[Change]:
-    """Return the change that starts one task, if the service is at zero and connections wake it."""
+    """Return the change that scales a service from zero to one replica, after a connection came.
+
+    The result is empty if the service has replicas, or its policy does not scale from zero.
+    """
     service = view.service(service_id)
     policy = policy_of(view.spec(service)) if service else None
     if not (service and policy and policy.wakes) or view.scaled_spec(service).replicas:

@@ -1,7 +1,8 @@
 """Tells the leader when a connection arrives for a service that has scaled to zero.
 
-Published ports and virtual addresses count and drop the first packets to such a service.  This loop
-reads those counters, but only while there is such a service.
+A node's published ports and virtual addresses drop the first packets to such a service, and count
+them.  This loop polls those counters while any service is at zero.  It learns which services are at
+zero from the `DataPlane`, the network configuration that the leader sends to each node.
 """
 
 import logging
@@ -19,7 +20,9 @@ from swarmd.ports import Seconds
 
 log = logging.getLogger(__name__)
 
+#: The interval between two readings of the packet counters.
 POLL_S: Seconds = 0.2
+#: The timeout of the call to the leader.
 CALL_S: Seconds = 2.0
 
 
@@ -33,13 +36,13 @@ class Waker:
         self._counts = counts
         #: the address of the manager with which the agent has its session
         self.leader = ""
-        #: the count of each service at zero when it was last reported; None before the first reading
+        #: the last packet count of each service at zero; None before the first reading
         self._reported: dict[ServiceID, int | None] = {}
         self._plane = DataPlane()
         self._bell = Bell()
 
     def follow(self, plane: DataPlane) -> None:
-        """Take the leader's newest data plane."""
+        """Update the set of services at zero from a new network configuration."""
         old_services, new_services = changed_services(self._plane, plane)
         before = _find_services_at_zero(old_services)
         after = _find_services_at_zero(new_services)
@@ -63,12 +66,13 @@ class Waker:
                 log.debug("could not wake a service, trying again", extra={"reason": str(error)})
 
     async def _report(self) -> None:
+        """Read the packet counters, and ask the leader to start each service whose count grew."""
         counts: Counter[ServiceID] = Counter()
         for read in self._counts:
             counts.update(await read())
-        for service_id, before in list(self._reported.items()):
+        for service_id, previous_count in list(self._reported.items()):
             count = counts[service_id]
-            if before is not None and count > before:
+            if previous_count is not None and count > previous_count:
                 payload = service_id.encode()
                 await self._links.call(self.leader, methods.WAKE, payload, timeout_s=CALL_S)
             if service_id in self._reported:
