@@ -1,7 +1,9 @@
-"""What a saved plan depends on, and what of that has changed since.
+"""Records the state that a saved plan depends on, and finds what has changed since.
 
-A plan depends on the specs of its stack, on the networks, secrets and configs that they use, and on
-the nodes on which it starts tasks.  Status reports of tasks change none of these.
+A *saved plan* is a deployment that was previewed and stored, to be applied later.  It depends on
+the specs of its stack, on the networks, secrets and configs that those specs use, and on the nodes
+on which it starts tasks.  That state is the plan's *basis*.  Status reports of tasks do not change
+it.
 """
 
 from collections.abc import Collection, Iterator, Mapping
@@ -62,15 +64,15 @@ def changed_since(view: View, stack: str, basis: Basis) -> list[str]:
     return [text for text in sentences if text]
 
 
-def _describe_change(what: str, old: _State, new: _State) -> str:
+def _describe_change(subject: str, old: _State, new: _State) -> str:
     if old == new:
         return ""
     if not (old and new):
-        return f"{what} was {'created' if new else 'removed'}"
+        return f"{subject} was {'created' if new else 'removed'}"
     if old["id"] != new["id"]:
-        return f"{what} was replaced"
+        return f"{subject} was replaced"
     keys = sorted(key for key in {*old, *new} if old.get(key) != new.get(key))
-    return f"{what} has changed ({', '.join(keys)})"
+    return f"{subject} has changed ({', '.join(keys)})"
 
 
 def _list_used_keys(view: View, stack: str) -> Iterator[Key]:
@@ -103,7 +105,8 @@ def _describe_node(view: View, node_id: str, keys: Collection[Key]) -> _State:
         state["resources"] = f"{resources.nano_cpus} {resources.memory_bytes}"
         state |= {f"engine.labels.{k}": v for k, v in node.description.engine.labels.items()}
     for name, text in _flatten(fields.of_node(node)).items():
-        # The leader adds a label for each sticky slot; those of other stacks do not matter.
+        # The leader labels a node for each replica that is pinned to it.  Such labels count only
+        # for the services that the plan depends on.
         service = home_service(name.removeprefix("labels."))
         if not service or ("service", service) in keys:
             state[name] = text

@@ -1,4 +1,8 @@
-"""Finds the branches that stacks follow, and suspends following when a person steps in."""
+"""Finds the git branches that stacks follow, and suspends following when a person steps in.
+
+A stack *follows* a branch if swarmd deploys each new commit of that branch.  The followed branch is
+stored in the cluster's record, on the API token with which its commits are deployed.
+"""
 
 from collections.abc import Iterator, Sequence
 
@@ -24,7 +28,7 @@ def list_followed(cluster: Cluster | None) -> Iterator[tuple[Token, FollowedBran
 
 
 def with_branch(cluster: Cluster, token: Token, branch: FollowedBranch) -> Cluster:
-    """Return the record in which this token, new or not, follows that branch."""
+    """Return the cluster's record with `branch` set on the token, which is added if it is new."""
     tokens = {other.name: other for other in (*cluster.tokens, replace(token, follows=branch))}
     return replace(cluster, tokens=tuple(tokens[name] for name in sorted(tokens)))
 
@@ -61,7 +65,10 @@ def add_suspensions(
 def _find_action(
     view: View, changes: Sequence[Change], author: Author, source: str, stack: str
 ) -> str:
-    """Describe an action of this write that the next commit must not undo, or return ""."""
+    """Describe the manual action in this write that the branch's next commit must not undo.
+
+    An example is "rolled back the stack".  Return "" if the write has no such action.
+    """
     if author.action.startswith(ROLLBACK) and stack in dict(touched_stacks(view, changes)):
         return "rolled back the stack"
     if source in (Source.FILES, Source.APP) and stack in dict(touched_stacks(view, changes)):

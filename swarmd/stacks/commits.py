@@ -1,7 +1,9 @@
-"""Decides whether the commit of a followed branch was deployed.
+"""Decides whether the commit of a followed git branch was deployed.
 
-The decision rests only on stored records, so a new leader neither repeats a failed commit nor drops
-one that was partly sent.
+A stack *follows* a branch if swarmd deploys each new commit of that branch.  A commit is PENDING
+until all its changes are written to the store, then SENT, and finally DEPLOYED or FAILED.  The
+decision rests only on stored records, so a new leader neither repeats a failed commit nor drops one
+that was partly sent.
 """
 
 from msgspec.structs import replace
@@ -21,16 +23,26 @@ _MAX_ATTEMPTS = 3
 
 
 def note_head(view: View, branch: FollowedBranch, head: str) -> FollowedBranch:
-    """Record the branch's newest commit.  An error stands until a pending commit is sent."""
+    """Return the branch with `head` as its newest commit.
+
+    The branch's error is cleared, unless `head` is already known and is still pending.
+    """
     if branch.commit and branch.commit.id == head:
         return branch if branch.commit.state is CommitState.PENDING else replace(branch, error="")
-    newest = max((revision.number for revision in revisions(view, branch.stack)), default=0)
-    commit = Commit(id=head, base_revision=newest, fingerprint=_find_fingerprint(view, branch))
+    newest_revision = max(
+        (revision.number for revision in revisions(view, branch.stack)), default=0
+    )
+    commit = Commit(
+        id=head, base_revision=newest_revision, fingerprint=_find_fingerprint(view, branch)
+    )
     return replace(branch, commit=commit, error="")
 
 
 def _find_fingerprint(view: View, branch: FollowedBranch) -> str:
-    """Return the last commit's fingerprint if it is still the last deployment, or else ""."""
+    """Return the fingerprint of the project that runs now, or "" if it is unknown.
+
+    The fingerprint of the last commit still holds if nothing else was deployed after that commit.
+    """
     commit = branch.commit
     deployments = list_deployments(view, branch.stack)
     if commit is None or commit.state is not CommitState.DEPLOYED:
@@ -91,6 +103,7 @@ def judge_commit(view: View, branch: FollowedBranch, now: Timestamp) -> Followed
 def _conclude(
     view: View, stack: str, commit: Commit, revision: StackRevision | None, now: Timestamp
 ) -> Commit:
+    """Return a sent commit as DEPLOYED or FAILED, or unchanged while its services still update."""
     if revision and revision.outcome.startswith("failed: "):
         return _fail(commit, revision.outcome.removeprefix("failed: "))
     services = [

@@ -1,4 +1,8 @@
-"""The differences between two revisions of a stack, in the form that plans use."""
+"""Finds the differences between two revisions of a stack.
+
+A *revision* is a numbered snapshot of a stack's objects.  The differences have the same form as
+those in the preview of a deployment.
+"""
 
 from collections.abc import Iterator
 
@@ -46,7 +50,10 @@ def _is_replaced(old: StackObject, new: StackObject) -> bool:
 
 
 def _with_former_objects(view: View, stack: str) -> View:
-    """Return a fork of the view in which the ids in the stack's former specs can be looked up."""
+    """Return a copy of the view that also has the stack's former secrets, configs and networks.
+
+    Old specs refer to these objects by id, and the comparison has to show their names.
+    """
     fork = Tables.of(view)
     # Oldest last: data that a rollback restored is shown with its first revision number.
     for version in reversed(list(view.stack_objects(stack).values())):

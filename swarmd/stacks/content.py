@@ -1,4 +1,8 @@
-"""What a stack consists of, now and at one of its revisions."""
+"""Lists the objects that belong to a stack, now and at one of its revisions.
+
+A *revision* is a numbered snapshot of a stack's services, networks, secrets and configs.  A
+*one-off* service runs a single command for `swarmd run`, and is part of no revision.
+"""
 
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, NamedTuple, TypeAlias
@@ -36,7 +40,7 @@ Content: TypeAlias = Mapping[Key, StackObject]
 
 
 class Live(NamedTuple):
-    """An object as it is now."""
+    """The current state of a service, network, secret or config."""
 
     id: str
     spec: ServiceSpec | NetworkSpec | PayloadSpec
@@ -61,7 +65,7 @@ def by_id(view: View, kind: Kind, identity: str) -> Live | None:
 
 
 def live(view: View, key: Key) -> Live | None:
-    """The object with this kind and name, or None."""
+    """Return the current state of the object with this kind and name, or None."""
     kind, name = key
     return by_id(view, Kind(kind), view.id_by_name(kind, name) or "")
 
@@ -94,9 +98,10 @@ def revisions(view: View, stack: str) -> list[StackRevision]:
 
 
 def open_deployment(view: View, stack: str) -> StackRevision | None:
-    """Return the atomic deployment that the leader still watches, or None.
+    """Return the atomic deployment that the leader may still have to roll back, or None.
 
-    That is the stack's last deployment, unless it is decided or a service was removed since.
+    Only the stack's last deployment can be open.  It is closed once it has succeeded or failed, or
+    if a later revision has removed a service.
     """
     last = next(
         (revision for revision in reversed(revisions(view, stack)) if revision.deployment), None
@@ -113,7 +118,10 @@ def open_deployment(view: View, stack: str) -> StackRevision | None:
 
 
 def find_revision(view: View, stack: str, number: int) -> StackRevision:
-    """A revision by its number.  Raises NotFoundError, which names the kept ones."""
+    """Return the revision with this number.
+
+    Raises NotFoundError, whose message says which revisions exist.
+    """
     history = revisions(view, stack)
     for revision in history:
         if revision.number == number:
@@ -123,7 +131,11 @@ def find_revision(view: View, stack: str, number: int) -> StackRevision:
 
 
 def is_empty_at(view: View, stack: str, number: int) -> bool:
-    """Whether a revision has only what outlives a stack: generated secrets, an app's parameters."""
+    """Return whether the stack was removed, or not yet deployed, at the revision `number`.
+
+    Generated secrets and the record of an app's parameters do not count, because they stay when a
+    stack is removed.
+    """
     content = content_at(view, stack, number).values()
     return all(
         (member.secret and member.secret.spec.generator)
@@ -148,7 +160,7 @@ def written_since(view: View, stack: str, number: int) -> set[str]:
 
 
 def forked(view: View, changes: Iterable[Change], now: Timestamp) -> Tables:
-    """A fork of `view` with the changes applied."""
+    """Return a temporary copy of the store, made from `view`, with the changes applied."""
     fork = Tables.of(view)
     for change in changes:
         change_one(fork, PROPOSED, now, change)

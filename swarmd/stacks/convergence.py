@@ -1,8 +1,8 @@
-"""Decides when a command on a single service stops waiting, based on `progress`.
+"""Decides when a command such as `service update` stops waiting for its service.
 
-The rules differ from those of a deployment where scripts written for Docker expect that. A first
-version succeeds as soon as its tasks run, an update is followed to its end, and tasks may wait for
-a node without a limit.
+The decision builds on `progress`, which judges the services of a deployment.  It differs in three
+ways, because scripts written for Docker expect them: a new service succeeds as soon as its tasks
+run, an update is followed to its end, and tasks may wait for a node without a time limit.
 """
 
 import msgspec
@@ -78,7 +78,7 @@ def _decide(view: View, service: Service, progress: Progress) -> State:
     if status and (status.state.is_paused or status.awaits is Awaited.RESUME):
         return State.FAILED
     if status and status.state.is_under_way:
-        return State.WORKING  # after a failure, its failure action is still to come
+        return State.WORKING  # if a task has failed, the update has yet to pause or roll back
     tasks = current_tasks(view, service)
     slots = view.scaled_spec(service).slots
     expected_tasks = [task for task in tasks if task.is_expected]

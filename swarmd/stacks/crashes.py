@@ -1,7 +1,8 @@
 """Detects crash loops.
 
-Deployments and the list of problems share these rules, so a deployment waits for, or warns of,
-every crash loop in that list.
+A *slot* is one replica of a service, and gets a new task at each restart.  A slot is in a crash
+loop if its tasks keep ending soon after they start.  Deployments and swarmd's list of problems both
+use these rules, so a deployment waits for, or warns of, every crash loop in that list.
 """
 
 import itertools
@@ -29,7 +30,10 @@ _MAX_RETRY_TIME = 30 * SECOND
 
 
 class Crashes(msgspec.Struct, frozen=True, kw_only=True):
-    """The history of a long-running service's slot whose newest task is a restart."""
+    """The recent crashes in one slot of a long-running service.
+
+    `task` is the slot's newest task, which is a restart.
+    """
 
     task: Task
     #: The previous task, however long it ran, or None if the history lacks it.
@@ -57,7 +61,7 @@ class Crashes(msgspec.Struct, frozen=True, kw_only=True):
         return self.may_recur(now) and not self.is_resumed
 
     def is_acute(self, now: Timestamp) -> bool:
-        """Whether the slot is in a loop of failures, and the task has not yet run for long enough."""
+        """Whether the slot's tasks keep failing, and the newest has not run for `recovery_time`."""
         is_over = self.is_resumed or self._has_run(self.recovery_time, now)
         return self._amounts_to_loop(self._list_failures()) and not is_over
 
@@ -103,7 +107,10 @@ def group_by_slot(tasks: Iterable[Task]) -> dict[SlotKey, list[Task]]:
 
 
 def find_crashes(view: View, service: Service, slot: Sequence[Task]) -> Crashes | None:
-    """Return the crashes in a slot of `group_by_slot`, or None unless its newest task is a restart."""
+    """Return the crashes in one slot, or None if its newest task is not a restart.
+
+    `slot` has the slot's tasks, newest first, as `group_by_slot` returns them.
+    """
     task, *earlier_tasks = slot
     if not (task.is_wanted and (earlier_tasks or task.restarts)) or is_pause(task, slot):
         return None
@@ -114,23 +121,23 @@ def find_crashes(view: View, service: Service, slot: Sequence[Task]) -> Crashes 
     ]
     is_resumed = bool(earlier_tasks) and _was_interrupted_early(earlier_tasks[0])
     # Each write of the spec resets `restarts`, even one that changes nothing.
-    follows_end = (
+    follows_ended_task = (
         comparable_tasks
         and comparable_tasks[0] is earlier_tasks[0]
         and has_ended_by_itself(comparable_tasks[0])
     )
-    if not (task.restarts or is_resumed or follows_end):
+    if not (task.restarts or is_resumed or follows_ended_task):
         return None
     ended_tasks = list(itertools.filterfalse(_was_interrupted_early, comparable_tasks))
     series = list(itertools.takewhile(_is_crash, ended_tasks))
     proven_at = view.current(service).proven_at
-    is_new = not proven_at or proven_at >= task.created_at
+    was_unproven = not proven_at or proven_at >= task.created_at
     return Crashes(
         task=task,
         last=next(iter(ended_tasks), None),
         series=series,
         is_resumed=is_resumed,
-        is_first_start=is_new and all(map(_has_ended_at_once, series)),
+        is_first_start=was_unproven and all(map(_has_ended_at_once, series)),
     )
 
 

@@ -1,7 +1,8 @@
-"""Decides whether a mount of Docker's socket shows the swarm, and explains where it does not.  Pure.
+"""Decides which API a task reaches through a mount of Docker's socket.  This module does no I/O.
 
-The decision is made when a service gets the mount, and lasts until a label changes it.  So neither
-an upgrade nor somebody else's update gives a task more power than it had.
+The task gets either the local engine's socket (`ENGINE`), or swarmd's socket (`SWARM`), which shows
+the whole swarm.  The choice is made when a service first gets the mount, and lasts until a label
+changes it.  So neither an upgrade nor another user's update gives a task more power than it had.
 """
 
 from collections.abc import Iterable, Iterator
@@ -102,9 +103,13 @@ def describe_unable_nodes(nodes: Iterable[Node]) -> str:
 
     The result is empty if all nodes can.
     """
-    unable = [node for node in nodes if node.description and not node.description.holds_socket]
-    outdated_nodes = [node for node in unable if node.feature_level < DOCKER_SOCKET_LEVEL]
-    nodes_without_unit = [node for node in unable if node.feature_level >= DOCKER_SOCKET_LEVEL]
+    unable_nodes = [
+        node for node in nodes if node.description and not node.description.holds_socket
+    ]
+    outdated_nodes = [node for node in unable_nodes if node.feature_level < DOCKER_SOCKET_LEVEL]
+    nodes_without_unit = [
+        node for node in unable_nodes if node.feature_level >= DOCKER_SOCKET_LEVEL
+    ]
     reasons = []
     if outdated_nodes:
         reasons.append(f"swarmd is too old on {_name_nodes(outdated_nodes)}: upgrade it there")

@@ -1,4 +1,9 @@
-"""What the writes of clients mean for stacks that expire."""
+"""Updates the records of expiring stacks when a client writes.
+
+A stack with a time to live (TTL) has an `Expiry` record.  When the time is over, the leader deletes
+the stack and its volumes.  The record also lists the stack's *shared* volumes, which other services
+may use, so that they are not deleted.
+"""
 
 from collections.abc import Iterable, Iterator, Sequence
 
@@ -35,7 +40,7 @@ def make_reason(stack: str, event: str) -> Reason:
 
 
 def end_expiry(stack: str, event: str) -> Change:
-    """Return the change after which the leader deletes nothing of the stack."""
+    """Return the change that deletes the stack's expiry, so that the stack is no longer deleted."""
     return Delete(kind=Kind.EXPIRY, id=stack, reason=make_reason(stack, event))
 
 
@@ -58,8 +63,10 @@ def track_expiries(view: View, changes: Sequence[Change], author: Author) -> Seq
     if not (view.expiries() or author.is_expiring):
         return changes
     growing_stacks = set(_list_growing_stacks(view, changes))
-    if author.is_expiring and (gone := growing_stacks - view.expiries().keys()):
-        raise ConflictError(f"the TTL of stack {min(gone)} has ended meanwhile: deploy it again")
+    if author.is_expiring and (stacks_without_ttl := growing_stacks - view.expiries().keys()):
+        raise ConflictError(
+            f"the TTL of stack {min(stacks_without_ttl)} has ended meanwhile: deploy it again"
+        )
     specs = [change.record.spec for change in changes if isinstance(change, PutSpec)]
     tracked = list(changes)
     for stack, expiry in view.expiries().items():
@@ -100,7 +107,7 @@ def note_mounts(expiry: Expiry, specs: Iterable[ServiceSpec]) -> Expiry:
     for spec in specs:
         is_member = spec.labels.get(NAMESPACE_LABEL) == expiry.id
         if not is_member and any(name.startswith(prefix) for name in options_of(spec).shared):
-            shared.add(f"{prefix}*")  # it may have the mounts of its partner
+            shared.add(f"{prefix}*")  # through `volumes_from`, it may use any of the volumes
         for source, creator, is_writable in _list_mounts(spec):
             if not source.startswith(prefix):
                 has_outside_data |= is_member and is_writable
@@ -113,7 +120,8 @@ def note_mounts(expiry: Expiry, specs: Iterable[ServiceSpec]) -> Expiry:
 def _list_mounts(spec: ServiceSpec) -> Iterator[tuple[str, str, bool]]:
     """Yield each mount's source, the stack that declares it, and whether it is writable.
 
-    A source with a template is cut off there, and ends in `*`.
+    A source is cut off at its first template, and then ends in `*`.  For example,
+    `shop_data-{{.Task.Slot}}` becomes `shop_data-*`.
     """
     for mount in (spec.task_template.container_spec or ContainerSpec()).mounts:
         if mount.source:

@@ -1,4 +1,7 @@
-"""Which of a stack's revisions has the files that it runs now.  Pure."""
+"""Finds and updates the Compose files from which a stack was deployed.  This module does no I/O.
+
+The files are stored in the stack's *revisions*, the numbered snapshots that deployments create.
+"""
 
 import re
 from collections.abc import Sequence

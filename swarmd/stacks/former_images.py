@@ -1,7 +1,8 @@
-"""Warns when an update or a deployment returns a service with data to an earlier image. Pure.
+"""Warns when an update or a deployment returns a service with data to an earlier image.
 
-That amounts to a rollback, so it gets a rollback's warning. A second attempt at a release that was
-rolled back gets no warning, because its image came later than the one that runs.
+The newer image may have migrated the data, so such an update gets the same warning as a rollback.
+A second attempt at a release that was rolled back gets no warning, because its image is newer than
+the running one.  This module does no I/O.
 """
 
 from collections.abc import Iterator, Sequence
@@ -101,7 +102,8 @@ def _has_image(stored: StoredSpec, image: str, digest: str = "") -> bool:
 def _warn_of_left_data(view: View, last: StoredSpec, target: StoredSpec) -> str:
     """Return the warning about data that a removed service has left behind.
 
-    There is none if a sticky service has no home any more, as after `down --volumes`.
+    Return "" if the service was pinned to the node with its data, and that pin is gone, as after
+    `down --volumes`.
     """
     label = make_home_label(last.spec, 1)
     if is_sticky(last.spec.labels) and not (homes_of(view, label) or label in view.losses()):

@@ -1,8 +1,9 @@
-"""Decides which failures roll a guarded deployment back, and whose data forbids that. Pure.
+"""Decides which failures roll a guarded deployment back, and whose data forbids that.
 
-`swarmd up` makes its deployments atomic without being asked, and marks them as *guarded*.  The
-rollback of a guarded deployment must neither overrule the file's own failure action, nor start an
-old image on data that a new image may have migrated.
+The leader rolls an *atomic* deployment back as a whole if it fails.  `swarmd up` makes its
+deployments atomic without being asked, and marks them as *guarded*.  The rollback of a guarded
+deployment must neither overrule the failure action in the Compose file, nor start an old image on
+data that a new image may have migrated.  This module does no I/O.
 """
 
 from collections.abc import Sequence
@@ -29,8 +30,9 @@ def select_triggers(
 ) -> list[Progress]:
     """Return the failures that roll the stack back to revision `target`.
 
-    If some services have a failed task, the others are ignored, because they may only be waiting
-    for those. A service that has never worked is ignored too: its former spec would not help.
+    If some services have a failed task, the failures of the other services are ignored, because
+    those services may only be waiting for the failed ones.  A service that has never worked is
+    ignored too: its former spec would not help.
     """
     former_ids = {member.object_id for member in content_at(view, stack, target).values()}
 
@@ -57,9 +59,10 @@ def find_risks(view: View, after: View, stack: str, *, is_guarded: bool = True) 
 
 
 def mark_migrated_versions(view: View, one_off: StoredSpec) -> list[Change]:
-    """Record on the stack's services that a new image is about to run on their data.
+    """Return the changes which record that a one-off command runs a new image on services' data.
 
-    The record has to outlast the one-off service, which `run --rm` removes.
+    `one_off` is the spec of that command, from `swarmd run`.  The mark is stored in the specs of
+    the services that use the data, because `run --rm` removes the one-off service.
     """
     services = view.services_in(one_off.spec.labels.get(NAMESPACE_LABEL, ""))
     data_users = [

@@ -1,7 +1,8 @@
-"""Decides when an update whose check does not pass has kept its service down for too long.  Pure.
+"""Fails an update whose new task stays unhealthy while no other task serves.
 
-The start deadline is generous, because it kills the task.  This wait only fails the deployment, so it
-applies where a rollback would end an outage.
+The task's own start deadline is long, because missing it kills the task.  The wait in this module
+only fails the deployment.  It applies only if an automatic rollback is possible, and would end the
+outage.  This module does no I/O.
 """
 
 from swarmd.dispatcher.control.rollback import judge_rollback
@@ -29,8 +30,10 @@ def find_unhealthy_update(view: View, service: Service, now: Timestamp) -> Failu
     started = [task for task in view.tasks_of(service.id).values() if task.running_at]
     if any(task.is_wanted and task.is_ready for task in started):
         return None
-    if last := max(started, key=lambda task: task.running_at, default=None):
-        start_duration = last.running_at - max(last.created_at, last.not_before)
+    if last_started := max(started, key=lambda task: task.running_at, default=None):
+        start_duration = last_started.running_at - max(
+            last_started.created_at, last_started.not_before
+        )
         allowed_s = _SLOWDOWN_FACTOR * start_duration // SECOND
         wait = max(wait, allowed_s * SECOND)
     for task in current_tasks(view, service):

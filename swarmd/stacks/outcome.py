@@ -1,4 +1,9 @@
-"""Decides the outcome of a stack's newest revision, from the services that it changed."""
+"""Decides the outcome of a stack's newest revision, from the services that it changed.
+
+A *revision* is a numbered snapshot of a stack, made by a deployment or another change.  Its outcome
+is a text for the stack's history, such as "converged" or "shop_web: 1/3 running".  A task is
+*clean* if it was made from its service's current spec or an equivalent one.
+"""
 
 from collections.abc import Collection, Container
 
@@ -59,9 +64,10 @@ def shown_outcome(view: View, revision: StackRevision) -> str:
 
 
 def list_superseded(view: View, stack: str, number: int) -> list[str]:
-    """The services of a revision that a client has since removed, or given other tasks.
+    """Return the services of revision `number` that a client has since removed or changed.
 
-    Scaling does not count.  Nor does a rollback of the revision's own update, which is its failure.
+    Only a change that replaces tasks counts, so scaling does not.  A rollback of the revision's own
+    update does not count either, because it means that the revision has failed.
     """
     later_numbers = {
         revision.number
@@ -74,15 +80,17 @@ def list_superseded(view: View, stack: str, number: int) -> list[str]:
         return []
     content = content_at(view, stack, number)
     names = set()
-    for written in view.stack_objects(stack).values():
-        sent = content.get((written.kind, written.name))
-        if written.number in later_numbers and sent and sent.service:
-            service = view.service(sent.object_id)
-            new = written.service
-            is_older = new and new.version < sent.service.version
+    for later_version in view.stack_objects(stack).values():
+        deployed = content.get((later_version.kind, later_version.name))
+        if later_version.number in later_numbers and deployed and deployed.service:
+            service = view.service(deployed.object_id)
+            later_spec = later_version.service
+            is_older = later_spec and later_spec.version < deployed.service.version
             is_aborted = is_older and service and service.was_rolled_back
-            if not (is_aborted or (new and is_same_work(new.spec, sent.service.spec))):
-                names.add(written.name)
+            if not (
+                is_aborted or (later_spec and is_same_work(later_spec.spec, deployed.service.spec))
+            ):
+                names.add(later_version.name)
     return sorted(names)
 
 

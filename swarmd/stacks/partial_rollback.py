@@ -1,7 +1,8 @@
-"""Decides which services keep their new version when another one cannot be rolled back. Pure.
+"""Decides which services keep their new version when another service cannot be rolled back.
 
-A service stays in any case if its former version could damage data. A service whose new version may
-merely be needed stays too, unless that version is the one that fails.
+A service is *bound* to a kept service if its former version could damage their data.  It is always
+kept too.  A service is *needed* if a kept service may only work with its new version.  It is kept
+too, unless that would keep a version that has failed.  This module does no I/O.
 """
 
 from collections.abc import Collection
@@ -69,7 +70,7 @@ class PartialRollback:
         )
 
     def _add_bound_services(self, names: set[str]) -> set[str]:
-        """Return these names, and those of all services that are bound to them, even indirectly."""
+        """Return these names, plus the names of all services bound to them, even indirectly."""
         staying = list(names)
         for kept_name in staying:  # the list grows during the loop
             if kept_name in self._new_specs:
@@ -79,22 +80,22 @@ class PartialRollback:
 
     def _is_bound(self, name: str, kept: str) -> bool:
         """Whether it is unsafe to roll `name` back while `kept` keeps its new version."""
-        old = self._old_specs.get(name)
-        staying = self._new_specs[kept]
-        awaited = set(awaited_names(staying.spec))
-        if old is None:
-            return name.lower() in awaited
-        if _disagree_on_data(old, staying):
+        former_version = self._old_specs.get(name)
+        kept_version = self._new_specs[kept]
+        kept_dependencies = set(awaited_names(kept_version.spec))
+        if former_version is None:
+            return name.lower() in kept_dependencies
+        if _disagree_on_data(former_version, kept_version):
             return True
         if not (self._changes_image(name) and self._changes_image(kept)):
             return False
         return (
-            kept
-            in self._started_jobs  # The job may have changed a schema, and its users are unknown.
-            or shares_format(staying, old)
+            # A job may have changed a database's schema, and the users of that are unknown.
+            kept in self._started_jobs
+            or shares_format(kept_version, former_version)
             or not self._list_programs(name).isdisjoint(self._list_programs(kept))
             # Both depend on the same service, such as a database.
-            or not awaited.isdisjoint(awaited_names(old.spec))
+            or not kept_dependencies.isdisjoint(awaited_names(former_version.spec))
         )
 
     def _is_needed(self, name: str, kept: Collection[str]) -> bool:
@@ -134,7 +135,10 @@ def _find_specs(view: View, stack: str) -> dict[str, StoredSpec]:
 
 
 def _disagree_on_data(first: StoredSpec, second: StoredSpec) -> bool:
-    """Whether the specs want different versions of one folder, or different homes for one volume."""
+    """Whether the specs want different versions of one folder, or different homes for one volume.
+
+    A volume's *home* is the node on which the services that use it must run.
+    """
     ours = _find_folder_versions(first)
     theirs = _find_folder_versions(second)
     if any(ours[name] != theirs[name] for name in ours.keys() & theirs.keys()):

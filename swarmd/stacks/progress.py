@@ -1,9 +1,12 @@
 """Judges how far each service of a deployment is, and whether it can still succeed.
 
+A *slot* is one replica of a service.  A task is *wanted* while it is meant to run.  A *server* is a
+service that is meant to keep running, as opposed to a job or a one-shot command.
+
 Some failures are certain, such as an update that was paused or rolled back, or a slot that its
-restart policy has given up. Others could be retried for ever, such as a crash loop or a task
-without a node. Those count as failures after `PATIENCE`, or after the service's progress deadline.
-That time starts again with each deployment, which may have corrected the cause in another service.
+restart policy has given up.  Others could be retried for ever, such as a crash loop or a task
+without a node.  These count as failures after `PATIENCE`, or after the service's progress deadline.
+The wait starts again with each deployment, which may have corrected the cause in another service.
 
 A service is not done while it is in an acute crash loop (see `crashes`), even if all its tasks run.
 The exception is a service that the caller lists in `Judge.excused`.
@@ -45,11 +48,12 @@ from swarmd.stacks.stopped import find_stopped_servers
 from swarmd.store.saves import is_saving
 from swarmd.store.view import View
 
+#: How long a service may keep retrying, or stay blocked, before its deployment has failed.
 PATIENCE = 60 * SECOND
 #: The most running images that one line names.
 _MAX_NAMED_IMAGES = 2
-#: This obstacle exists after every write until the leader reacts, so it is reported only if it
-#: lasts.
+#: A replica briefly has no task after every write, until the leader creates one.  So this text is
+#: reported only if the state lasts.
 _NO_TASK = "a replica has no task of this version"
 
 
@@ -262,11 +266,11 @@ class _ServiceJudge:
     def _describe_success(self) -> str:
         """Describe the service if its deployment has succeeded, or else return ""."""
         status = self._service.update_status
-        slots = self._count_slots()
+        slot_count = self._count_slots()
         is_untried = self._view.current(self._service).is_untried
-        if self._count_ready() < slots or (status and status.state.is_under_way):
+        if self._count_ready() < slot_count or (status and status.state.is_under_way):
             return ""
-        if not slots:
+        if not slot_count:
             return "no task to run" + ("; its first task will be watched" if is_untried else "")
         if self._completed_tasks:
             started_at = min(
@@ -288,14 +292,16 @@ class _ServiceJudge:
 
     def _describe_crash(self) -> str:
         advice = f"See `swarmd service ps {self._service.name}`"
-        if loop := next((slot for slot in self._crashes if slot.is_loop(self._judge.now)), None):
-            end = ending(loop.last) if loop.last else "ended"
-            return f"its task {end}, again and again. {advice}"
-        recent = filter(None, (slot.find_recent(self._judge.now) for slot in self._crashes))
-        if not (last := max(recent, key=lambda task: task.observed_at, default=None)):
+        if crash_loop := next(
+            (slot for slot in self._crashes if slot.is_loop(self._judge.now)), None
+        ):
+            end_text = ending(crash_loop.last) if crash_loop.last else "ended"
+            return f"its task {end_text}, again and again. {advice}"
+        recent_crashes = filter(None, (slot.find_recent(self._judge.now) for slot in self._crashes))
+        if not (last_crash := max(recent_crashes, key=lambda task: task.observed_at, default=None)):
             return ""
-        age_s = max(1, (self._judge.now - last.observed_at) // SECOND)
-        return f"{age_s} s ago its task {ending(last)}. {advice}"
+        age_s = max(1, (self._judge.now - last_crash.observed_at) // SECOND)
+        return f"{age_s} s ago its task {ending(last_crash)}. {advice}"
 
     # ---- failure
 
@@ -325,17 +331,21 @@ class _ServiceJudge:
             return failure
         if task := given_up_task(self._view, self._service):
             attempts = len(task.restarts) + 1
-            times = f", {attempts} times" if attempts > 1 and not task.is_overdue else ""
-            return Failure(cause=f"its task {ending(task)}{times}", task_id=task.id)
+            attempts_text = f", {attempts} times" if attempts > 1 and not task.is_overdue else ""
+            return Failure(cause=f"its task {ending(task)}{attempts_text}", task_id=task.id)
         for task in self._wanted_tasks:
             if task.status.has_lost_port:
                 return Failure(cause=f"its task {ending(task)}", task_id=task.id)
             if self._is_out_of_time(task):
-                last = self._find_last_ended(task)
-                cause = f"its task {ending(last) if last else 'ended'}, again and again"
-                return Failure(cause=cause, task_id=(last or task).id)
-            if task.tried_since and not task.is_running and (last := self._find_late_start(task)):
-                return Failure(cause=f"its task {ending(last)}", task_id=last.id)
+                last_ended = self._find_last_ended(task)
+                cause = f"its task {ending(last_ended) if last_ended else 'ended'}, again and again"
+                return Failure(cause=cause, task_id=(last_ended or task).id)
+            if (
+                task.tried_since
+                and not task.is_running
+                and (last_ended := self._find_timed_out_start(task))
+            ):
+                return Failure(cause=f"its task {ending(last_ended)}", task_id=last_ended.id)
         return (
             find_unhealthy_update(self._view, self._service, self._judge.now)
             or self._find_blockage()
@@ -347,13 +357,17 @@ class _ServiceJudge:
         A rejected task is ignored, because it has no log to show.
         """
         task = next(filter(self._is_retrying, self._wanted_tasks), None)
-        last = self._find_last_ended(task) if task else None
-        if last is None or last.state is TaskState.REJECTED:
+        last_ended = self._find_last_ended(task) if task else None
+        if last_ended is None or last_ended.state is TaskState.REJECTED:
             return None
-        plan = f"Retrying for up to {self._patience // SECOND} s, in case it needs another service"
-        return Failure(cause=f"its task {ending(last)}. {plan}", task_id=last.id)
+        retry_notice = (
+            f"Retrying for up to {self._patience // SECOND} s, in case it needs another service"
+        )
+        return Failure(
+            cause=f"its task {ending(last_ended)}. {retry_notice}", task_id=last_ended.id
+        )
 
-    def _find_late_start(self, task: Task) -> Task | None:
+    def _find_timed_out_start(self, task: Task) -> Task | None:
         """The slot's previous task, if that has used up its start deadline."""
         deadline = value(self._spec.labels, START_DEADLINE)
         last = self._find_last_ended(task) if deadline else None
@@ -413,12 +427,16 @@ class _ServiceJudge:
                 for related_task in view.tasks_of(dependency.id).values()
             ),
         ]
-        times = (
+        last_change_times = (
             view.contact.since,
             self._service.meta.updated_at,
             *(related_task.meta.updated_at for related_task in tasks),
         )
-        return Failure(cause=obstacle) if max(times) + self._patience <= self._judge.now else None
+        return (
+            Failure(cause=obstacle)
+            if max(last_change_times) + self._patience <= self._judge.now
+            else None
+        )
 
     def _describe_obstacle(self) -> str:
         """Explain why a slot has no task that can start, or return "" if nothing is in the way."""
@@ -457,13 +475,14 @@ class _ServiceJudge:
     # ---- descriptions
 
     def _append_trial(self, text: str) -> str:
+        """Append the state of the canary's evaluation to the text, if the update has one."""
         status = self._service.update_status
         return f"{text}; {status.trial.text}" if status and status.trial else text
 
     def _describe_activity(self) -> str:
         status = self._service.update_status
-        ready = self._count_ready()
-        slots = self._count_slots()
+        ready_count = self._count_ready()
+        slot_count = self._count_slots()
         if status and status.is_pulling:
             return f"{self._describe_fetch()} {short_image(self._spec.image)}"
         is_moving = any(
@@ -471,17 +490,21 @@ class _ServiceJudge:
         )
         # A task that is stopping may free what is in the way, such as a port of its host.
         if not is_moving and (obstacle := self._describe_obstacle()) not in ("", _NO_TASK):
-            return obstacle if not ready else f"{ready}/{slots} running; {obstacle}"
+            return (
+                obstacle if not ready_count else f"{ready_count}/{slot_count} running; {obstacle}"
+            )
         if self._spec.runs_to_completion:
-            text = f"running, {ready}/{slots} completed" if slots > 1 else "running"
+            text = f"running, {ready_count}/{slot_count} completed" if slot_count > 1 else "running"
         elif self._pending_check is CheckState.DOUBTED:
-            text = f"checking failed requests, {ready}/{slots} updated"
-        elif ready >= slots:
-            text = f"verifying, {ready}/{slots} running"
+            text = f"checking failed requests, {ready_count}/{slot_count} updated"
+        elif ready_count >= slot_count:
+            text = f"verifying, {ready_count}/{slot_count} running"
         elif status:
-            text = f"updating, {ready}/{slots} updated" if self._has_begun() else PREPARING
+            text = (
+                f"updating, {ready_count}/{slot_count} updated" if self._has_begun() else PREPARING
+            )
         else:
-            text = f"starting, {ready}/{slots} running"
+            text = f"starting, {ready_count}/{slot_count} running"
         failed_task = next(
             (self._find_last_ended(task) for task in self._wanted_tasks if task.tried_since), None
         )
@@ -490,12 +513,12 @@ class _ServiceJudge:
             (task for task in starting if START_DEADLINE in task.status.err), None
         ):
             return f"{text}; a task is {slow_task.status.err}"
-        if loop := max(
+        if crash_loop := max(
             self._crash_loops.values(), key=lambda slot: slot.recovery_time, default=None
         ):
-            end = ending(loop.last) if loop.last else "ended"
-            seconds = loop.recovery_time // SECOND
-            return f"{text}; a task {end}, and the next must run for {seconds} s"
+            end_text = ending(crash_loop.last) if crash_loop.last else "ended"
+            seconds = crash_loop.recovery_time // SECOND
+            return f"{text}; a task {end_text}, and the next must run for {seconds} s"
         return f"{text}; a task {ending(failed_task)}" if failed_task else text
 
     def _has_begun(self) -> bool:

@@ -1,4 +1,8 @@
-"""Finds a stack's protection.  Pure."""
+"""Finds the settings that `swarmd protect` has given a stack.  This module does no I/O.
+
+A stack's *protection* consists of the labels that ask for backups and mirrors of its services'
+data.  A service's *home* is the node that has that data.
+"""
 
 from swarmd.model.settings import home_label, is_one_off
 from swarmd.model.spec import ModeKind, ServiceSpec
@@ -29,12 +33,15 @@ def list_last_specs(view: View, stack: str) -> list[ServiceSpec]:
 
 
 def _can_be_marked(spec: ServiceSpec) -> bool:
-    """Whether the spec can show that its stack is protected. A global service or a job cannot."""
+    """Whether the spec can carry the label `PROTECTED`.  A global service or a job cannot."""
     return spec.mode.kind is ModeKind.REPLICATED and not is_one_off(spec.labels)
 
 
 def _list_removed_specs(view: View, stack: str) -> list[ServiceSpec]:
-    """The stack's last services, unless their data was deleted or handed back."""
+    """Return the specs that a removed stack had last.
+
+    The result is empty if their data was deleted, or the stack was handed back to Docker Compose.
+    """
     handover = view.handovers().get(stack)
     if handover and handover.is_returned:
         return []
@@ -50,8 +57,9 @@ def _list_removed_specs(view: View, stack: str) -> list[ServiceSpec]:
 def _has_data(view: View, specs: list[ServiceSpec]) -> bool:
     """Whether the services' data still exists, or is recorded as lost.
 
-    The label of a home outlasts the removal of its volumes. So the records of the volumes decide,
-    if the services have volumes and all their homes keep such records. Otherwise the label does.
+    A node stays labelled as a home even after the volumes on it are removed.  So the volumes'
+    records decide, if the services have volumes and all their homes keep such records.  Otherwise
+    the data is assumed to exist as long as any node has the label.
     """
     if any(home_label(spec.name, 1) in view.losses() for spec in specs):
         return True

@@ -1,12 +1,14 @@
 """Adds stack revisions to the writes of clients, in the same log entry.
 
-Writes with the same deployment id form one revision. Writes without an id, such as those of the
-docker CLI, form one revision while they are less than ten seconds apart, unless one of them has a
-message of its own.
+A *revision* is a numbered snapshot of a stack's services, networks, secrets and configs.  Writes
+with the same deployment id form one revision.  Writes without an id, such as those of the docker
+CLI, form one revision while they are less than ten seconds apart, unless one of them has a message
+of its own.  An *atomic* deployment is one that the leader rolls back as a whole if it fails.
 
-The leader also changes specs: it rolls back a failed update, and moves services to new secrets and
-configs. Its passes know nothing of stacks. `catch_up` records their changes before the next
-revision starts, and readers apply its changes to a fork.
+The leader changes specs too: it rolls back a failed update, and moves services to new secrets and
+configs.  The leader's control loop does not record those changes as revisions.  `catch_up` does
+that later, before the next revision starts.  Code that only reads the history also calls
+`catch_up`, and applies the result to a temporary copy of the store.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -66,10 +68,12 @@ _MAX_PRINCIPALS = 5
 _MAX_WARNINGS = 20
 #: The greatest length of each of those warnings.
 _MAX_WARNING_CHARS = 500
+#: Stands in place of an object's id in a revision that removes the object from its stack.
+_REMOVED = ""
 
 
 class Author(NamedTuple):
-    """Who makes a write, and the fields of the revision that it may start."""
+    """The context of a client's write: its sender, and the fields of the revision it may start."""
 
     principal: str
     deployment: str = ""
@@ -81,7 +85,7 @@ class Author(NamedTuple):
     atomic: AtomicState | None = None
     #: The nanoseconds after which an atomic deployment has failed, or 0 for no limit.
     timeout: int = 0
-    #: See `Atomic.is_guarded`.
+    #: Whether the automatic rollback must be skipped if a new image may have migrated data.
     is_guarded: bool = False
     #: Whether the client expects the stack to have a TTL.
     is_expiring: bool = False
@@ -101,35 +105,41 @@ def recorded(
     touched = touched_stacks(view, changes)
     if not touched or level_of(view.cluster) < STACKS_LEVEL:
         return changes
-    after = forked(view, changes, now)
-    # An undo always starts a revision, so that the data before and after it have other numbers.
+    view_after = forked(view, changes, now)
+    # An undo is a rollback that also restores the stack's data.  It gets a revision even if no
+    # object changes, so that the data before and after the undo belong to different revisions.
     is_undo = any(isinstance(change, PutOperation) and change.record.is_undo for change in changes)
-    ids_by_stack: dict[str, dict[Key, str]] = {stack: {} for stack, _ in touched if is_undo}
+    undone_stacks = [stack for stack, _ in touched] if is_undo else []
+    ids_by_stack: dict[str, dict[Key, str]] = {stack: {} for stack in undone_stacks}
     for stack, key in dict.fromkeys(touched):
-        old = live(view, key)
-        new = live(after, key)
-        if new != old and not all(member.is_one_off for member in (old, new) if member):
-            ids_by_stack.setdefault(stack, {})[key] = new.id if new and new.stack == stack else ""
+        old_object = live(view, key)
+        new_object = live(view_after, key)
+        if new_object != old_object and not all(
+            member.is_one_off for member in (old_object, new_object) if member
+        ):
+            object_id = new_object.id if new_object and new_object.stack == stack else _REMOVED
+            ids_by_stack.setdefault(stack, {})[key] = object_id
         if author.atomic and _continues_deployment(view, stack, author):
-            ids_by_stack.setdefault(
-                stack, {}
-            )  # This shows the leader that the client is still there.
-    for stack, ids in ids_by_stack.items():
-        preparations, revision = _choose_revision(
-            view, stack, now, author, is_removal=not any(ids.values())
-        )
-        for change in changes:  # a deployment's report completes its revision
+            # Write the revision even if no object has changed.  Its new time shows the leader that
+            # the client is still sending the deployment.
+            ids_by_stack.setdefault(stack, {})
+    for stack, object_ids in ids_by_stack.items():
+        is_removal = all(object_id == _REMOVED for object_id in object_ids.values())
+        preparations, revision = _choose_revision(view, stack, now, author, is_removal=is_removal)
+        # The write may itself update this revision, as a deployment's final report does.
+        for change in changes:
             if isinstance(change, PutStackRevision) and change.record.id == revision.id:
                 revision = change.record
-        # The store copies each object as it is at that point of the entry.
+        # The store snapshots an object when it applies the `PutStackObject`.  Put those changes
+        # last, so that they capture the objects as they are after the write.
         changes = [
             *preparations,
             *changes,
             PutStackRevision(record=revision),
-            *_put_versions(revision, ids),
+            *_put_versions(revision, object_ids),
         ]
     for stack in dict.fromkeys(stack for stack, _ in touched):
-        if find_data(view, stack) != NO_DATA or is_saved(after, stack):
+        if find_data(view, stack) != NO_DATA or is_saved(view_after, stack):
             changes = [*changes, *track_data(view, changes, now, stack, author.action)]
     return changes
 
@@ -184,7 +194,8 @@ def _choose_revision(
         action = "deploy"
     else:
         action = "change"
-    for last in revisions(view, stack)[-1:]:
+    if history := revisions(view, stack):
+        last = history[-1]
         is_recent = now - last.changed_at < WINDOW and not (last.message or author.message)
         is_open = bool(last.deployment) or is_recent
         if is_open and last.principals and last.deployment == author.deployment:
@@ -238,7 +249,10 @@ def _start_revision(
 
 
 def add_remarks(view: View, changes: Sequence[Change], remarks: Remarks) -> Sequence[Change]:
-    """Add the remarks to each new revision of a client in the result of `recorded`."""
+    """Add the remarks to each revision that a client's write creates.
+
+    `changes` must be a result of `recorded`, and so contain those revisions.
+    """
     if level_of(view.cluster) < PROJECTS_LEVEL:
         return changes
 
@@ -266,8 +280,8 @@ def limit_warnings(view: View, warnings: Iterable[str]) -> tuple[str, ...]:
     texts = list(
         dict.fromkeys(one_line(" ".join(text.split()))[:_MAX_WARNING_CHARS] for text in warnings)
     )
-    if (more := len(texts) - _MAX_WARNINGS) > 0:
-        return (*texts[:_MAX_WARNINGS], f"and {more} more")
+    if (omitted_count := len(texts) - _MAX_WARNINGS) > 0:
+        return (*texts[:_MAX_WARNINGS], f"and {omitted_count} more")
     return tuple(texts)
 
 
@@ -347,17 +361,21 @@ def _make_leader_revision(stack: str, number: int, at: Timestamp, action: str) -
 
 
 def _prune_revisions(view: View, history: Sequence[StackRevision]) -> list[Change]:
-    """Make room for one more revision, and delete the versions that only dropped ones needed."""
+    """Return the deletions that make room for one more revision.
+
+    The oldest revisions are deleted, and so are the object versions that no other revision needs.
+    """
     if len(history) < KEPT:
         return []
     dropped_count = len(history) - KEPT + 1
-    oldest = history[dropped_count]
-    versions = view.stack_objects(oldest.stack).values()
-    inherited = content_at(view, oldest.stack, oldest.number)
+    oldest_kept = history[dropped_count]
+    versions = view.stack_objects(oldest_kept.stack).values()
+    inherited = content_at(view, oldest_kept.stack, oldest_kept.number)
     obsolete = [
         stored
         for stored in versions
-        if stored.number < oldest.number and inherited.get((stored.kind, stored.name)) is not stored
+        if stored.number < oldest_kept.number
+        and inherited.get((stored.kind, stored.name)) is not stored
     ]
     superseded = [
         version
@@ -366,14 +384,20 @@ def _prune_revisions(view: View, history: Sequence[StackRevision]) -> list[Chang
     ]
     if superseded:
         # After `service rollback`, a service uses an older config than its stack has.
-        used = {
+        used_payload_ids = {
             payload_id
             for version in versions
             if version.service
             for payload_id in payload_ids(version.service.spec)
         }
-        spared = {version.object_id: version for version in superseded if version.object_id in used}
-        obsolete = [version for version in obsolete if spared.get(version.object_id) is not version]
+        still_used = {
+            version.object_id: version
+            for version in superseded
+            if version.object_id in used_payload_ids
+        }
+        obsolete = [
+            version for version in obsolete if still_used.get(version.object_id) is not version
+        ]
     return [
         *(Delete(kind=Kind.STACK, id=revision.id) for revision in history[:dropped_count]),
         *(Delete(kind=Kind.STACK_OBJECT, id=version.id) for version in obsolete),

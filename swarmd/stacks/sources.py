@@ -1,4 +1,9 @@
-"""Finds where a stack's services come from, and warns of updates that bypass that source."""
+"""Finds where a stack's services come from, and warns of updates that bypass that source.
+
+A stack's *source* is what deploys it: a user's Compose files, a git branch whose commits swarmd
+deploys, or an app.  A *project* is a stack that was deployed with `swarmd up`, and so follows
+Docker Compose's rules.
+"""
 
 from collections.abc import Iterator
 
@@ -14,7 +19,7 @@ from swarmd.store.view import View
 
 
 def find_branch(view: View, stack: str) -> FollowedBranch | None:
-    """The branch that the stack follows, even if that is suspended."""
+    """Return the git branch that the stack follows, even if following is suspended."""
     branches = (branch for _, branch in list_followed(view.cluster))
     return next((branch for branch in branches if branch.stack == stack), None)
 
@@ -46,7 +51,10 @@ def map_folders(view: View, stack: str) -> dict[str, str]:
 
 
 def find_source(view: View, stack: str) -> Source:
-    """Return what deploys the stack. A branch or an app does until a user deploys other files."""
+    """Return what deploys the stack.
+
+    A branch or an app remains the source until a user deploys other files.
+    """
     branch = find_branch(view, stack)
     sources = [revision.source for revision in revisions(view, stack) if revision.source]
     if branch and not branch.suspension:

@@ -1,6 +1,7 @@
-"""Tells a server that has stopped from a one-shot that has done its work.
+"""Tells a server that has stopped from a one-shot command that has done its work.
 
-A Compose file need not say which of the two a service is, and both may exit with 0.
+A *server* is meant to keep running, and a *one-shot* is meant to exit.  A Compose file need not say
+which of the two a service is, and both may exit with 0.  A *slot* is one replica of a service.
 """
 
 from swarmd.defaults import UPDATE_MONITOR

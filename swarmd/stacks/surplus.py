@@ -1,4 +1,8 @@
-"""Finds the containers that a deployment has yet to stop, and that no new task replaces.  Pure."""
+"""Finds the containers that a deployment has yet to stop, and that no new task replaces.
+
+They are left over after a service was scaled down or removed, or an update was taken back.  This
+module does no I/O.
+"""
 
 from collections.abc import Sequence
 
@@ -11,7 +15,7 @@ from swarmd.store.view import View
 
 
 def list_stopping_services(view: View, stack: str) -> list[str]:
-    """The names of the stack's services that have such containers, removed services included."""
+    """Return the names of the stack's services with surplus containers, even removed services."""
     names = set()
     for service_id, tasks in view.services_with_tasks().items():
         service = view.service(service_id)
@@ -35,13 +39,13 @@ def _has_surplus(view: View, service: Service, placed: Sequence[Task]) -> bool:
     if _has_abandoned_task(view, service, placed):
         return True
     wanted_slots = {key_of(task) for task in view.tasks_of(service.id).values() if task.is_wanted}
-    slots = view.scaled_spec(service).slots
-    is_undecided = slots is not None and len(wanted_slots) > slots
-    return is_undecided or not wanted_slots.issuperset(map(key_of, placed))
+    slot_count = view.scaled_spec(service).slots
+    is_scale_down_pending = slot_count is not None and len(wanted_slots) > slot_count
+    return is_scale_down_pending or not wanted_slots.issuperset(map(key_of, placed))
 
 
 def _has_abandoned_task(view: View, service: Service, placed: Sequence[Task]) -> bool:
-    """Whether a canary or start-first task was taken back, and the leader has yet to stop it."""
+    """Whether a slot still has the new task of an aborted update beside its old task."""
     if service.update_status is not None:
         return False
     wanted_tasks = [task for task in placed if task.is_wanted]

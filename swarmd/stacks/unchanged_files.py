@@ -1,4 +1,7 @@
-"""Warns that a rollback by hand leaves the stack's files as they are.  Pure."""
+"""Warns that the next deployment will undo a manual rollback.  This module does no I/O.
+
+A rollback changes a service, but not the Compose files from which the service was deployed.
+"""
 
 from swarmd.lib.advice import Advice, NextStep
 from swarmd.model.names import BUILT, NAMESPACE_LABEL, STACK_IMAGE_LABEL
@@ -14,13 +17,15 @@ def describe_unchanged_files(view: View, current: ServiceSpec, restored: Service
     if deployed is None or deployed.labels.get(STACK_IMAGE_LABEL) != image:
         return []
     stack = current.labels[NAMESPACE_LABEL]
-    former = restored.labels.get(STACK_IMAGE_LABEL, "")
-    if former not in ("", image) and not any(n.startswith(BUILT) for n in (former, deployed.image)):
+    former_image = restored.labels.get(STACK_IMAGE_LABEL, "")
+    if former_image not in ("", image) and not any(
+        name.startswith(BUILT) for name in (former_image, deployed.image)
+    ):
         cause = (
             f"the files of {stack} still name {image} for {current.name}, so their next "
             "deployment brings it back"
         )
-        step = NextStep(f"write {former} or a mended image into them before you deploy again")
+        step = NextStep(f"write {former_image} or a mended image into them before you deploy again")
     elif deployed.task_template == current.task_template != restored.task_template:
         cause = (
             f"the files of {stack} stay as they are, so their next deployment can bring back "

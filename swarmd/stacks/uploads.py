@@ -1,6 +1,8 @@
-"""Finds the uploads of `swarmd up` that nothing needs.  Pure.
+"""Finds the uploads of `swarmd up` that nothing needs any more.  This module does no I/O.
 
-A config's data stays in the stack's revisions, so a rollback brings it back.  A secret's does not.
+An *upload* is a config or secret that holds a local file which a service mounts.  A deleted
+config's data stays in the stack's revisions, so a rollback can create the config again.  A deleted
+secret's data is gone.
 """
 
 import re
@@ -13,7 +15,8 @@ from swarmd.store.entry import Kind
 from swarmd.store.find import find_newest
 from swarmd.store.view import View
 
-#: The name that `compose.project.mounts` gives an upload, after the name of the stack.
+#: Matches the name of an upload after the stack's name, such as `_file.nginx.conf.1a2b3c4d`.
+#: `compose.project.mounts` builds these names.
 _UPLOAD = re.compile(r"_file\..+\.[0-9a-f]{8}")
 
 
