@@ -57,12 +57,16 @@ class Touched(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     is_status: bool = False
     #: for a volume: the nodes that have a copy, or had one before
     copy_nodes: tuple[NodeID, ...] = ()
-    #: for a node: the home labels that it has gained, provided that nothing else has changed
+    #: for a node: the labels that it has gained as the home of replicas' data (see `homes`); empty
+    #: if anything else has changed too
     new_homes: tuple[str, ...] = ()
 
 
 def touches(touched: Sequence[Touched] | None, kind: Kind) -> bool:
-    """Return whether a batch wrote or deleted an object of this kind, or `touched` is None."""
+    """Return whether a batch may have changed an object of this kind.
+
+    `touched` is None if anything may have changed.
+    """
     return touched is None or kind in map(_KIND, touched)
 
 
@@ -133,10 +137,10 @@ def _list_new_homes(old: Node | None, new: Node) -> tuple[str, ...]:
     # Undo the addition, and see whether that gives the old node.
     other_labels = {key: text for key, text in new.spec.labels.items() if key not in added}
     spec = msgspec.structs.replace(new.spec, labels=other_labels)
-    undone = msgspec.structs.replace(
+    node_without_additions = msgspec.structs.replace(
         new, spec=spec, meta=old.meta, home_changes=old.home_changes, homes=old.homes
     )
-    return tuple(sorted(added)) if undone == old else ()
+    return tuple(sorted(added)) if node_without_additions == old else ()
 
 
 def _stamp_meta(old: Meta | None, index: Version, now: Timestamp, *, spec: bool) -> Meta:

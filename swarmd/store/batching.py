@@ -22,7 +22,7 @@ class Batching:
         self._deadline: Seconds = 0.0
 
     def committed(self, writers: int, now: Seconds) -> None:
-        """Record a commit.  `writers` counts those that were in it or wait for the next."""
+        """Record a commit.  `writers` counts the callers that were in it or wait for the next."""
         self._expected_writers = min(writers, self._max_writes)
         self._deadline = now + min(EACH_S * writers, LONGEST_S)
 

@@ -1,17 +1,19 @@
 """Tells where the data of a sticky slot is, from the records and what the nodes have reported.  Pure.
 
-`locate_data` gives the full answer for a slot.  The leader acts on it, and the scheduler, the
-operations and `swarmd status` explain it to users.  `whereabouts` gives the part of the answer that
-needs no spec, so it also works after the service was removed.
+A *slot* is one replica of a service, and a *sticky* slot stays on the node with its data.
+`locate_data` gives the full answer for a slot.  The leader acts on that answer, and the scheduler,
+the operations and `swarmd status` explain it to users.  `whereabouts` gives the part of the answer
+that needs no spec, so it also works after the service was removed.
 
 There are three sources, which may disagree, for example after the managers were restored:
 
 - The managers' records name each slot's *home*, the node that has its data.
 - Each host remembers when it got or lost a home.  A node *claims* a slot if it remembers getting it,
   but the records do not name it as the home.
-- Each kept volume has a *stamp*, a file that tells which copy of the volume it is.  A copy is the
-  *current* one, an *old* one that was replaced, or a *rival* that may have writes which the current
-  one lacks (see `model.storage.volume_record`).
+- A *kept volume* is a named local volume that a sticky slot writes to.  It has a *stamp*, a file
+  that tells which copy of the volume it is.  A copy is the *current* one, an *old* one that was
+  replaced, or a *rival* that may have writes which the current one lacks (see
+  `model.storage.volume_record`).
 
 A host's memory can keep a slot from starting, and can point to another node.  But whether a task may
 start there is decided by the stamps.  The memory decides alone only where there are no stamps: on a
@@ -121,7 +123,8 @@ class DataLocation(NamedTuple):
     #: volume name → the node with its current copy, if that is not the home.  This includes the
     #: volumes of all services that share the home
     elsewhere: Mapping[str, Node] = {}
-    #: the home's volumes that are not in `elsewhere`; empty if `elsewhere` is empty
+    #: the remaining volumes of the services that share the home, which are not in `elsewhere`;
+    #: empty if `elsewhere` is empty
     rest: Sequence[KeptVolume] = ()
     #: the node that is to become the home, if the verdict is `FOLLOWS`
     target: Node | None = None
@@ -176,8 +179,10 @@ def _list_eligible(view: View, label: str, homes: list[Node]) -> list[Node]:
     if len(homes) <= 1:
         return homes
     current_ids = {record.node_id for record in view.volumes_of_home(label)}
-    current = [node for node in homes if node.id in current_ids]
-    return current if any(node.is_ready for node in current) else homes
+    homes_with_current_copy = [node for node in homes if node.id in current_ids]
+    return (
+        homes_with_current_copy if any(node.is_ready for node in homes_with_current_copy) else homes
+    )
 
 
 def _list_unusable(
@@ -260,14 +265,14 @@ def _has_left(record: VolumeRecord, label: str, home: Node) -> bool:
 
 
 def whereabouts(view: View, label: str) -> Whereabouts:
-    """Return the recorded and the claimed locations of the slot with this `home_label`."""
+    """Return the homes of the slot with this home label, and the nodes that contradict them."""
     return _add_stamps(view, label, _compare_with_host_memory(view, label))
 
 
 def _compare_with_host_memory(view: View, label: str) -> Whereabouts:
     """Return the slot's recorded homes, and the nodes whose hosts remember otherwise."""
     loss = view.losses().get(label)
-    # A home that is gone still overrules the claims from before its time.
+    # Even if the slot has lost its home, claims from before that node became the home are outdated.
     last_bound_at = loss.bound_at if loss else 0
     homes = []
     outdated = []
@@ -278,8 +283,8 @@ def _compare_with_host_memory(view: View, label: str) -> Whereabouts:
             homes.append(node)
             if report and not report.is_home:
                 outdated.append(node)
-            latest = report if report and report.is_home else find_binding(node, label)
-            last_bound_at = max(last_bound_at, latest.at)
+            latest_binding = report if report and report.is_home else find_binding(node, label)
+            last_bound_at = max(last_bound_at, latest_binding.at)
         elif report and report.is_home:
             claimants.append((report.at, node))
     if not claimants:
@@ -309,8 +314,8 @@ def _add_stamps(view: View, label: str, location: Whereabouts) -> Whereabouts:
     home_ids = {node.id for node in location.homes}
     if slot := find_sticky_slot(view, label):
         home = next(iter(location.homes), None)
-        mounted = {volume.name for volume in list_home_volumes(view, *slot, home)}
-        records = [record for record in records if record.name in mounted]
+        mounted_names = {volume.name for volume in list_home_volumes(view, *slot, home)}
+        records = [record for record in records if record.name in mounted_names]
     if home_ids:
         records = [record for record in records if record.node_id in home_ids]
     elif label not in view.losses():
@@ -321,8 +326,12 @@ def _add_stamps(view: View, label: str, location: Whereabouts) -> Whereabouts:
     claimants = [node for node in rivals.values() if node.id not in home_ids]
     if len(claimants) > 1:
         return Contest(location.homes, [], claimants[-1])
-    replaced = {record.node_id for record in records if record.condition is Condition.REPLACED}
-    outdated = [node for node in location.homes if node in location.outdated or node.id in replaced]
+    replaced_node_ids = {
+        record.node_id for record in records if record.condition is Condition.REPLACED
+    }
+    outdated = [
+        node for node in location.homes if node in location.outdated or node.id in replaced_node_ids
+    ]
     return Whereabouts(location.homes, outdated, claimants[0] if claimants else location.claimant)
 
 
@@ -427,10 +436,10 @@ def may_be_newest(view: View, node: Node, name: str, is_user: Callable[[str], bo
     if the node is the home of such a slot, claims it, or was its last home.  It is also True if the
     slot's home is known to have only an old copy.
     """
-    lost_here = (loss.id for loss in view.losses().values() if loss.node_id == node.id)
+    labels_lost_here = (loss.id for loss in view.losses().values() if loss.node_id == node.id)
     nodes_with_old_copy = view.nodes_marked(with_old_copy(name))
-    on_old_copy = (label for other in nodes_with_old_copy for label in other.homes)
-    labels = (*node.homes, *claims(node), *lost_here, *on_old_copy)
+    labels_with_old_copy = (label for other in nodes_with_old_copy for label in other.homes)
+    labels = (*node.homes, *claims(node), *labels_lost_here, *labels_with_old_copy)
     return any(is_user(label) for label in labels)
 
 

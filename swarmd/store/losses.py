@@ -1,11 +1,14 @@
-"""Records that a slot has lost its home, ends that record, and finds its backup and mirror.
+"""Tracks the slots that have lost their home, and finds their backups and mirrors.
 
-What becomes of the slot depends on how the home was lost:
+A *slot* is one replica of a service, such as db.1.  Its *home* is the node that has its data.  That
+node carries the slot's *home label*, such as `swarmd.home.db.1`, which also serves as the slot's
+id.  A *mirror* is a copy of the data that a second node keeps up to date.  A node *claims* a slot
+if its host remembers becoming the home, although the records do not show that.
 
-    the home is removed, and there is a copy      the slot awaits its restore
-    the home is lost in any other way             it starts empty, on a node without an old copy
-
-A restore, the return of the last home, or a user's acceptance ends the loss.
+When a slot loses its only home, a `Loss` is stored.  If the node was removed from the swarm and
+there is a backup or a mirror, the slot waits for a restore.  Otherwise it starts with empty
+volumes, on a node without an outdated copy.  The `Loss` is deleted when the data is restored, when
+the last home returns, or when a user accepts the loss.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -44,7 +47,10 @@ def find_last_backup(view: View, slot: Slot) -> Backup | None:
 
 
 def find_mirror_node(view: View, mirror: Mirror) -> Node | None:
-    """Return the node with the mirror's copy, unless it has left, which deletes its snapshots."""
+    """Return the node with the mirror's copy, or None.
+
+    A node that has left the swarm does not count, because leaving deletes its snapshots.
+    """
     node = view.node(mirror.copy.node_id) if mirror.copy else None
     return None if node is None or node.status.has_left else node
 
@@ -56,6 +62,7 @@ def find_mirror_copy(view: View, slot: Slot) -> Backup | None:
         return None
     _, number = slot
     copy = mirror.copy
+    # `filled` takes the names of the volumes that have files.
     return Backup(
         id="", mode=Mode.LIVE, slot=number, at=copy.at, filled=copy.volumes, is_snapshot=True
     )
@@ -81,7 +88,7 @@ def describe_unreachable_mirror(view: View, slot: Slot) -> str:
 
 
 def find_newest_copy(view: View, slot: Slot) -> Backup | None:
-    """Return the copy that a user's restore takes: the later of the last backup and the mirror's.
+    """Return the copy that a user's restore takes: the last backup or the mirror, if that is newer.
 
     A mirror that cannot be read now is returned only if there is no backup.
     """
@@ -95,14 +102,17 @@ def find_newest_copy(view: View, slot: Slot) -> Backup | None:
 
 
 def find_saved_slot(view: View, record: VolumeRecord) -> Slot | None:
-    """Return the slot that has the newest backup of the volume, among those that have used it."""
+    """Return the slot that has the newest backup of the volume, among those that have used it.
+
+    A backup counts only if the volume had files when it was taken (`Backup.filled`).
+    """
     backups = {slot: find_last_backup(view, slot) for slot in parse_slots(record.homes)}
-    times = {
+    backup_times = {
         slot: backup.at
         for slot, backup in backups.items()
         if backup and record.name in backup.filled
     }
-    return max(times, key=times.__getitem__, default=None)
+    return max(backup_times, key=backup_times.__getitem__, default=None)
 
 
 def parse_slots(labels: Iterable[str]) -> Iterator[Slot]:
@@ -120,7 +130,10 @@ def _list_sole_slots(view: View, node: Node) -> list[Slot]:
 
 
 def list_stranded_slots(view: View, node: Node) -> list[Slot]:
-    """Return the slots of existing services whose data only this node has."""
+    """Return the slots of existing services whose data only this node has.
+
+    A slot is left out if another node claims it, because that node may have the data too.
+    """
     return [
         slot
         for slot in _list_sole_slots(view, node)
@@ -130,7 +143,7 @@ def list_stranded_slots(view: View, node: Node) -> list[Slot]:
 
 
 def keeps_data(view: View, slot: Slot) -> bool:
-    """Return whether a service exists that writes to the disk of this slot's home."""
+    """Return whether the slot's service exists, and writes to the disk of its home."""
     if (spec_and_slot := find_sticky_slot(view, home_label(*slot))) is None:
         return False
     spec, _ = spec_and_slot
@@ -148,13 +161,15 @@ def record_relabelling(
         yield from record_new_home(view, node, label, is_named=True)
     for label in list_switched_homes(view, node, labels):
         loss = view.losses()[label]
-        others = [home.id for home in homes_of(view, label) if home.id != node.id]
-        if others == [loss.node_id] and loss.is_first:
+        other_home_ids = [home.id for home in homes_of(view, label) if home.id != node.id]
+        # `is_first` says that the loss names the node with the lost data.  If that node is the only
+        # home that remains, the slot is back on its data.
+        if other_home_ids == [loss.node_id] and loss.is_first:
             yield from end_loss(view, label)
 
 
 def list_switched_homes(view: View, node: Node, labels: Mapping[str, str]) -> list[str]:
-    """Return the home labels of lost slots that the node gives up while another node has them.
+    """Return the labels of lost slots that this node gives up, and that have another home too.
 
     `labels` are the node's new home labels.
     """
@@ -166,8 +181,9 @@ def record_removal(view: View, node: Node, now: Timestamp) -> Iterator[Change]:
     """Yield the changes to losses when the node is removed from the swarm."""
     for slot in _list_sole_slots(view, node):
         yield from record_loss(view, node, slot, now, is_removed=True)
-    # The node was the last home of these slots, and a user has given their data up.  Record that as
-    # an accepted loss, because otherwise an earlier home would now be taken for the last one.
+    # A user may have taken a home label off this node earlier, and so given up the data on it.  If
+    # the slot has had no home since, store an accepted loss.  Otherwise, once this node is gone, an
+    # earlier home with older data would be taken for the slot's last home.
     for service, number in parse_slots(former_home_labels(node) - view.losses().keys()):
         label = home_label(service, number)
         if was_last_home(view, node, label) and not whereabouts(view, label).claimant:
@@ -211,7 +227,12 @@ def record_loss(
 
 
 def _find_fence_time(view: View, node: Node, label: str) -> Timestamp:
-    """Return when the slot's short lease ends on a home that is down; 0 if it has none."""
+    """Return when a home that is down has killed the slot's task, or 0 if no restore need wait.
+
+    A *lease* is the time for which a home may run a task without hearing from the leader.  A
+    restore on another node waits for the end of the lease only if the lease is short, which means a
+    minute at most.
+    """
     record = view.failovers().get(label)
     lease = record.find_enforced_lease(node) if record else None
     if lease is None or not lease.is_short or node.status.state is not NodeState.DOWN:
@@ -224,8 +245,8 @@ def _find_fence_time(view: View, node: Node, label: str) -> Timestamp:
 def record_new_home(view: View, node: Node, label: str, *, is_named: bool = False) -> list[Change]:
     """Return the changes for a lost slot that is about to get this home without a restore.
 
-    `is_named` says that a user has named the node, and so may have put the data there. That ends
-    the loss, unless there is a backup or a mirror's copy that the user could still restore.
+    `is_named` says that a user has chosen the node, and so may have put the data there.  Such a
+    choice ends the loss, unless there is a backup or a mirror that the user could still restore.
     """
     loss = view.losses().get(label)
     location = whereabouts(view, label)

@@ -2,6 +2,10 @@
 
 `marks_of` derives a set of strings from each node, and the store keeps an index from each string to
 its nodes.  So `View.nodes_marked` finds, say, the managers without scanning all nodes.
+
+A *home* is the node that has the data of one replica of a service, and a *home label* such as
+`swarmd.home.db.1` says so.  A host also *remembers* on its own disk which home labels it has got
+and lost.  An *old copy* is a volume that stayed behind when its data moved to another node.
 """
 
 from swarmd.model.node import Node, NodeState, Role

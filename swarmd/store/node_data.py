@@ -1,8 +1,11 @@
 """Changes a node's homes and old copies, and is the only writer of the labels that show them.
 
-Each function returns the changed node.  A change of a home is recorded with its time, which the
-host then remembers.  `volume_requests` decides what a user's write of a label means for the
-volumes' records.
+A node is the *home* of each slot (replica of a service) whose data it has.  An *old copy* is a
+volume that stayed on the node when its data moved to another node.
+
+Each function returns the changed node.  A change of a home is recorded with its time, and the
+node's host later stores that on its own disk.  `volume_requests` decides what a user's write of a
+label means for the volumes' records.
 """
 
 from collections.abc import Collection, Iterable, Mapping

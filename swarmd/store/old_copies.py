@@ -1,7 +1,8 @@
 """Tells which of the volumes that a spec writes to are marked as old copies on a node.
 
 An *old copy* is what stays on a node when a move or a restore has made another copy of the volume
-the current one.  A task must not write to it.
+the current one.  A task must not write to an old copy.  A *slot* is one replica of a service, and
+its *home* is the node with its data.  Services that share one home are called *sharers*.
 """
 
 from collections.abc import Iterator

@@ -3,8 +3,9 @@
 Every manager derives the events from the entries, so the history adds no entry to the Raft log.  A
 change is an event if it changes the summary of its object.  No decision depends on the history.
 
-What a schedule or the autoscaler does is routine.  Such events go into the log of tasks, so that
-they evict no other change.
+There are two logs of limited size, one for tasks and one for all other objects.  The frequent
+events that schedules and the autoscaler cause go into the log of tasks, so that they do not push
+users' changes out of the other log.
 """
 
 import hashlib

@@ -1,7 +1,8 @@
-"""A table with one row per kind of object, which drives the code common to all kinds.
+"""Describes each kind of stored object, so that generic code can handle all kinds alike.
 
-Applying an entry, snapshots, the drafts of the leader's plans, events and the simulator's checks
-read this table.  A new kind is a row here and a table in `view`.
+`ROWS` has one `Row` for each kind, with the functions that find, list, write and delete such an
+object.  It is used to apply log entries, to make snapshots, to collect the control loop's changes,
+to record events, and by the simulator's checks.  A new kind needs a row here and a table in `view`.
 """
 
 from collections.abc import Callable, Iterable

@@ -5,8 +5,8 @@ decided before it and is not yet in the log.  Requests that arrive while a batch
 are decided together.  They run one after the other, each seeing what those before it did, and go
 into the log as one batch of entries.
 
-So the entries of one term never conflict when they are applied, no plan is refused because somebody
-else wrote in between, and a batch costs one disk write whatever its size.
+So the entries of one Raft term never conflict when they are applied, no write is refused because
+another write came in between, and a batch costs one disk write whatever its size.
 """
 
 from collections.abc import Callable, Sequence
@@ -39,7 +39,7 @@ class Write(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def nothing(_view: View, _now: Timestamp) -> Sequence[Change]:
-    """Decide an empty write, which serves as a read: it is answered once the view is current."""
+    """Decide no changes.  A `Write` with this function only confirms that the view is current."""
     return ()
 
 

@@ -1,6 +1,8 @@
-"""Copies the content of an object into a stack revision when the entry is applied.
+"""Copies objects into stack revisions, and finds the objects of a revision.
 
-The log therefore carries a spec or a config only once, and both records share it in memory.
+A *revision* is a numbered snapshot of a stack.  A log entry only names the objects that a revision
+has changed, and their content is copied when the entry is applied.  So the log carries a spec or a
+config only once, and the object and its snapshot share the content in memory.
 """
 
 from collections.abc import Mapping

@@ -146,9 +146,11 @@ class Store:
         return self._view
 
     def glance(self) -> View:
-        """Return a live view of the committed records; keep nothing from it across an await.
+        """Return the committed records without taking a snapshot, for a quick read.
 
-        This costs nothing, whereas `view` causes the outer tables to be copied after each entry.
+        Unlike the result of `view`, this object changes when the next entry is applied, so do not
+        use it across an await.  It is cheaper, because after `view` the next entry has to copy the
+        outer tables.
         """
         return self._tables
 
@@ -171,7 +173,7 @@ class Store:
 
     @contextlib.contextmanager
     def ringing(self, kind: Kind, ring: Callable[[], None]) -> Iterator[None]:
-        """Within the context, call `ring` after each batch that touched an object of this kind."""
+        """Within the context, call the callback `ring` after each batch that changes this kind."""
         self._kind_subscribers.append((kind, ring))
         try:
             yield
@@ -332,8 +334,8 @@ class Store:
         """Wait briefly for more writes, then commit the batch and answer its callers."""
         try:
             while wait_s := self._batch_delay_s():
-                was_rung = await self._batch_due.wait(wait_s)
-                if not was_rung:
+                was_woken = await self._batch_due.wait(wait_s)
+                if not was_woken:
                     break
             await self._ensure_ready(raft)
             self._fill_batch(batch)
@@ -398,12 +400,12 @@ class Store:
         except Exception as error:
             raise _DecisionFailedError("internal error in the decision of a write") from error
         parts = _split_into_commands(decided)
-        waiting = iter(batch)
+        unanswered = iter(batch)
         # A large batch is split into parts, each of which is one Raft command.  The writes of a part
         # are answered as soon as it is committed.  If a later part fails, all unanswered writes are
         # told "not written", which would be false for those of a committed part.
         for part, command in parts:
-            requests = list(itertools.islice(waiting, len(part)))
+            requests = list(itertools.islice(unanswered, len(part)))
             if command:
                 index = await self._propose_part(raft, part, command)
             else:

@@ -1,7 +1,9 @@
-"""Write access to the replicated records.
+"""Gives write access to the replicated records.
 
-`Tables` is the committed state (`Store`), or a fork of a view on which a plan is tried (`Sequencer`,
-`control`).
+A `Tables` object is either the committed state, which `Store` owns, or a *fork*: a temporary copy
+of a view.  The sequencer and the control loop apply changes to a fork to see their effect before
+they are committed.  Tables are shared between copies, so each method calls `_unshare` before it
+writes.
 """
 
 from collections.abc import Mapping

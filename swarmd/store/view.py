@@ -3,6 +3,10 @@
 Views are copy-on-write: `Tables` copies a shared table before it writes to it.  Task tables have
 two levels (service → tasks, node → tasks), so a write copies the outer mapping and one inner one.
 Large outer mappings are not copied whole (`lib/layered.py`).
+
+Some records are about where data is.  A *slot* is one replica of a service.  Its *home* is the node
+with its data, and its *home label*, such as `swarmd.home.db.1`, serves as its id.  A *kept volume*
+is a named local volume that a slot with a home writes to.
 """
 
 from collections import OrderedDict
@@ -87,7 +91,7 @@ class View:
         self.task_history = NO_TASK_HISTORY
         #: the events of all other objects
         self.object_history = NO_OBJECT_HISTORY
-        #: what only the leader knows, in its control rounds; it is never stored
+        #: which nodes the leader has heard from; set only in the control loop, and never stored
         self.contact = Contact()
         self._nodes: dict[NodeID, Node] = {}
         self._services: MutableMapping[ServiceID, Service] = {}
@@ -255,7 +259,7 @@ class View:
         return self._revisions[name][self._names[name]]
 
     def users(self, payload_id: str) -> Mapping[SpecKey, None]:
-        """Return the versions of specs that name a secret or config, in force or not."""
+        """Return the spec versions that refer to a secret or config, whether current or not."""
         return self._users.get(payload_id, {})
 
     # ---- stacks
@@ -321,7 +325,10 @@ class View:
         return self._losses
 
     def slot_volumes(self) -> Mapping[str, SlotVolumes]:
-        """Return where the slots without a home have their volumes, by the label a home would have."""
+        """Return the records of which node has the volumes of each slot without a home.
+
+        The key is the home label that the slot would have.
+        """
         return self._slot_volumes
 
     def failovers(self) -> Mapping[str, Failover]:
@@ -336,7 +343,7 @@ class View:
         return self._mirrors
 
     def sharers(self, owner: str) -> list[Service]:
-        """Return the services whose `swarmd.shared-home` names this one, by name."""
+        """Return the services whose label `swarmd.shared-home` is `owner`, sorted by name."""
         services = (self._services[service_id] for service_id in self._sharers.get(owner, ()))
         return sorted(services, key=attrgetter("name"))
 

@@ -1,7 +1,12 @@
 """Finds the records of a slot's kept volumes, and stores them.
 
-A *kept volume* is a named local volume that a sticky slot writes to.  Its record says which node has
-the current copy, and which nodes have others (see `model.storage.volume_record`).
+A *slot* is one replica of a service.  A *sticky* slot stays on its *home*, the node with its data,
+and is identified by that node's *home label*, such as `swarmd.home.db.1`.
+
+A *kept volume* is a named local volume that a sticky slot writes to.  Its record says which node
+has the current copy, and which nodes have other copies (see `model.storage.volume_record`).  Each
+copy has a *stamp*, a file with the record's id and a *generation*.  The generation grows when
+another copy becomes the current one.
 """
 
 from collections.abc import Iterator, Mapping
@@ -117,7 +122,8 @@ def find_record_on(view: View, name: str, node_id: str) -> VolumeRecord | None:
 def list_kept_mounts(spec: ServiceSpec) -> tuple[KeptMount, ...]:
     """Return the spec's writable mounts of named volumes on the engine's own disk.
 
-    A folder's store is left out, because `up` and the backups can bring its content back.
+    The volume that holds the uploaded versions of a project's folder is left out, because
+    `swarmd up` and the backups can bring its content back.
     """
     mounts = []
     for mount in list_data_mounts(spec):
@@ -146,10 +152,10 @@ def list_written_sources(spec: ServiceSpec) -> list[str]:
 
 
 def list_kept_names(view: View, spec: ServiceSpec, slot: int, node: Node | None) -> dict[str, str]:
-    """Return the kept volumes of a slot on that node, each with the stack that declares it.
+    """Map the name of each kept volume of a slot on that node to the stack that declares it.
 
-    The volumes of an image are kept only for the first replica, because Compose also discards those
-    of the others.
+    The volumes that an image declares are kept only for the first replica, because Compose also
+    discards them for the other replicas.
     """
     service = view.service_named(spec.name)
     service_id = service.id if service else ServiceID("")
@@ -162,7 +168,10 @@ def list_kept_names(view: View, spec: ServiceSpec, slot: int, node: Node | None)
 
 
 def with_labels(spec: ServiceSpec, labels: Mapping[str, str]) -> ServiceSpec:
-    """Return a task's spec with its service's current labels, whose change replaces no task."""
+    """Return a task's spec with `labels`, the current labels of its service.
+
+    A change of a service's labels replaces no task, so a task's own spec may have outdated labels.
+    """
     return spec if spec.labels == labels else replace(spec, labels=labels)
 
 
@@ -189,7 +198,7 @@ def list_own_volumes(
 def list_home_volumes(
     view: View, spec: ServiceSpec, slot: int, home: Node | None
 ) -> list[KeptVolume]:
-    """Return the result of `list_own_volumes` for all services that share the slot's home."""
+    """Return the kept volumes of all services that share the slot's home, with their records."""
     _, number = home_slot(spec.labels, spec.name, slot)
     by_name = {
         volume.name: volume
@@ -200,7 +209,7 @@ def list_home_volumes(
 
 
 def list_slot_records(view: View, label: str, node: Node) -> list[VolumeRecord]:
-    """Return the records of the slot with this home label, if its home were that node."""
+    """Return the volume records of the slot with this home label, if `node` were its home."""
     if slot := find_sticky_slot(view, label):
         return [volume.record for volume in list_home_volumes(view, *slot, node) if volume.record]
     return view.volumes_of_home(label)
@@ -218,14 +227,16 @@ def _find_record(
     records = view.volumes_named(name)
     if own_record := next((record for record in records if label in record.homes), None):
         return own_record
-    if home and (at_home := find_record_on(view, name, home.id)):
-        return at_home
-    number = label.rpartition(".")[2]
+    if home and (record_at_home := find_record_on(view, name, home.id)):
+        return record_at_home
+    slot_number = label.rpartition(".")[2]
     candidates = []
     for record in records:
         if not stack or record.stack != stack or record.condition is Condition.UNCHECKED:
             continue
-        had_same_slot = any(former.endswith(f".{number}") for former in record.homes)
+        had_same_slot = any(
+            former_label.endswith(f".{slot_number}") for former_label in record.homes
+        )
         if had_same_slot and (is_shared or not _is_in_use(view, record)):
             candidates.append(record)
     return candidates[0] if len(candidates) == 1 else None

@@ -1,4 +1,8 @@
-"""Turns what users do to nodes into transitions of the volumes' records.
+"""Updates the volumes' records when a user changes a node's labels or removes a node.
+
+A *home label*, such as `swarmd.home.db.1`, names the node that has the data of one slot (replica).
+An *old-copy label* marks a volume on a node as outdated.  A *stamp* is the file in a volume that
+tells which copy it is.
 
 A *request* asks that a node's copy of a volume become the current one.  A user makes one in three
 ways:
@@ -52,11 +56,12 @@ def record_requests(view: View, node: Node, labels: Mapping[str, str]) -> Iterat
 
 
 def _list_requested(view: View, node: Node, labels: Mapping[str, str]) -> Iterator[VolumeRecord]:
-    """Yield the records whose copy on the node the new labels ask for."""
+    """Yield the record of each volume whose copy on this node is requested by the new labels."""
     old_copies = read_old_copies(labels)
     for label in _list_chosen_homes(node, labels):
         slot_records = list_slot_records(view, label, node)
-        # Without such a slot, the label does not request a copy that is marked as old.
+        # If no existing service has this slot, the label does not request a copy that is marked as
+        # old.
         if not find_sticky_slot(view, label):
             slot_records = [record for record in slot_records if record.name not in old_copies]
         yield from (
@@ -98,7 +103,7 @@ def accept_copies(view: View, records: Iterable[VolumeRecord], now: Timestamp) -
 
 
 def forget_node(view: View, node: Node) -> Iterator[Change]:
-    """Yield the changes to the records for a node that `view` no longer has.
+    """Yield the changes to the volumes' records for a node that was just removed from `view`.
 
     The node's host may have joined again as another node.
     """
