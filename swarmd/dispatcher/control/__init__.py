@@ -3,17 +3,18 @@
 Invariant: a round's decisions depend only on its inputs, which are the view, the time, and what
 the leader has heard from the nodes.  They are committed together or not at all.
 
-A pass is a pure function that compares what a service should have with what it has.  It returns
-changes, and the time at which it wants to look again.  Delays and attempt counts are kept in the
-records, so a new leader continues where the old one stopped.  `draft` lets each pass see the
-changes of those before it, and `loop` commits the result as one write.  `work_queue` only saves
-work: running the passes on a service that is not due changes nothing.
+A *round* is one iteration of the loop, and handles the services that are due.  A *pass* is a pure
+function that compares what a service should have with what it has.  It returns changes, and the
+time at which it wants to look again.  Delays and attempt counts are kept in the records, so a new
+leader continues where the old one stopped.  `draft` lets each pass see the changes of those before
+it, and `loop` commits the result as one write.  `work_queue` only saves work: running the passes on
+a service that is not due changes nothing.
 
 loop             waits, plans, commits (the only I/O)
 passes           the sequence of passes
 work_queue       which services are due, and when
-dependents       which services wait for which
-draft            a fork on which passes see each other's changes
+dependents       finds the services whose placement depends on a service
+draft            a copy of the store in which passes see each other's changes
 step             what a pass returns
 reasons          attaches reasons to changes
 slots            groups a service's tasks by slot
@@ -24,7 +25,7 @@ enforce          stops tasks whose node no longer fits, orphans those whose node
 drain            moves tasks off a draining node
 rebalance        moves tasks to nodes that have less than their share
 preempt          stops tasks of lower priority to make room
-homes            binds the slots of sticky services to nodes
+homes            pins each slot (replica) of a sticky service to the node with its data
 kept_volumes     moves a sticky slot to the node with its data; says which copy a task must find
 slot_volumes     records which nodes have the volumes of slots that are not sticky
 restart          replaces tasks that ended

@@ -1,5 +1,7 @@
 """Allocates VNIs and subnets to networks, VIPs and ports to services, and addresses.
 
+A VNI is the id of a VXLAN network, and a VIP is a service's virtual address.
+
 `View.holders` indexes the addresses in use, so nothing is searched.  A failed allocation is
 reported in the task's `err` and retried when its service is next processed.
 
@@ -134,9 +136,9 @@ def _overlay_ids(view: View, spec: ServiceSpec) -> list[NetworkID]:
 
 
 def _shared_subnet_ids(view: View, spec: ServiceSpec) -> list[NetworkID]:
-    """Return the node-local networks with one subnet for all nodes.
+    """Return the spec's node-local networks that have one subnet for all nodes, such as a macvlan.
 
-    The engines must not choose addresses there.
+    The leader allocates their addresses, because the engines would choose the same ones.
     """
     return [
         NetworkID(config.target)
@@ -243,16 +245,16 @@ class _Allocation:
         if not waiting:
             return
         pending = TaskState.PENDING
-        unplaced = sum(task.is_wanted for task in tasks if task.status.state is pending)
+        unplaced_count = sum(task.is_wanted for task in tasks if task.status.state is pending)
         has_allocated = False
         for task in waiting:
             spec = self._view.spec_of(task)
             overlays = _overlay_ids(self._view, spec)
             shared = _shared_subnet_ids(self._view, spec)
-            full_network_id = self._find_full_network(overlays, shared, unplaced)
+            full_network_id = self._find_full_network(overlays, shared, unplaced_count)
             if full_network_id is None:
                 yield self._make_pending(task, overlays, shared)
-                unplaced += 1
+                unplaced_count += 1
                 has_allocated = True
             elif not has_allocated:
                 # If this round has allocated a task, wait with the report: the next round knows how

@@ -1,8 +1,11 @@
 """Starts and stops canaries: tasks of a new version that run beside the old ones until promoted.
 
-A canary is a start-first task whose predecessor is not stopped.  So promoting lets the update go
-on, and aborting is a rollback that finds the old tasks still running.  `versions.canary_share`
-says which versions are canaries.
+A canary is the new task of a start-first update, whose predecessor is not stopped yet.  So
+promoting the canaries lets the update go on, and aborting is a rollback that finds the old tasks
+still running.  `versions.canary_share` says which versions are canaries.
+
+A *slot* is one replica, and a *quiet* slot is in a steady state with a single task.  A task is
+*clean* if it is up to date with the spec (see `slots`).
 """
 
 from collections.abc import Iterator
@@ -40,12 +43,12 @@ def start_canaries(view: View, service: Service, share: int, work: Work, now: Ti
         for slot in chain(map(alone, work.quiet), work.slots)
         if len(slot.wanted) == 1 and not is_lost(view, slot.wanted[0])
     ]
-    portion = Portion()
+    batch = Portion()
     for number in free_slots[: max(0, missing_count)]:
         task = new_task(view, service, now, slot=number)
-        if not portion.takes([PutTask(record=task)], Reason(Cause.CANARY)):
+        if not batch.takes([PutTask(record=task)], Reason(Cause.CANARY)):
             break
-    return portion.step()
+    return batch.step()
 
 
 def awaiting(view: View, service: Service, status: UpdateStatus, share: int) -> UpdateStatus:
@@ -74,12 +77,12 @@ def stop_canaries(view: View, service: Service, _now: Timestamp) -> Step:
     """Stop the canaries that have failed or were superseded, and those that hinder a drain."""
     if not canary_shares(view, service):
         return NOTHING
-    portion = Portion()
+    batch = Portion()
     for task, detail in _find_canaries_to_stop(view, service):
         stop = PatchTask(id=task.id, desired_state=TaskState.SHUTDOWN)
-        if not portion.takes([stop], Reason(Cause.CANARY_ENDED, detail)):
+        if not batch.takes([stop], Reason(Cause.CANARY_ENDED, detail)):
             break
-    return portion.step()
+    return batch.step()
 
 
 def _find_canaries_to_stop(view: View, service: Service) -> Iterator[tuple[Task, str]]:

@@ -1,4 +1,8 @@
-"""The work queue's index from a service to the services whose placement depends on it."""
+"""Finds the services that must be scheduled again when another service changes.
+
+A service's placement depends on the services that it waits for, and on those that its NEAR or APART
+constraints name.
+"""
 
 from collections.abc import Iterable
 

@@ -1,8 +1,11 @@
-"""A plan under construction: a fork of the state in which each pass sees earlier passes' changes.
+"""Collects the changes of one round of the control loop, so that they form one write.
+
+The round's *passes*, the functions that decide changes, run one after the other on a temporary copy
+of the store.  So each pass sees the changes of the earlier ones.
 
 The draft tracks which objects the passes touched, and `changes` returns the net change of each.  A
-task that is created, given addresses and placed in one round is one record in the log.  It keeps the
-reason of the first decision, from which the others followed.
+task that is created, given addresses and placed in one round is one record in the log.  That record
+keeps the reason of the first decision, from which the others followed.
 """
 
 from collections.abc import Iterable, Iterator
@@ -22,7 +25,7 @@ from swarmd.store.view import View
 
 
 class Draft:
-    """The state as a plan would leave it."""
+    """The changes of a round so far.  `after` is the store as they would leave it."""
 
     def __init__(self, state: View, now: Timestamp) -> None:
         self.after: Tables = Tables.of(state)

@@ -8,6 +8,9 @@ A task that fits on no other node is still stopped, as in Docker, unless the lab
 the task stays, and its pending replacement shows the reason.
 
 This pass also finishes the moves that `rebalance` starts.
+
+A *slot* is one replica, and its *wanted* tasks are those meant to run.  A *quiet* slot is in a
+steady state with a single wanted task, from which `alone` builds its `Slot` (see `slots`).
 """
 
 import msgspec
@@ -59,11 +62,13 @@ def drain(view: View, service: Service, now: Timestamp) -> Step:
     order = update_config(spec, is_rollback=False).order
     starts_first = order is UpdateOrder.START_FIRST or 0 < spec.replicas <= minimum.count
     running_slots = running_count(service_roster)
-    portion = Portion()
+    batch = Portion()
     for slot in sorted(slots, key=in_order):
-        old = slot.wanted[-1]
-        reason = node_reason(view, old.node_id)
-        if old.is_running and not is_lost(view, old):  # its node is fine, as in a rebalancing
+        old_task = slot.wanted[-1]
+        reason = node_reason(view, old_task.node_id)
+        if old_task.is_running and not is_lost(
+            view, old_task
+        ):  # its node is fine, as in a rebalancing
             changes, reason = _finish_optional_move(view, slot)
         elif len(slot.wanted) > 1:
             changes = _finish_forced_move(slot, minimum)
@@ -78,9 +83,9 @@ def drain(view: View, service: Service, now: Timestamp) -> Step:
             else:
                 running_slots -= 1
                 changes = [*_stop(slot), *new_task_changes]
-        if not portion.takes(changes, reason):
+        if not batch.takes(changes, reason):
             break
-    return portion.step()
+    return batch.step()
 
 
 def _get_min_running(spec: ServiceSpec, service_roster: Roster) -> _MinRunning:
@@ -107,12 +112,12 @@ def _is_moving(view: View, service: Service, slot: Slot) -> bool:
 
 
 def _finish_optional_move(view: View, slot: Slot) -> tuple[list[Change], Reason]:
-    """Stop the old task once the new one is ready.  If the new one cannot run, keep the old one."""
-    new = slot.wanted[0]
-    if new.is_terminal or is_lost(view, new) or _is_unschedulable(new):
+    """Stop the old task once the new task is ready, or stop the new task if it cannot run."""
+    successor = slot.wanted[0]
+    if successor.is_terminal or is_lost(view, successor) or _is_unschedulable(successor):
         return _stop(slot, excluding=slot.wanted[-1]), Reason(Cause.MOVE_FAILED)
-    changes = _stop(slot, excluding=new) if new.is_ready else []
-    return changes, node_reason(view, new.node_id, Cause.REBALANCED)
+    changes = _stop(slot, excluding=successor) if successor.is_ready else []
+    return changes, node_reason(view, successor.node_id, Cause.REBALANCED)
 
 
 def _finish_forced_move(slot: Slot, minimum: _MinRunning) -> list[Change]:
@@ -120,9 +125,9 @@ def _finish_forced_move(slot: Slot, minimum: _MinRunning) -> list[Change]:
 
     They are also stopped if the new one is unschedulable, unless the service's label forbids that.
     """
-    new = slot.wanted[0]
-    if new.is_ready or (_is_unschedulable(new) and not minimum.is_explicit):
-        return _stop(slot, excluding=new)
+    successor = slot.wanted[0]
+    if successor.is_ready or (_is_unschedulable(successor) and not minimum.is_explicit):
+        return _stop(slot, excluding=successor)
     return []
 
 

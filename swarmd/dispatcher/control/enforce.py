@@ -61,7 +61,7 @@ def enforce(view: View, service: Service, now: Timestamp) -> Step:
     }
     if not suspect_nodes:
         return NOTHING
-    portion = Portion()
+    batch = Portion()
     remaining_usage: dict[NodeID, NodeUsage] = {}
     for task in [task for task in tasks if task.node_id in suspect_nodes]:
         node = suspect_nodes[task.node_id]
@@ -81,19 +81,23 @@ def enforce(view: View, service: Service, now: Timestamp) -> Step:
             continue
         remaining_usage[node.id] = usage.plus(task, reserved, -1)
         reason = node_reason(view, node.id, cause)
-        if not portion.takes(_reject(view, service, task, err, now), reason):
+        if not batch.takes(_reject(view, service, task, err, now), reason):
             break
-    return portion.step()
+    return batch.step()
 
 
 def enforce_options(view: View, service: Service, now: Timestamp) -> Step:
-    """Replace tasks whose partner has ended, or whose node has withdrawn a grant."""
+    """Replace the tasks that can no longer run with their container options.
+
+    That happens if the node no longer allows a device or privilege that the task needs.  It also
+    happens when the task's *partner* has ended: the task whose namespaces or volumes it shares.
+    """
     options = {
         version: options_of(stored.spec) for version, stored in view.specs_of(service.id).items()
     }
     if all(entry == NO_OPTIONS for entry in options.values()):
         return NOTHING
-    portion = Portion()
+    batch = Portion()
     for task in filter(_is_enforceable, view.tasks_of(service.id).values()):
         node = view.node(task.node_id)
         if node and (missing := missing_grants(options[task.spec_version], node.grants)):
@@ -104,9 +108,9 @@ def enforce_options(view: View, service: Service, now: Timestamp) -> Step:
             err = f"the task of {partner.service} whose namespaces or volumes it used has ended"
         else:
             continue
-        if not portion.takes(_reject(view, service, task, err, now), reason):
+        if not batch.takes(_reject(view, service, task, err, now), reason):
             break
-    return portion.step()
+    return batch.step()
 
 
 def _meets_original_constraints(view: View, task: Task, node: Node) -> bool:
@@ -155,9 +159,9 @@ def _is_overcommitted(node: Node, usage: NodeUsage, reserved: Reservations) -> b
 def orphan(view: View, tasks: Collection[Task], now: Timestamp) -> Step:
     """Mark tasks ORPHANED whose node was deleted, has left, or has been down for a day.
 
-    That frees their resources.
+    An orphaned task counts as ended, so its addresses and reservations become free.
     """
-    portion = Portion()
+    batch = Portion()
     wake: Wake = None
     node_ids = dict.fromkeys(task.node_id for task in tasks)
     absent_nodes = {node_id: view.node(node_id) for node_id in node_ids if is_away(view, node_id)}
@@ -175,11 +179,9 @@ def orphan(view: View, tasks: Collection[Task], now: Timestamp) -> Step:
             timestamp=now,
             message=message,
         )
-        if not portion.takes(
-            [PatchTask(id=task.id, status=status)], node_reason(view, task.node_id)
-        ):
+        if not batch.takes([PatchTask(id=task.id, status=status)], node_reason(view, task.node_id)):
             break
-    return portion.step(wake)
+    return batch.step(wake)
 
 
 def given_up(node: Node | None, now: Timestamp) -> tuple[Timestamp, str]:

@@ -3,6 +3,9 @@
 A node fits if it satisfies the constraints and is neither down nor draining; one whose session is
 UNKNOWN or DISCONNECTED still counts.  A paused node keeps its task and gets no new one.
 
+Each node is one *slot* of the service.  A slot is *filled* if it has a task that is meant to run,
+or if its restart policy allows no further task.
+
 Source: swarmkit orchestrator/global/global.go.
 """
 
@@ -42,7 +45,7 @@ def on_each_node(
     """Add a task to each eligible node whose slot is not filled; stop those on ineligible nodes."""
     spec = view.spec(service)
     slots = slots_of(view, service)
-    portion = Portion()
+    batch = Portion()
     for node in view.nodes().values():
         slot = slots.pop(node.id, None)
         changes: list[Change] = []
@@ -53,12 +56,12 @@ def on_each_node(
         elif _accepts_new_tasks(spec, node) and not is_filled(slot):
             task = new_task(view, service, now, node_id=node.id)
             changes = [PutTask(record=in_version(view, task, slot_version(view, service, None)))]
-        if changes and not portion.takes(changes, reason):
-            return portion.step()
+        if changes and not batch.takes(changes, reason):
+            return batch.step()
     for slot in slots.values():  # the remaining slots belong to deleted nodes
-        if not portion.takes(removal(slot), node_reason(view, slot.newest.node_id)):
+        if not batch.takes(removal(slot), node_reason(view, slot.newest.node_id)):
             break
-    return portion.step()
+    return batch.step()
 
 
 def fits(spec: ServiceSpec, node: Node) -> bool:
@@ -82,7 +85,7 @@ def _accepts_new_tasks(spec: ServiceSpec, node: Node) -> bool:
 
 
 def _shut_down(view: View, service: Service, slot: Slot | None) -> list[Change]:
-    """Stop the slot's wanted tasks, except spared ones."""
+    """Stop the slot's wanted tasks, except those that may stay while their node is down."""
     wanted = slot.wanted if slot else ()
     stopped = (task for task in wanted if not is_spared(view, service, wanted, task))
     return [PatchTask(id=task.id, desired_state=TaskState.SHUTDOWN) for task in stopped]

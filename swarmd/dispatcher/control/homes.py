@@ -1,4 +1,13 @@
-"""Binds the slots of a sticky service to their nodes, follows their data, and releases them."""
+"""Binds the slots of a sticky service to their nodes, follows their data, and releases them.
+
+A *slot* is one replica of a service.  A *sticky* slot stays on its *home*, the node with its data,
+which has a *home label* such as `swarmd.home.db.1`.  An *old copy* is a volume that stayed behind
+when its data moved to another node.
+
+A service may let its slots move once their home has been down for some time.  The home then gets a
+*lease*: the time for which it may run the slot's task without hearing from the leader.  The slot
+moves only after the lease has ended, so that two tasks never write at once.
+"""
 
 from collections.abc import Collection, Iterator
 
@@ -81,7 +90,8 @@ def move_home(view: View, label: str, node: Node, now: Timestamp) -> Iterator[Ch
 def _unmark_written_copies(view: View, service: Service) -> Iterator[Change]:
     """Remove the mark from each old copy that a task writes to: no other copy has those writes.
 
-    No task is assigned to a marked copy, so the task was there before the mark.
+    The scheduler assigns no task to a marked copy, so such a task was placed before the mark was
+    set.
     """
     reason = Reason(Cause.HOME_BOUND, service.name)
     tasks = view.tasks_of(service.id).values()
@@ -107,9 +117,10 @@ def _correct_homes(view: View, service: Service, now: Timestamp) -> Iterator[Cha
 
 
 def placed_again(view: View, now: Timestamp) -> Iterator[Change]:
-    """Replace the sticky tasks that were about to start when the restored backup was taken.
+    """After a restore, replace the sticky tasks that were starting when the backup was taken.
 
-    Their nodes would start them at once, though the slot may have moved since.
+    Their nodes would start them at once, although the slot may have moved since the backup was
+    taken.
     """
     reason = Reason(Cause.HOME_DOUBTED)
     for service in view.services().values():
@@ -152,7 +163,10 @@ def successor(view: View, service: Service, old: Task, now: Timestamp) -> Task:
 
 
 def dismiss_claims(view: View, now: Timestamp) -> list[Change]:
-    """Record which claims of each node to be a slot's home are overruled by a newer home."""
+    """Return the changes that void outdated claims of hosts to be a slot's home.
+
+    A claim is outdated if the slot has got another home since (see `old_rules.overruled`).
+    """
     return [PutNode(record=node, reason=Reason(Cause.HOME_KEPT)) for node in overruled(view, now)]
 
 
@@ -195,9 +209,10 @@ def leases_on(view: View, node: Node) -> Leases:
 
 
 def _list_aliases(view: View, node: Node, leases: Leases) -> Iterator[tuple[str, Lease]]:
-    """Yield each lease under the label that a task's own spec gives its home.
+    """Yield each lease again, under the home label that follows from its task's own spec.
 
-    A node knows only the task's own spec, and a new `swarmd.shared-home` replaces no task.
+    A change of `swarmd.shared-home` changes the slot's home label, but replaces no task.  The node
+    knows only the task's spec, so it looks the lease up under the former label.
     """
     for task in view.tasks_on(node.id).values():
         service = None if task.is_terminal else view.service(task.service_id)
@@ -215,7 +230,7 @@ def release_homes(view: View, service: Service, now: Timestamp) -> Step:
         return NOTHING
     move_delay = lease.kill_after + LEASE_MARGIN
     changed_nodes: dict[NodeID, Node] = {}
-    losses: list[Change] = []
+    loss_changes: list[Change] = []
     wake: Wake = None
     restored_at = view.cluster.restored_at if view.cluster else 0
     for task in view.tasks_of(service.id).values():
@@ -232,14 +247,16 @@ def release_homes(view: View, service: Service, now: Timestamp) -> Step:
                 wake = earliest(wake, release_at)
             else:
                 label = home_label(service.name, task.slot)
-                latest = changed_nodes.get(node.id, node)
-                changed_nodes[node.id] = remove_homes(view, latest, [label], now)
+                latest_record = changed_nodes.get(node.id, node)
+                changed_nodes[node.id] = remove_homes(view, latest_record, [label], now)
                 updated_homes = (changed_nodes.get(home.id, home) for home in homes(view, task))
                 if not any(label in home.homes for home in updated_homes):
-                    losses += record_loss(view, node, (service.name, task.slot), now)
+                    loss_changes += record_loss(view, node, (service.name, task.slot), now)
     reason = Reason(Cause.HOME_LOST, service.name)
-    nodes = (PutNode(record=node) for node in changed_nodes.values())
-    changes = tuple(msgspec.structs.replace(change, reason=reason) for change in (*nodes, *losses))
+    node_changes = (PutNode(record=node) for node in changed_nodes.values())
+    changes = tuple(
+        msgspec.structs.replace(change, reason=reason) for change in (*node_changes, *loss_changes)
+    )
     return Step(changes=changes, wake_at=wake)
 
 

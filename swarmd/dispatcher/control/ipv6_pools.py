@@ -24,7 +24,8 @@ def ipv6_subnet(
     """Return a free subnet of the first pool that has one, or None if all are exhausted.
 
     The search starts after subnet number `serial`, so a removed network's subnet is reused last.
-    It avoids each node's ranges as far as the pools allow.
+    `nodes` has, for each node, the address ranges that its host uses.  They are avoided as far as
+    the pools allow.
     """
     lengths = {}
     for pool in pools:

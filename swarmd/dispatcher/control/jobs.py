@@ -1,11 +1,13 @@
-"""The passes of jobs, whose tasks run to completion and do each slot's work once per run.
+"""Creates and stops the tasks of jobs, which run to completion.
 
-A run is what Docker calls an iteration.  A new run begins when a client changes what the tasks are
-made from, as when a deployment brings a new script.  New labels or another number of completions
-begin no run.  Nor does new data in a secret or config, which the next run gets.
+A job has one *slot* for each completion that it needs, or for each node if it is global.  Each
+slot's work is done once per *run*, which is what Docker calls an iteration.  A new run begins when
+a client changes what the tasks are made from, as when a deployment brings a new script.  New labels
+or another number of completions begin no run.  Nor does new data in a secret or config, which the
+next run gets.
 
-A slot's work is done when one of its tasks of this run has completed.  The tasks themselves are the
-record of that, so a new leader counts as the old one did.
+A slot's work is done when one of its tasks of this run has completed.  The completed tasks stay in
+the store, so a new leader finds the same slots done as the old leader did.
 
 A scheduled job starts at run 0, which does no work: nothing runs before the first due time.  The
 start time of the current run shows which due times have passed.
@@ -116,19 +118,19 @@ def is_before_its_first_run(view: View, service: Service) -> bool:
 def retire(view: View, service: Service, _now: Timestamp) -> Step:
     """Ask tasks to stop that belong to an earlier run, or whose work another task has done."""
     assert service.job is not None, service.id
-    done = completed(view, service)
+    done_slots = completed(view, service)
     overlaps = overlaps_runs(view.spec(service).labels)
-    portion = Portion()
+    batch = Portion()
     for task in [task for task in view.tasks_of(service.id).values() if task.is_wanted]:
         is_current_run = task.job_iteration == service.job.iteration
-        if is_current_run and key_of(task) not in done:
+        if is_current_run and key_of(task) not in done_slots:
             continue
         if overlaps and not is_current_run and may_run(view, task):
             continue
         stop = PatchTask(id=task.id, desired_state=TaskState.SHUTDOWN)
-        if not portion.takes([stop], Reason(Cause.WORK_OBSOLETE)):
+        if not batch.takes([stop], Reason(Cause.WORK_OBSOLETE)):
             break
-    return portion.step()
+    return batch.step()
 
 
 def expire(view: View, service: Service, now: Timestamp) -> Step:
@@ -140,7 +142,7 @@ def expire(view: View, service: Service, now: Timestamp) -> Step:
     limit = time_limit(view.spec(service).labels)
     if not limit or level_of(view.cluster) < ATTEMPTS_LEVEL:
         return NOTHING
-    portion = Portion()
+    batch = Portion()
     deadlines = []
     is_waiting = False
     for task in view.tasks_of(service.id).values():
@@ -153,11 +155,9 @@ def expire(view: View, service: Service, now: Timestamp) -> Step:
             is_waiting = True
         else:
             overdue = msgspec.structs.replace(task.asked_to(TaskState.SHUTDOWN), is_overdue=True)
-            if not portion.takes([PutTask(record=overdue)], Reason(Cause.TIME_LIMIT)):
+            if not batch.takes([PutTask(record=overdue)], Reason(Cause.TIME_LIMIT)):
                 break
-    return msgspec.structs.replace(
-        portion.step(min(deadlines, default=None)), is_waiting=is_waiting
-    )
+    return msgspec.structs.replace(batch.step(min(deadlines, default=None)), is_waiting=is_waiting)
 
 
 def replicated_job(view: View, service: Service, now: Timestamp) -> Step:
@@ -167,27 +167,27 @@ def replicated_job(view: View, service: Service, now: Timestamp) -> Step:
     mode = view.spec(service).mode.replicated_job or ReplicatedJob()
     total = mode.total_completions or 0
     max_concurrent = mode.max_concurrent or 0
-    done = completed(view, service)
-    busy = _busy_slots(view, service)
+    done_slots = completed(view, service)
+    busy_slots = _busy_slots(view, service)
     slots = slots_of(view, service).values()
-    portion = Portion()
+    batch = Portion()
     for slot in slots:
-        if slot.number <= total or slot.number in done:
+        if slot.number <= total or slot.number in done_slots:
             continue
         # A task that has not ended may still complete, and that must stay on record.
         has_ended = all(task.is_terminal for task in slot.tasks)
         changes = removal(slot) if has_ended else _stop(slot)
-        if not portion.takes(changes, Reason(Cause.WORK_OBSOLETE)):
-            return portion.step()
-    given_up = {slot.number for slot in slots if _has_given_up(view, service, slot)}
-    settled = given_up | done | busy
-    remaining = (number for number in range(1, total + 1) if number not in settled)
-    startable_count = max(0, max_concurrent - len(busy))
-    for number in itertools.islice(remaining, startable_count):
+        if not batch.takes(changes, Reason(Cause.WORK_OBSOLETE)):
+            return batch.step()
+    given_up_slots = {slot.number for slot in slots if _has_given_up(view, service, slot)}
+    settled_slots = given_up_slots | done_slots | busy_slots
+    remaining_slots = (number for number in range(1, total + 1) if number not in settled_slots)
+    startable_count = max(0, max_concurrent - len(busy_slots))
+    for number in itertools.islice(remaining_slots, startable_count):
         task = new_task(view, service, now, slot=number)
-        if not portion.takes([PutTask(record=task)], Reason(Cause.WORK_LEFT)):
+        if not batch.takes([PutTask(record=task)], Reason(Cause.WORK_LEFT)):
             break
-    return portion.step()
+    return batch.step()
 
 
 def _stop(slot: Slot) -> Iterator[Change]:
@@ -199,7 +199,7 @@ def global_job(view: View, service: Service, now: Timestamp) -> Step:
     """Create a task on each eligible node that has not completed the run, while the run is open."""
     if is_before_its_first_run(view, service):
         return NOTHING
-    settled = completed(view, service) | _busy_slots(view, service)
+    settled_slots = completed(view, service) | _busy_slots(view, service)
     is_open = _is_run_open(view, service, now)
 
     def is_filled(slot: Slot | None) -> bool:
@@ -207,7 +207,7 @@ def global_job(view: View, service: Service, now: Timestamp) -> Step:
             return True
         if slot is None:
             return False
-        return key_of(slot.newest) in settled or _has_given_up(view, service, slot)
+        return key_of(slot.newest) in settled_slots or _has_given_up(view, service, slot)
 
     return on_each_node(view, service, now, is_filled)
 

@@ -1,8 +1,13 @@
 """Decides what a rollback keeps: a service's home, its named volumes, and its stack's protection.
 
-These settings describe the data, which does not go back with the spec.  So every rollback, of a
-service or of a stack, manual or automatic, passes the former specs through `keep_data_settings`.
-`stacks.kept_protection` applies the same rules to the specs that clients send.
+A service's *home* is the node that has its data, and a *sticky* service stays on that node.
+Services can share the home of one of them, its *owner*.  A stack's *protection* consists of the
+labels for backups and mirrors that `swarmd protect` sets.
+
+These settings describe the data, which a rollback of the spec leaves where it is.  So every
+rollback, of a service or of a stack, manual or automatic, passes the former specs through
+`keep_data_settings`.  `stacks.kept_protection` applies the same rules to the specs that clients
+send.
 """
 
 import posixpath
@@ -57,16 +62,17 @@ def keep_data_settings(
     # This maps each protected service that the rollback removes to the one that takes its home.
     heirs: dict[str, str] = {}
     for name, spec in specs.items():
-        if home_spec := _find_keeper(spec, former, replaced):
+        if home_spec := _find_spec_with_data(spec, former, replaced):
             specs[name] = _at_home_of(home_spec, spec)
             if home_spec.name not in former and is_protected(home_spec.labels):
                 heirs.setdefault(home_spec.name, name)
-    # A home whose owner the rollback removes would get no more copies, so its heir becomes the
-    # owner.
+    # The owner's labels ask for the home's backups and mirror.  So if the rollback removes the
+    # owner, its heir becomes the owner.
     for name, spec in specs.items():
         if heir := heirs.get(spec.labels.get(SHARED_HOME, "")):
             specs[name] = add_labels(spec, {SHARED_HOME: heir})
-    # The owner of a home has its backups and its mirror, even if it mounts nothing itself.
+    # The owner must keep its home even if it mounts nothing itself, because its labels ask for the
+    # home's backups and mirror.
     owners = {spec.labels.get(SHARED_HOME) for spec in specs.values()}
     for spec in replaced:
         is_owner = spec.name in owners and spec.labels.get(SHARED_HOME) == spec.name
@@ -78,8 +84,8 @@ def keep_data_settings(
 def restore_version(view: View, service: Service, to: StoredSpec, *, is_manual: bool) -> StoredSpec:
     """Return the version that one service gets when it goes back to `to`.
 
-    If any setting is kept, the result is a new version, because the nodes already know `to` as it
-    is.
+    If any setting is kept, the result is a new version, because the nodes already have `to`, and a
+    version's spec must not change.
     """
     current = view.spec(service)
     if _describe_data_settings(current) == _describe_data_settings(to.spec):
@@ -123,12 +129,12 @@ def keep_named_volumes(current: ServiceSpec, spec: ServiceSpec) -> ServiceSpec:
         _get_path(mount) for mount in spec.mounts if mount.source or mount.type != "volume"
     }
     prefix = f"{current.labels.get(NAMESPACE_LABEL, current.name)}_{UNNAMED}"
-    named = [mount for mount in current.mounts if mount.source.startswith(prefix)]
+    named_mounts = [mount for mount in current.mounts if mount.source.startswith(prefix)]
     if not is_compose(current):
-        adopted = read_adopted_paths(current.labels)
-        named = [mount for mount in named if _get_path(mount) in adopted]
+        adopted_paths = read_adopted_paths(current.labels)
+        named_mounts = [mount for mount in named_mounts if _get_path(mount) in adopted_paths]
     return add_named_volumes(
-        spec, [mount for mount in named if _get_path(mount) not in taken_paths]
+        spec, [mount for mount in named_mounts if _get_path(mount) not in taken_paths]
     )
 
 
@@ -211,7 +217,7 @@ def _lacks_home(spec: ServiceSpec) -> bool:
     return spec.mode.kind is ModeKind.REPLICATED and not is_sticky(spec.labels)
 
 
-def _find_keeper(
+def _find_spec_with_data(
     spec: ServiceSpec, former: Mapping[str, ServiceSpec], replaced: Sequence[ServiceSpec]
 ) -> ServiceSpec | None:
     """Return the replaced spec whose home holds the data that the former `spec` uses.

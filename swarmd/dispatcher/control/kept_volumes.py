@@ -1,15 +1,20 @@
-"""Makes the slots' homes agree with their volumes' records, and tells tasks what to expect.
+"""Keeps each slot's home in line with its volumes' records, and tells tasks which copy to expect.
 
-`follow_data` handles four cases.  If the home has a volume without a record, the volume gets one,
-and no task restarts for that.  If a user has asked for the home's copy, that copy begins a new
+A *slot* is one replica of a service.  A *sticky* slot stays on its *home*, the node with its data.
+A *kept volume* is a named local volume that such a slot writes to.  The slot's *own* volumes are
+those that its spec mounts.  Its *home volumes* also include those of other services that share the
+home.  Each copy of a volume has a *stamp*, a file with the id of the volume's record and a
+*generation* number.  The stamp tells the current copy from an outdated one.
+
+`follow_data` handles four cases.  If the home has a volume without a record, the volume gets a
+record, and no task restarts.  If a user has asked for the home's copy, that copy begins a new
 generation.  If all of the slot's data is on another node, that node becomes the home.  If only some
-of it is, the slot waits (`scheduler.misplaced_data`).
+of the data is there, the slot waits (`scheduler.misplaced_data`).
 
-`expect_copies` gives each newly placed task the stamps that its node must find.  A stamp names a
-volume's record and a generation, so it tells the current copy of a volume from an outdated one.
+`expect_copies` stores in each newly placed task (`Task.copies`) the stamps that its node must find.
 
-Both passes apply to sticky services, in a swarm that keeps volume records.  The caller must apply
-each change to `view` before it asks for the next.
+Both functions apply to sticky services, in a swarm that keeps volume records.  The caller must
+apply each change to `view` before it asks for the next.
 """
 
 from collections.abc import Iterator, Sequence
@@ -49,7 +54,7 @@ from swarmd.store.volume_records import (
 
 
 def follow_data(view: View, service: Service, now: Timestamp) -> Iterator[Change]:
-    """Settle the home of each slot, and replace the tasks that could not start there."""
+    """Correct the home of each slot, and replace the tasks whose expected stamps are outdated."""
     spec = view.spec(service)
     by_slot: dict[int, list[Task]] = {slot: [] for slot in range(1, spec.replicas + 1)}
     for task in view.tasks_of(service.id).values():
@@ -90,11 +95,12 @@ def _settle_home(
     for volume in volumes:
         yield from _take_home_copy(view, volume, label, home, tasks, now)
     location = locate_data(view, spec, slot)
-    is_settled = all(task.node_id in ("", home.id) for task in tasks)
+    are_tasks_at_home = all(task.node_id in ("", home.id) for task in tasks)
+    is_home_disputed = location.nodes.is_in_doubt
     if location.target:
         yield from evict_slots(view, home, [label], now)
         yield from move_home(view, label, location.target, now)
-    elif location.verdict is Verdict.IN_PLACE and is_settled and not location.nodes.is_in_doubt:
+    elif location.verdict is Verdict.IN_PLACE and are_tasks_at_home and not is_home_disputed:
         for volume in location.own:
             yield from _adopt(view, volume, label, home, now)
 
@@ -105,9 +111,10 @@ def _bind_to_data(
     """Bind a slot without a home to the node that has its data, unless it awaits a restore."""
     if location.target is None:
         return
-    if not location.rest:
-        # The home that the slot lost had only an old copy, because the data lived on under another
-        # name.
+    is_all_data_on_target = not location.rest
+    if is_all_data_on_target:
+        # If the slot has lost a home, no data was lost with it.  That node had only an outdated
+        # copy, and a service with another name kept using the data on the target node.
         yield from end_loss(view, label)
     loss = view.losses().get(label)
     if not (loss and loss.awaits_restore):
@@ -123,17 +130,19 @@ def _take_home_copy(
         return
     former_node = view.node(record.node_id) if record.node_id != home.id else None
     if record.requested_node == home.id:
-        # A request by label alone stops no task.  But the slot's next task must not run beside
-        # those that write to the former copy.
+        # Choosing a copy through a node label does not stop the tasks that write to the former
+        # copy.  So wait until the slot has a task to place, and then stop those tasks first.
         if former_node and _has_writer(view, record, former_node):
             if all(task.node_id for task in tasks):
                 return
             yield from evict_slots(view, former_node, [label], now)
         yield from _begin_generation(view, record, label, home, now)
     elif former_node and any(_writes_unchecked(view, task, record, home) for task in tasks):
-        chosen = volume_record.request(record, home.id)
+        requested_record = volume_record.request(record, home.id)
         is_contested = find_current_node(view, record) is not None
-        yield from _begin_generation(view, chosen, label, home, now, is_contested=is_contested)
+        yield from _begin_generation(
+            view, requested_record, label, home, now, is_contested=is_contested
+        )
 
 
 def _has_writer(view: View, record: VolumeRecord, node: Node) -> bool:
@@ -212,8 +221,8 @@ def _adopt(
     """Record that the slot uses the home's volume, and create the volume's record if it has none."""
     record = volume.record
     if record and record.node_id == home.id:
-        # A record lists only a limited number of slots.  If we added a slot to a full record, it
-        # would push out another slot, which the next round would add again.
+        # A record lists only a limited number of slots.  Adding a slot to a full record would push
+        # out another slot, which the next round of the control loop would add again.
         if not record.is_full:
             yield from store_record(view, volume_record.add_home(record, label, volume.stack))
     elif not (record or volume.name in home.old_copies) and can_stamp(view, home):
@@ -232,7 +241,10 @@ def _make_record(
 
 
 def _is_obsolete(view: View, task: Task) -> bool:
-    """Return whether the task has yet to start, and its node would refuse it for its stamps."""
+    """Return whether the task has not started, and its expected stamps are out of date.
+
+    Its node would refuse to start it.  The same holds if one of its volumes has become unusable.
+    """
     if not (task.copies and task.is_active) or task.has_process:
         return False
     for expected in task.copies:
@@ -244,10 +256,10 @@ def _is_obsolete(view: View, task: Task) -> bool:
 
 
 def expect_copies(view: View, service: Service, now: Timestamp) -> Iterator[Change]:
-    """Give each task that this round has placed the stamps that its node has to find.
+    """Store in each task that was just placed the stamps that its node has to find.
 
-    This pass must run before `bind_homes`, because it treats a slot that has no home yet
-    differently: the slot's first task then claims the volumes of all services that share the home.
+    This must run before `bind_homes`, because it treats a slot that has no home yet differently:
+    the slot's first task then claims the volumes of all services that share the home.
     """
     labels = view.spec(service).labels
     tasks = view.tasks_of(service.id).values()
@@ -263,11 +275,11 @@ def expect_copies(view: View, service: Service, now: Timestamp) -> Iterator[Chan
         for volume in list_volumes(view, spec, task.slot, node):
             yield from _add_reason(_claim(view, volume, label, node, now), reason)
         records = (volume.record for volume in list_own_volumes(view, spec, task.slot, node))
-        copies = tuple(
+        expected_stamps = tuple(
             record.expect(node.id) for record in records if record and record.node_id == node.id
         )
-        if copies and can_stamp(view, node):
-            yield PutTask(record=replace(task, copies=copies), reason=reason)
+        if expected_stamps and can_stamp(view, node):
+            yield PutTask(record=replace(task, copies=expected_stamps), reason=reason)
 
 
 def _claim(

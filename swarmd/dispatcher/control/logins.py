@@ -1,4 +1,8 @@
-"""Keeps a service's registry credentials: for each registry, the newest that a client sent."""
+"""Keeps a service's registry credentials: for each registry, the newest that a client sent.
+
+A rollback may return to an image in another registry, so the service also keeps the credentials for
+its last version that worked.
+"""
 
 from collections.abc import Iterable
 

@@ -1,4 +1,9 @@
-"""The control loop: wait for a change or the next wake-up, plan, commit, repeat."""
+"""Runs the leader's control loop.
+
+The loop waits for a change in the store, or for a time that an earlier decision has asked for.  It
+then runs one *round*: `passes.control` decides the changes for the services that are due, and they
+are committed as one write.
+"""
 
 import asyncio
 import logging
@@ -63,7 +68,7 @@ class ControlLoop:
             unwatch()
 
     def heard(self) -> None:
-        """Requeue the waiting services, because a silent node has reported."""
+        """Requeue the waiting services, because a node that was silent has reported again."""
         self._work_queue.release_waiting()
         self._changed.set()
 

@@ -1,4 +1,9 @@
-"""Finds the data that a new image may have migrated, and that a rollback gives to an old one."""
+"""Detects when a rollback would start an old image on data that a newer image may have migrated.
+
+The `describe_*` functions return such a *risk* as a clause for a message, or "" if there is none.
+A version of a service is *proven* once its tasks were seen to work, and the *last good* version is
+the one that was proven last (see `versions`).
+"""
 
 import re
 from collections.abc import Iterator, Sequence
@@ -42,9 +47,9 @@ def _describe_awaited_job(view: View, service: Service, target: StoredSpec) -> s
         view.service_named(name) for name in conditions if conditions[name] is Condition.COMPLETED
     )
     for job in filter(None, jobs):
-        is_newer = (view.current(job).proven_at or 0) > (target.proven_at or 0)
+        is_job_proven_later = (view.current(job).proven_at or 0) > (target.proven_at or 0)
         rollback_target = way_back(view, job)
-        if not is_newer or rollback_target is None:
+        if not is_job_proven_later or rollback_target is None:
             continue
         if risk := describe_completed_job(view, job, rollback_target):
             return risk
@@ -119,12 +124,12 @@ def _may_write_new_format(view: View, writer: Service, target: StoredSpec) -> bo
     and has the same image in all its versions.  `target` has then worked beside that very image.
     """
     current = view.current(writer)
-    is_familiar = (
+    has_worked_beside_target = (
         writer.meta.created_at <= (target.proven_at or 0)
         and repository_of(current.spec.image) != repository_of(target.spec.image)
         and all(is_same_image(stored, current) for stored in view.specs_of(writer.id).values())
     )
-    return shares_format(current, target) and not is_familiar
+    return shares_format(current, target) and not has_worked_beside_target
 
 
 def describe_stack_risk(view: View, service: Service, restored: Sequence[StoredSpec]) -> str:

@@ -1,13 +1,17 @@
 """Judges the tasks of an update: which of them have failed, and when they have shown that they work.
 
 An update watches the tasks that it made: the tasks created since it began, other than restarts.  If
-their version is untried, it also watches the tasks that an interrupted update was watching.  A
-server's task has worked once it has run for the monitor period.  A task that runs to completion has
-worked once it exits with 0, however long that takes.
+their version is *untried*, which means that it has never been seen to work, the update also watches
+the tasks that an interrupted update was watching.  A server's task has worked once it has run for
+the monitor period.  A task that runs to completion has worked once it exits with 0, however long
+that takes.
 
 If a task of an untried version crashes after its monitor period, that alone does not fail the
 update.  The update waits until the restarted task has run longer than the first, and fails if that
 crashes too.  The crash of a canary counts however late it comes.
+
+A *slot* is one replica of the service.  The *answer check* compares a new version's HTTP responses
+with those of the last version that worked.
 """
 
 from collections.abc import Iterator, Sequence
@@ -112,13 +116,17 @@ class Monitor:
         view = self._view
         service = self._service
         recorded_ids = self._status.failed_tasks
-        ended = [task for task in self.tasks if task.is_terminal and task.id not in recorded_ids]
-        failed = [task for task in ended if task.has_failed]
-        exited = [task for task in ended if task.state is TaskState.COMPLETE]
-        if exited and not is_exit_success(view, service):
-            failed += exited
+        ended_tasks = [
+            task for task in self.tasks if task.is_terminal and task.id not in recorded_ids
+        ]
+        failed_tasks = [task for task in ended_tasks if task.has_failed]
+        exited_tasks = [task for task in ended_tasks if task.state is TaskState.COMPLETE]
+        if exited_tasks and not is_exit_success(view, service):
+            failed_tasks += exited_tasks
         failed_ids = [
-            task.id for task in _exclude_lost(failed, self.tasks) if self._counts_as_failure(task)
+            task.id
+            for task in _exclude_lost(failed_tasks, self.tasks)
+            if self._counts_as_failure(task)
         ]
         failed_ids += [
             task.id
@@ -181,7 +189,8 @@ class Monitor:
         """Whether a watched task is on a node that may have lost it without saying so yet."""
         view = self._view
         placed = (task for task in self.tasks if task.is_active and task.takes_room)
-        # A spared task must not suspend the update's deadline until its node returns.
+        # A task on a node that is down does not count.  It may stay wanted until the node returns,
+        # and must not suspend the update's deadline for that long.
         return not all(is_confirmed(view, task) or is_away(view, task.node_id) for task in placed)
 
 
@@ -232,16 +241,16 @@ def _was_server(view: View, service: Service) -> bool:
     """Return whether the tasks of earlier versions ran until they were stopped."""
     cleanliness = Cleanliness(view, service)
     specs = view.specs_of(service.id)
-    states = {
+    old_task_states = {
         task.state
         for task in view.tasks_of(service.id).values()
         if task.running_at
         and not cleanliness.is_clean(task)
         and not specs[task.spec_version].is_untried
     }
-    if TaskState.COMPLETE in states:
+    if TaskState.COMPLETE in old_task_states:
         return False
-    return TaskState.RUNNING in states or TaskState.SHUTDOWN in states
+    return TaskState.RUNNING in old_task_states or TaskState.SHUTDOWN in old_task_states
 
 
 def has_run(task: Task) -> bool:

@@ -1,4 +1,10 @@
-"""Finds the slots that an update has yet to bring in line with the spec."""
+"""Finds the slots that an update has yet to bring in line with the spec.
+
+A *slot* is one replica of a service, and its *wanted* tasks are those meant to run.  A task is
+*clean* if it matches the current spec, and a slot with an outdated task is *dirty*.  A *quiet* slot
+is in a steady state, and is represented only by its single wanted task (see `slots`).  A version is
+*untried* until it has been seen to work.
+"""
 
 from collections.abc import Container, Sequence
 
@@ -46,20 +52,24 @@ def work_of(view: View, service: Service, clean: Cleanliness, now: Timestamp) ->
         if slot.wanted or is_given_up(view, service, slot, now)
     ]
     version = service.spec_version
-    quiet = [
+    outdated_quiet_tasks = [
         task
         for task in service_roster.quiet_tasks()
         if task.spec_version != version
         and not clean.is_clean(task)
         and not _is_node_skipped(view, service, task.node_id)
     ]
-    if quiet:  # scanning the history is expensive
+    if outdated_quiet_tasks:  # scanning the history is expensive
         failed_slots = _find_failed_slots(view, service, now)
-        quiet = [task for task in quiet if key_of(task) not in failed_slots]
+        outdated_quiet_tasks = [
+            task for task in outdated_quiet_tasks if key_of(task) not in failed_slots
+        ]
     untried_versions = {
         version for version, stored in view.specs_of(service.id).items() if stored.is_untried
     }
-    untried_slots = [alone(task) for task in quiet if task.spec_version in untried_versions]
+    untried_slots = [
+        alone(task) for task in outdated_quiet_tasks if task.spec_version in untried_versions
+    ]
     dirty_slots = []
     for slot in sorted((*slots, *untried_slots), key=in_order):
         if not _is_dirty(slot, clean):
@@ -71,7 +81,7 @@ def work_of(view: View, service: Service, clean: Cleanliness, now: Timestamp) ->
     return Work(
         count=service_roster.quiet_count + len(slots),
         quiet=sorted(
-            (task for task in quiet if task.spec_version not in untried_versions),
+            (task for task in outdated_quiet_tasks if task.spec_version not in untried_versions),
             key=lambda task: (task.slot, task.node_id),
         ),
         slots=dirty_slots,

@@ -1,4 +1,7 @@
-"""The leader's decisions: a sequence of passes over the services affected by a change.
+"""Decides one round of the control loop, by running passes over the services that are due.
+
+A *pass* is a pure function that decides one kind of change, such as restarting ended tasks.  A
+service is *dirty* if a change may have affected it.  The passes run in this order:
 
     of a service:  orphan → enforce_options → track_volumes → remove_successors → renew → enforce
                    → prove_before_canary → stop_canaries → drain → restart → replicated | global
@@ -12,9 +15,9 @@
 After a user's order to stop, start or restart a service, `stop_tasks` and `start_tasks` come first.
 Stopped and one-off services skip most passes.
 
-Each pass sees the cluster as those before it would leave it, so a new service goes from its spec to
-placed tasks in one commit.  Looking at a service that nothing touched changes nothing:
-`control(dirty) == control(all)` is a property test.
+Each pass sees the cluster as the earlier passes would leave it, so a new service goes from its spec
+to placed tasks in one commit.  Running the passes on a service that is not dirty changes nothing.
+A property test checks that.
 """
 
 from collections.abc import Callable
@@ -94,7 +97,7 @@ class DirtySet(msgspec.Struct, frozen=True, kw_only=True):
 
 def control(view: View, dirty_set: DirtySet, now: Timestamp) -> Plan:
     """Run one round over the services of the dirty set, in their order."""
-    dirty = dirty_set.services
+    dirty_ids = dirty_set.services
     draft = Draft(view, now)
     draft.after.contact = dirty_set.contact
     if view.cluster is None:
@@ -102,13 +105,13 @@ def control(view: View, dirty_set: DirtySet, now: Timestamp) -> Plan:
     if dirty_set.has_nodes:
         draft.add(allocate_networks(draft.after))
         draft.add(dismiss_claims(draft.after, now))
-    steps = {service_id: _reconcile(draft, dirty_set, service_id, now) for service_id in dirty}
-    by_priority = sorted(dirty, key=lambda service_id: -priority_of(draft.after, service_id))
+    steps = {service_id: _reconcile(draft, dirty_set, service_id, now) for service_id in dirty_ids}
+    by_priority = sorted(dirty_ids, key=lambda service_id: -priority_of(draft.after, service_id))
     is_fully_placed = {
         service_id: _allocate_and_place(draft, service_id, now, dirty_set.usage)
         for service_id in by_priority
     }
-    services = filter(None, map(draft.after.service, dirty))
+    services = filter(None, map(draft.after.service, dirty_ids))
     if dirty_set.has_nodes:
         # Every node takes part in the ingress network: the mesh answers on all of them.
         draft.add(allocate_nodes(draft.after))
@@ -123,12 +126,12 @@ def control(view: View, dirty_set: DirtySet, now: Timestamp) -> Plan:
         },
         waiting=frozenset(
             service_id
-            for service_id in dirty
+            for service_id in dirty_ids
             if steps[service_id].is_waiting or _has_unplaced_tasks(draft.after, service_id)
         ),
         unfinished=frozenset(
             service_id
-            for service_id in dirty
+            for service_id in dirty_ids
             if steps[service_id].is_unfinished or not is_fully_placed[service_id]
         ),
         needs_usage=(
@@ -144,10 +147,10 @@ def _reconcile(draft: Draft, dirty_set: DirtySet, service_id: ServiceID, now: Ti
     draft.add(step.changes)
     service = draft.after.service(service_id)
     if service is None:
-        reaped = reap_gone(draft.after, service_id)
-        draft.add(reaped.changes)
-        unfinished = step.is_unfinished or reaped.is_unfinished
-        return Step(wake_at=step.wake_at, is_unfinished=unfinished)
+        removal_step = reap_gone(draft.after, service_id)
+        draft.add(removal_step.changes)
+        is_unfinished = step.is_unfinished or removal_step.is_unfinished
+        return Step(wake_at=step.wake_at, is_unfinished=is_unfinished)
     wake = step.wake_at
     is_waiting = False
     for run_pass in (enforce_options, *_select_passes(draft.after, service)):
@@ -176,20 +179,56 @@ def _select_passes(view: View, service: Service) -> tuple[Pass, ...]:
 
 
 def _passes_for_mode(view: View, service: Service) -> tuple[Pass, ...]:
-    tidy = (end_unplaced, release)
+    final_passes = (end_unplaced, release)
     spec = view.spec(service)
     match kind := spec.mode.kind:
         case ModeKind.REPLICATED:
-            track = (track_volumes,) if spec.mounts else ()
-            fill = (renew, enforce, prove_before_canary, stop_canaries, drain, restart, replicated)
-            roll_out = (update, prove, release_homes)
-            return (*track, remove_successors, *fill, *roll_out, *tidy, rebalance, reap)
+            volume_passes = (track_volumes,) if spec.mounts else ()
+            replica_passes = (
+                renew,
+                enforce,
+                prove_before_canary,
+                stop_canaries,
+                drain,
+                restart,
+                replicated,
+            )
+            update_passes = (update, prove, release_homes)
+            return (
+                *volume_passes,
+                remove_successors,
+                *replica_passes,
+                *update_passes,
+                *final_passes,
+                rebalance,
+                reap,
+            )
         case ModeKind.GLOBAL:
-            return (renew, enforce, restart, global_service, update, prove, *tidy, reap)
+            return (renew, enforce, restart, global_service, update, prove, *final_passes, reap)
         case ModeKind.REPLICATED_JOB:
-            return (schedule, retire, expire, enforce, restart, replicated_job, prove, *tidy, reap)
+            return (
+                schedule,
+                retire,
+                expire,
+                enforce,
+                restart,
+                replicated_job,
+                prove,
+                *final_passes,
+                reap,
+            )
         case ModeKind.GLOBAL_JOB:
-            return (schedule, retire, expire, enforce, restart, global_job, prove, *tidy, reap)
+            return (
+                schedule,
+                retire,
+                expire,
+                enforce,
+                restart,
+                global_job,
+                prove,
+                *final_passes,
+                reap,
+            )
         case _:
             assert_never(kind)
 
@@ -204,26 +243,26 @@ def _allocate_and_place(
     service = draft.after.service(service_id)
     if service is None:
         return True
-    allocated = allocate_service(draft.after, service, now)
-    draft.add(allocated)
+    allocations = allocate_service(draft.after, service, now)
+    draft.add(allocations)
     service = draft.after.service(service_id)
     assert service is not None
     draft.add(bind_homes(draft.after, service, now))  # the service may just have become sticky
-    keeps_data = is_sticky(draft.after.spec(service).labels) and keeps_records(draft.after)
-    if keeps_data:
+    has_volume_records = is_sticky(draft.after.spec(service).labels) and keeps_records(draft.after)
+    if has_volume_records:
         draft.add(follow_data(draft.after, service, now))
     if usage is None and needs_usage(draft.after, service):
-        return len(allocated) < CHANGE_TASKS
+        return len(allocations) < CHANGE_TASKS
     placed_count = draft.add(place(draft.after, service, now, most=CHANGE_TASKS, usage=usage or {}))
     if placed_count < CHANGE_TASKS:
         draft.add(preempt(draft.after, service, now))
     draft.add(settle_spared(draft.after, service))
-    if keeps_data:
+    if has_volume_records:
         draft.add(expect_copies(draft.after, service, now))
     draft.add(bind_homes(draft.after, service, now))
     for node_id in _find_nodes_without_address(draft.after, service_id):
         draft.add(allocate_node(draft.after, node_id))
-    return len(allocated) < CHANGE_TASKS and placed_count < CHANGE_TASKS
+    return len(allocations) < CHANGE_TASKS and placed_count < CHANGE_TASKS
 
 
 def _find_nodes_without_address(view: View, service_id: ServiceID) -> list[NodeID]:

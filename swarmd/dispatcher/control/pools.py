@@ -27,7 +27,10 @@ def subnet_beside(
     taken: Collection[str] = (),
     after: str = "",
 ) -> IPAMConfig | None:
-    """Find a subnet like `free_subnet`, but avoid each node's ranges as far as the pools allow."""
+    """Find a subnet like `free_subnet`, but avoid the hosts' ranges as far as the pools allow.
+
+    `nodes` has, for each node, the address ranges that its host uses.
+    """
 
     def find(avoided: Collection[str]) -> IPAMConfig | None:
         return free_subnet(pools, length, [*taken, *avoided], after)
@@ -74,11 +77,13 @@ def avoiding_claims(
 def _range_costs(ranges: Iterable[str], lengths: Mapping[str, int]) -> Iterator[tuple[str, int]]:
     """Yield each of one node's ranges that overlaps the pools, with its cost.
 
-    The cost is the number of subnets blocked by all of the node's ranges that are no wider.  So
-    many small ranges cost as much as a wide one, and a wide route adds nothing to a LAN's cost.
+    The cost is the number of subnets blocked by all of the node's ranges that are no wider.  Thus a
+    large number of small ranges costs as much as one wide range, and a node's wide route does not
+    raise the cost of its LAN.
     """
     pools = {ipaddress.ip_network(pool): length for pool, length in lengths.items()}
-    # By the number of subnets that a range blocks: each such range, and its first subnet.
+    # This maps the number of subnets that a range blocks to those ranges, each with the index of
+    # its first subnet.
     by_size: dict[int, dict[str, int]] = {}
     for claim in ranges:
         network = ipaddress.ip_network(claim, strict=False)
@@ -121,16 +126,18 @@ def _share_length(length: int) -> int:
 def _ranges_to_avoid(hosts: Collection[str], pools: Sequence[str]) -> Iterator[Collection[str]]:
     """Yield ever smaller sets of host ranges to avoid, from all to none."""
     yield hosts
-    rest = avoidable(hosts, pools)
-    yield rest
+    remaining_ranges = avoidable(hosts, pools)
+    yield remaining_ranges
     # Drop the widest ranges first.  If several routes cover the pool together, the host's LAN must
     # still be avoided.
-    lengths = {host: ipaddress.ip_network(host, strict=False).prefixlen for host in rest}
+    lengths = {
+        host: ipaddress.ip_network(host, strict=False).prefixlen for host in remaining_ranges
+    }
     for shortest in (16, 24, 32):
-        narrow = [host for host in rest if lengths[host] >= shortest]
-        if len(narrow) < len(rest):
-            rest = narrow
-            yield rest
+        narrow_ranges = [host for host in remaining_ranges if lengths[host] >= shortest]
+        if len(narrow_ranges) < len(remaining_ranges):
+            remaining_ranges = narrow_ranges
+            yield remaining_ranges
     yield ()
 
 

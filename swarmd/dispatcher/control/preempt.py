@@ -1,8 +1,9 @@
 """Stops tasks of lower priority to make room for tasks that fit on no node.
 
-A victim keeps its reservations until it has ended.  Meanwhile the pending task is a *nominee* of the
-node, which holds the room against other services.  Nominees are computed anew in each round, with
-stopping tasks counted as gone.  So nothing is stopped twice, and an outdated nomination ends.
+A task that is stopped for this purpose is a *victim*.  It keeps its reservations until it has
+ended.  Meanwhile the pending task is a *nominee* of the node, and other services may not take the
+room that it needs.  Nominees are computed anew in each round of the control loop, with stopping
+tasks counted as gone.  So nothing is stopped twice, and an outdated nomination ends.
 """
 
 import heapq
@@ -173,16 +174,16 @@ class _VictimSearch:
         """Return a minimal set of tasks whose eviction makes room on the node, or None."""
         view = self._view
         tasks = view.tasks_on(node.id).values()
-        staying = [
+        staying_tasks = [
             task
             for task in tasks
             if task.takes_room and task.is_wanted and task.id not in self._victims
         ]
 
         def fits(without: Sequence[Task]) -> bool:
-            gone = {task.id for task in without}
+            evicted_ids = {task.id for task in without}
             candidate = candidate_among(
-                view, node, {task.id: task for task in staying if task.id not in gone}
+                view, node, {task.id: task for task in staying_tasks if task.id not in evicted_ids}
             )
             candidate.own = self._own_counts[node.id]
             if sample.node_id:
@@ -191,19 +192,19 @@ class _VictimSearch:
                 candidate = with_task(candidate, view.spec_of(nominee))
             return first_no(filters, candidate) is None
 
-        if not fits(staying):
+        if not fits(staying_tasks):
             return None
         victims: list[Task] = []
-        evictable = self._iter_evictable(staying)
+        evictable = self._iter_evictable(staying_tasks)
         while not fits(victims):
             if (task := next(evictable, None)) is None:
                 return None
             victims.append(task)
         # Spare each victim that the later ones have made unnecessary.
         for task in reversed(victims[:-1]):
-            fewer = [victim for victim in victims if victim is not task]
-            if fits(fewer):
-                victims = fewer
+            other_victims = [victim for victim in victims if victim is not task]
+            if fits(other_victims):
+                victims = other_victims
         return victims
 
     def _iter_evictable(self, tasks: Sequence[Task]) -> Iterator[Task]:
@@ -250,9 +251,9 @@ class _VictimSearch:
         if is_needed or priority_of(view, other.id) >= self._priority:
             return 0
         other_roster = roster(view, other)
-        scaled = view.scaled_spec(other)
+        other_spec = view.scaled_spec(other)
         unquiet_slots = [slot for slot in other_roster.slots.values() if slot.wanted]
         wanted_slots = other_roster.quiet_count + len(unquiet_slots)
-        replicas = scaled.replicas if scaled.mode.replicated else wanted_slots
-        minimum = min_running(scaled.labels, replicas)
+        replicas = other_spec.replicas if other_spec.mode.replicated else wanted_slots
+        minimum = min_running(other_spec.labels, replicas)
         return running_count(other_roster) - minimum if minimum else math.inf

@@ -1,9 +1,11 @@
 """Records that a version of a service has worked, which makes it the last good one.
 
+The *last good* version is the one to which a failed update returns.
+
 The current version is proven when no update to it is unfinished, and one of its tasks has run for a
-few seconds or has done its work.  If its answers are checked, they must have passed.  A service's
-first version may be replaced before it is proven.  It then counts as good if it ran and never
-failed, because nothing better is known.
+few seconds or has done its work.  If its HTTP responses are compared with those of the former
+version, that check must have passed too.  A service's first version may be replaced before it is
+proven.  It then counts as good if it ran and never failed, because nothing better is known.
 """
 
 from collections.abc import Sequence
@@ -50,7 +52,7 @@ def prove(view: View, service: Service, now: Timestamp) -> Step:
     is_provable = not (is_updating or is_scheduled(current.spec.labels))
     has_passed = current.check_state is CheckState.PASSED
     recheck = evidence(view, service, now) if is_provable and has_passed else NOTHING
-    if recheck is None:  # no further evidence is needed
+    if recheck is None:  # the tasks have proven the version
         return _mark_proven(_record_answer(current, current_tasks(view, service)), now)
     if good_version is not None or service.job is not None or len(view.specs_of(service.id)) == 1:
         return recheck
@@ -62,8 +64,9 @@ def prove(view: View, service: Service, now: Timestamp) -> Step:
 def prove_before_canary(view: View, service: Service, now: Timestamp) -> Step:
     """Prove the version that a canary will run beside, before the canary's update begins.
 
-    If there is no such version, the new one is promoted at once.  A proof that came later would
-    turn tasks whose predecessors have already stopped into canaries.
+    If no earlier version has worked, the new version is promoted at once, and updates without
+    canaries.  Otherwise, if an earlier version were proven later, the new tasks would become
+    canaries although the old tasks have already stopped.
     """
     current = view.current(service)
     if CANARY not in current.spec.labels or current.is_promoted or last_good(view, service):
@@ -78,7 +81,7 @@ def prove_before_canary(view: View, service: Service, now: Timestamp) -> Step:
 
 
 def evidence(view: View, service: Service, now: Timestamp) -> Step | None:
-    """Return None if the tasks prove the current version, else a step that checks again later."""
+    """Return a step that waits for more evidence, or None if the tasks prove the version."""
     spec = view.spec(service)
     tasks = current_tasks(view, service)
     has_exited = any(task.state is TaskState.COMPLETE for task in tasks)
@@ -104,11 +107,11 @@ def _prove_earlier_version(view: View, service: Service, now: Timestamp) -> Step
     for task in view.tasks_of(service.id).values():
         if not cleanliness.is_clean(task):
             by_version.setdefault(task.spec_version, []).append(task)
-    worked = [
+    working_versions = [
         version for version, tasks in by_version.items() if _have_worked(specs[version], tasks, now)
     ]
-    if worked:
-        newest = max(worked)
+    if working_versions:
+        newest = max(working_versions)
         return _mark_proven(_record_answer(specs[newest], by_version[newest]), now)
     due_times = (
         task.running_at + _CRASH_DETECTION_DELAY

@@ -1,4 +1,9 @@
-"""Detects conflicts of published ports and routes with other services and with swarmd itself."""
+"""Detects conflicts of published ports and routes with other services and with swarmd itself.
+
+A *route* sends the HTTP requests for a host name to a service. swarmd's proxies serve the routes on
+ports 80 and 443.  A service *claims* a port on each node where it may publish that port (see
+`scheduler.port_claims`).
+"""
 
 import re
 from collections.abc import Collection, Iterator

@@ -1,4 +1,4 @@
-"""Attaches reasons to the changes that passes make."""
+"""Attaches reasons to the control loop's changes.  The history shows them to users."""
 
 from collections.abc import Iterable
 
@@ -12,14 +12,14 @@ from swarmd.store.view import View
 
 
 def because(reason: Reason, changes: Iterable[Change]) -> tuple[Change, ...]:
-    """Return the changes, each with this reason."""
+    """Return copies of the changes, each with its `reason` field set to this reason."""
     return tuple(msgspec.structs.replace(change, reason=reason) for change in changes)
 
 
 def node_reason(view: View, node_id: NodeID, otherwise: Cause = Cause.NODE_DRAINED) -> Reason:
-    """Return the reason why tasks leave a node.
+    """Return the reason why tasks leave a node: it was removed, is down, or is draining.
 
-    That is its removal, failure or drain.  If none of these applies, the cause is `otherwise`.
+    If none of these applies, the cause is `otherwise`.
     """
     node = view.node(node_id)
     if node is None:

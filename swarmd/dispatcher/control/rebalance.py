@@ -6,6 +6,9 @@ measure without worsening an earlier one.  That lowers a sum of squares, so the 
 
 This pass only starts the new task.  `drain` stops the old one once the new one runs, so a move never
 lowers the number of running tasks.
+
+A *slot* is one replica.  A *quiet* slot is in a steady state with a single task.  The service's
+roster lists the other slots, such as those that are moving, under `slots` (see the module `slots`).
 """
 
 from collections import Counter
@@ -55,20 +58,23 @@ _Path = tuple[str, ...]
 
 
 def rebalance(view: View, service: Service, now: Timestamp) -> Step:
-    """Start the best move, if the budget allows one.  Its commit causes the next round."""
-    budget = _max_moves(view, service)
-    if not budget or level_of(view.cluster) < SCALING_LEVEL:
+    """Start the best move, if the limit on simultaneous moves allows one.
+
+    Committing the move makes the service due again, so the next round can start another.
+    """
+    max_moves = _max_moves(view, service)
+    if not max_moves or level_of(view.cluster) < SCALING_LEVEL:
         return NOTHING
     if not obstacle(view, service, now):
         moving_count = len(roster(view, service).slots)
-        move = _find_best_move(view, service, now) if moving_count < budget else None
+        move = _find_best_move(view, service, now) if moving_count < max_moves else None
         if move is not None:
-            budget_left = budget - moving_count
-            other_deadlines = list(islice(_other_move_deadlines(view, service, now), budget_left))
-            if moving_count + len(other_deadlines) >= budget:
+            moves_left = max_moves - moving_count
+            other_deadlines = list(islice(_other_move_deadlines(view, service, now), moves_left))
+            if moving_count + len(other_deadlines) >= max_moves:
                 return Step(wake_at=min(other_deadlines), is_waiting=True)
-            old, node = move
-            task = new_task(view, service, now, slot=old.slot, node_id=node.id)
+            old_task, node = move
+            task = new_task(view, service, now, slot=old_task.slot, node_id=node.id)
             task = msgspec.structs.replace(task, choice=_CHOICE)
             reason = Reason(Cause.REBALANCED, node.hostname or node.id)
             return Step(changes=(PutTask(record=task, reason=reason),))
@@ -179,16 +185,16 @@ def _failed_early(task: Task) -> bool:
 
 def _find_best_move(view: View, service: Service, now: Timestamp) -> tuple[Task, Node] | None:
     """Return the task to move and its target node, or None if no move improves the spread."""
-    quiet = roster(view, service).quiet
+    tasks_by_node = roster(view, service).quiet
     spread = _Spread(view, service)
     targets = _list_target_nodes(view, service, now)
-    if spread.find_best_pair(list(quiet), targets) is None:
+    if spread.find_best_pair(list(tasks_by_node), targets) is None:
         return None
     if service.name.lower() in followed_by(view):
         return None
     # Only now is it worth reading the other services' tasks on these nodes.
     movable: dict[NodeID, Task] = {}
-    for node_id, tasks in quiet.items():
+    for node_id, tasks in tasks_by_node.items():
         others = [task for task in view.tasks_on(node_id).values() if task.is_active]
         spread.totals[node_id] -= sum(_is_moving_away(view, task) for task in others)
         partner_ids = {partner.task_id for task in others for partner in task.partners}

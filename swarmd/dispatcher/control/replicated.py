@@ -1,7 +1,9 @@
 """Keeps as many slots of a replicated service filled as its spec asks for.
 
-A slot is filled if it has a wanted task, or no restarts left.  Missing slots get the lowest free
-numbers.  Surplus slots are chosen so that the rest stays spread (`victims`).
+A *slot* is one numbered replica.  It is *filled* if it has a task that is meant to run (a *wanted*
+task), or has no restarts left.  A *quiet* slot is in a steady state, and is represented only by its
+single wanted task (see `slots`).  Missing slots get the lowest free numbers.  Surplus slots are
+chosen so that the rest stays spread (`victims`).
 
 Source: swarmkit orchestrator/replicated/services.go.
 """
@@ -43,23 +45,23 @@ _Path: TypeAlias = tuple[str, ...]
 
 
 def replicated(view: View, service: Service, now: Timestamp) -> Step:
-    """Fill missing slots, and remove surplus and dead ones."""
-    filled: list[Slot] = []
-    dead: list[Slot] = []
+    """Create tasks for missing slots, and remove the slots that are surplus or no longer filled."""
+    filled_slots: list[Slot] = []
+    unfilled_slots: list[Slot] = []
     service_roster = roster(view, service)
     for slot in service_roster.slots.values():
         if slot.wanted or is_given_up(view, service, slot, now):
-            filled.append(slot)
+            filled_slots.append(slot)
         else:
-            dead.append(slot)
+            unfilled_slots.append(slot)
     replicas = view.scaled_spec(service).replicas
-    missing_count = replicas - len(filled) - service_roster.quiet_count
-    portion = Portion()
-    surplus: Iterable[Slot] = ()
+    missing_count = replicas - len(filled_slots) - service_roster.quiet_count
+    batch = Portion()
+    surplus_slots: Iterable[Slot] = ()
     if missing_count > 0:
         taken_numbers = (
             *(task.slot for task in service_roster.quiet_tasks()),
-            *(slot.number for slot in filled),
+            *(slot.number for slot in filled_slots),
         )
         new_numbers = list(itertools.islice(_free_numbers(taken_numbers), missing_count))
         version = slot_version(view, service, None)
@@ -67,30 +69,35 @@ def replicated(view: View, service: Service, now: Timestamp) -> Step:
         for number in new_numbers:
             task = new_task(view, service, now, slot=number, is_held=is_held)
             task = in_version(view, task, version)
-            if not portion.takes([PutTask(record=task)], Reason(Cause.MISSING_REPLICA)):
+            if not batch.takes([PutTask(record=task)], Reason(Cause.MISSING_REPLICA)):
                 break
-        reused = frozenset(new_numbers)
-        dead = [slot for slot in dead if slot.number not in reused]
+        reused_numbers = frozenset(new_numbers)
+        unfilled_slots = [slot for slot in unfilled_slots if slot.number not in reused_numbers]
     if missing_count < 0 and is_stateful(view.spec(service).labels):
-        surplus = _iter_highest_slots(
-            view, service, [*filled, *map(alone, service_roster.quiet_tasks())], -missing_count
+        surplus_slots = _iter_highest_slots(
+            view,
+            service,
+            [*filled_slots, *map(alone, service_roster.quiet_tasks())],
+            -missing_count,
         )
     elif missing_count < 0:
         outer_groups = _list_outer_groups(view, service)
-        surplus = victims(filled, service_roster, replicas, _get_partner_or_node, outer_groups)
-    to_remove = [*dead, *itertools.islice(surplus, CHANGE_TASKS)]
+        surplus_slots = victims(
+            filled_slots, service_roster, replicas, _get_partner_or_node, outer_groups
+        )
+    to_remove = [*unfilled_slots, *itertools.islice(surplus_slots, CHANGE_TASKS)]
     for slot in service_roster.whole(to_remove):
-        if not portion.takes(removal(slot), Reason(Cause.SURPLUS_REPLICA)):
+        if not batch.takes(removal(slot), Reason(Cause.SURPLUS_REPLICA)):
             break
-    return portion.step()
+    return batch.step()
 
 
 def _iter_highest_slots(
     view: View, service: Service, slots: list[Slot], count: int
 ) -> Iterator[Slot]:
-    """Yield the highest slots.
+    """Yield the `count` slots with the highest numbers, for removal.
 
-    In an ordered service, each waits until the one above has stopped.
+    In an ordered service, a slot is yielded only after the slot above it has stopped.
     """
     is_serial = is_ordered(view.spec(service).labels)
     tasks = view.tasks_of(service.id).values()

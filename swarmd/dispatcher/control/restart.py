@@ -2,12 +2,16 @@
 
 The restart policy (condition, delay, attempts, window) applies to tasks that *end*.  A task that is
 lost with its node, or stopped by its engine or host, is replaced at once and does not count as an
-attempt.  `spared` describes when such a task is kept.
+attempt.  The module `spared` describes when a task on a node that is down stays until it can be
+replaced.
 
-The new task records when it may run, which is after the delay and the old task's end, and `release`
-reads that.  Each task inherits its slot's attempts, so a new leader loses nothing.
+The new task is first only prepared.  `release` lets it run once the delay has passed and the old
+task has ended.  Each task stores the earlier attempts of its *slot* (its replica), so a new leader
+loses nothing.
 
-A restart keeps the slot's version while the service's current one is untried (`versions`).
+A restart keeps the slot's version while the service's current version is *untried*, that is, not
+yet seen to work (see `versions`).  The terms *wanted*, *quiet* and *clean* are those of `slots`:
+meant to run, in a steady state, and up to date.
 
 Source: swarmkit orchestrator/restart/restart.go; there, history is in the leader's memory.
 """
@@ -71,35 +75,35 @@ def restart(view: View, service: Service, now: Timestamp) -> Step:
     A task is prepared during its restart delay.  If it fails then, it is replaced when the delay
     ends, so a node that cannot pull an image tries once per delay.
     """
-    portion = Portion()
+    batch = Portion()
     wake: Wake = None
     service_roster = roster(view, service)
-    lost = [
+    slots_on_lost_nodes = [
         alone(task)
         for node_id, tasks in service_roster.quiet.items()
         if _is_lost_node(view, node_id)
         for task in tasks
         if not is_leaving(view, service, (task,), task)
     ]
-    for slot in sorted((*lost, *service_roster.slots.values()), key=in_order):
-        ended = []
+    for slot in sorted((*slots_on_lost_nodes, *service_roster.slots.values()), key=in_order):
+        ended_tasks = []
         for task in slot.wanted:
             if is_leaving(view, service, slot.wanted, task):
                 continue
             if task.is_terminal and task.not_before > now and not is_lost(view, task):
                 wake = earliest(wake, task.not_before)
             elif task.is_terminal or is_lost(view, task):
-                ended.append(task)
-        if not ended:
+                ended_tasks.append(task)
+        if not ended_tasks:
             continue
-        changes = _spare_task(view, service, slot, ended[0], now)
+        changes = _spare_task(view, service, slot, ended_tasks[0], now)
         if changes is None:
-            changes = list(_replace_ended(view, service, slot, ended, now))
+            changes = list(_replace_ended(view, service, slot, ended_tasks, now))
         if not changes:
             continue
-        if not portion.takes(changes, _restart_reason(view, service, ended[0], now)):
+        if not batch.takes(changes, _restart_reason(view, service, ended_tasks[0], now)):
             break
-    return portion.step(wake)
+    return batch.step(wake)
 
 
 def _spare_task(
@@ -135,14 +139,16 @@ def _replace_ended(
     If both have ended, the next round replaces the second.
     """
     cleanliness = Cleanliness(view, service)
-    is_new = cleanliness.is_clean(ended[0])
-    same_version = [task for task in slot.wanted if cleanliness.is_clean(task) is is_new]
+    is_up_to_date = cleanliness.is_clean(ended[0])
+    same_version = [task for task in slot.wanted if cleanliness.is_clean(task) is is_up_to_date]
     for task in ended:
         if task in same_version:
             yield PatchTask(id=task.id, desired_state=TaskState.SHUTDOWN)
     if find_successor(slot.wanted, ended[0]):
         return
-    would_upgrade = not is_new and slot_version(view, service, ended[0]) == service.task_version
+    would_upgrade = (
+        not is_up_to_date and slot_version(view, service, ended[0]) == service.task_version
+    )
     # An old task gets no replacement in the new version if the slot already has such a task.
     is_superseded = would_upgrade and len(same_version) < len(slot.wanted)
     if ended[0] is same_version[0] and not is_superseded:
@@ -234,7 +240,7 @@ def is_last(view: View, service: Service, task: Task, now: Timestamp) -> bool:
 
 
 def _is_retried(view: View, service: Service, task: Task) -> bool:
-    """Return whether a client deployed the same work again, after this task had failed at it."""
+    """Return whether a client has deployed the same spec again since this task failed."""
     current = view.current(service)
     if task.spec_version >= service.task_version or task.state not in FAILED_STATES:
         return False
@@ -329,7 +335,11 @@ def blocker(view: View, old: Task) -> TaskID | None:
 
 
 def awaited(view: View, old: Task) -> TaskID:
-    """Return the id of `old`, or that of its still stopping predecessor if `old` has not started."""
+    """Return the id of the task whose end the successor of `old` has to wait for.
+
+    That is normally `old`.  But if `old` has never started, and its own predecessor is still
+    stopping, it is that predecessor.
+    """
     predecessor = view.task(old.replaces or "")
     has_started = old.running_at if old.is_terminal else old.state.rank >= TaskState.STARTING.rank
     if not has_started and predecessor is not None and may_run(view, predecessor):
@@ -358,31 +368,33 @@ def _permits_restart(spec: ServiceSpec, task: Task, now: Timestamp) -> bool:
 
 def release(view: View, service: Service, now: Timestamp) -> Step:
     """Let the READY tasks run once their delay has passed and their predecessor has stopped."""
-    portion = Portion()
+    batch = Portion()
     wake_times: list[Timestamp] = []
     service_roster = roster(view, service)
-    wanted = (task for slot in service_roster.slots.values() for task in slot.wanted)
-    unquiet = (task for task in wanted if not task.is_terminal)
+    wanted_tasks = (task for slot in service_roster.slots.values() for task in slot.wanted)
+    unsteady_tasks = (task for task in wanted_tasks if not task.is_terminal)
     ready = TaskState.READY
-    waiting = [
-        task for task in (*service_roster.quiet_tasks(), *unquiet) if task.desired_state is ready
+    waiting_tasks = [
+        task
+        for task in (*service_roster.quiet_tasks(), *unsteady_tasks)
+        if task.desired_state is ready
     ]
-    blockers = _find_blockers(view, service.id, waiting)
+    blockers = _find_blockers(view, service.id, waiting_tasks)
     timeouts: dict[Version, int] = {}
-    for task in waiting:
+    for task in waiting_tasks:
         release_at = task.not_before
-        old = blockers.get(task.replaces)
-        if old is not None:
-            if old.spec_version not in timeouts:
-                timeouts[old.spec_version] = _predecessor_timeout(view.spec_of(old))
-            release_at = max(release_at, task.created_at + timeouts[old.spec_version])
+        predecessor = blockers.get(task.replaces)
+        if predecessor is not None:
+            if predecessor.spec_version not in timeouts:
+                timeouts[predecessor.spec_version] = _predecessor_timeout(view.spec_of(predecessor))
+            release_at = max(release_at, task.created_at + timeouts[predecessor.spec_version])
         if release_at > now:
             wake_times.append(release_at)
             continue
         change = PatchTask(id=task.id, desired_state=goal(task.job_iteration))
-        if not portion.takes([change], Reason(Cause.WAIT_OVER)):
+        if not batch.takes([change], Reason(Cause.WAIT_OVER)):
             break
-    return portion.step(min(wake_times, default=None))
+    return batch.step(min(wake_times, default=None))
 
 
 def _find_blockers(
@@ -398,7 +410,7 @@ def _find_blockers(
 
 def end_unplaced(view: View, service: Service, now: Timestamp) -> Step:
     """End tasks that were asked to stop before assignment: no agent will report on them."""
-    portion = Portion()
+    batch = Portion()
     history = roster(view, service).history
     unplaced = [task for task in history if task.status.state in UNPLACED_STATES]
     for task in unplaced:
@@ -406,9 +418,9 @@ def end_unplaced(view: View, service: Service, now: Timestamp) -> Step:
             state=TaskState.SHUTDOWN, timestamp=now, message="shutdown", err=task.status.err
         )
         status = task.stopped_as(status)
-        if not portion.takes([PatchTask(id=task.id, status=status)], Reason(Cause.NEVER_ASSIGNED)):
+        if not batch.takes([PatchTask(id=task.id, status=status)], Reason(Cause.NEVER_ASSIGNED)):
             break
-    return portion.step()
+    return batch.step()
 
 
 def _predecessor_timeout(spec: ServiceSpec) -> int:

@@ -72,7 +72,10 @@ def renew(view: View, service: Service, now: Timestamp) -> Step:
 def renewed(
     view: View, service: Service, newer: Mapping[str, Payload], now: Timestamp = 0
 ) -> tuple[Change, ...]:
-    """Return the changes that move a service to the `newer` revisions, if there are any."""
+    """Return the changes that update a service to the `newer` revisions, if there are any.
+
+    `newer` maps the id of each outdated revision to its replacement, as `outdated` returns it.
+    """
     if not newer:
         return ()
     ids = {old: new.id for old, new in newer.items()}
@@ -140,21 +143,23 @@ def choose(
         return Chosen(spec=spec, declined=())
     current_ids: tuple[str, ...] = ()
     declined: tuple[str, ...] = ()
-    is_behind = False
+    has_read_stale_spec = False
     if service is not None:
         current_ids = payload_ids(view.spec(service))
         declined = service.declined
-        is_behind = seen < service.meta.spec_version
+        has_read_stale_spec = seen < service.meta.spec_version
     new_ids = _resolve_deleted(view, spec)
     still_declined: list[str] = []
-    for old, new in outdated(view, spec).items():
+    for old_id, newest in outdated(view, spec).items():
         is_deliberate = (
-            old not in current_ids and not is_behind and new.meta.created_at + LONGEST_GRACE < now
+            old_id not in current_ids
+            and not has_read_stale_spec
+            and newest.meta.created_at + LONGEST_GRACE < now
         )
-        if new.id in declined or is_deliberate:
-            still_declined.append(new.id)
+        if newest.id in declined or is_deliberate:
+            still_declined.append(newest.id)
         else:
-            new_ids[old] = new.id
+            new_ids[old_id] = newest.id
     return Chosen(spec=with_ids(spec, new_ids), declined=tuple(dict.fromkeys(still_declined)))
 
 

@@ -1,11 +1,13 @@
 """Returns a service to an earlier version, on a user's request or when an update fails.
 
-A user's rollback goes to the previous spec, as in Docker, and an automatic one to the last good
-version.  The tasks are then replaced as in any update (`update`), by the rollback config of the
-spec that is in force again.  A rollback is never rolled back itself.
+A user's rollback goes to the previous spec, as in Docker, and an automatic one to the *last good*
+version, which is the one that was last seen to work.  The tasks are then replaced as in any update
+(`update`), by the rollback config of the spec that is in force again.  A rollback is never rolled
+back itself.
 
 Everything that rolls back automatically asks `judge_rollback` first: a failure action, an atomic
-deployment, the verdict on a canary or on answers, and a followed tag.
+deployment, the evaluation of a canary or of a new version's HTTP responses (its *answers*), and an
+automatic image update.
 
 Source: swarmkit orchestrator/update/updater.go (rollbackUpdate), manager/controlapi/service.go.
 """
@@ -75,14 +77,15 @@ class Ruling(NamedTuple):
 def judge_rollback(
     view: View, service: Service, restored: Sequence[StoredSpec] | None = None, *, is_guarded: bool
 ) -> Ruling:
-    """Decide whether a service goes back by itself, goes back with a warning, or stays.
+    """Decide whether a service is rolled back automatically, and whether with a warning.
 
-    Data that a new image may have migrated keeps a project's service from going back.  Any other
-    service goes back as in Docker, unless `is_guarded` is set.  A rollback is guarded if the user
-    has not asked for it, or if bad answers are the only evidence for it.
+    A service of a Compose project is not rolled back if a new image may have migrated its data.
+    Any other service is rolled back as in Docker, unless `is_guarded` is set.  A rollback is
+    guarded if the user has not asked for it, or if bad HTTP responses are the only evidence for it.
 
-    If the whole stack is rolled back, `restored` has the versions that it would get.  Only their
-    data is judged then, because that rollback also restores what they need.
+    If the whole stack is rolled back, `restored` has the versions that its services would get.
+    Then only the risk to the data is checked, because such a rollback also restores the networks,
+    secrets and configs that those versions need.
     """
     target = None
     if restored is not None:
@@ -162,13 +165,14 @@ def rolled_back(
         registry=registry,
         previous_registry_auth=service.registry_auth if is_manual else None,
         previous_registry=service.registry if is_manual else "",
-        # A job's tasks are not replaced: they run again, or go on.
+        # A job has no rolling update: it starts a new run, or continues the current one.
         update_status=None if job else status,
         job=job,
         scaling=service.scaling if policy_of(to.spec) else None,
         # The older secrets and configs are part of the restored version.
         declined=tuple(dict.fromkeys(new.id for new in outdated(view, to.spec).values())),
-        # Undoing only the leader's own change must not conflict with a client's update either.
+        # If the rollback only undoes a change that the leader made, a client that read the service
+        # earlier must not get a version conflict.
         client_version=service.client_version if is_same and not is_manual else None,
     )
     return with_other_logins(view, changed, registry)

@@ -1,7 +1,11 @@
 """Records the node on which each slot without a home writes to its local volumes.
 
-`scheduler.local_volumes` sends the slot's next task there, and `health.left_data` reports what a
-slot has left behind.  This pass comes before `restart` and `reap`, so it sees each task that has run.
+A *slot* is one replica of a service.  A sticky slot is pinned to its *home*, the node with its
+data.  Other slots have no home, but should return to their volumes if they can.  So
+`scheduler.local_volumes` sends the slot's next task to the recorded node, and `health.left_data`
+reports the volumes that a slot has left behind.
+
+This pass of the control loop comes before `restart` and `reap`, so it sees each task that has run.
 """
 
 from collections.abc import Iterator, Sequence
@@ -34,7 +38,7 @@ MAX_REMOVED_SLOTS = 1000
 
 
 def track_volumes(view: View, service: Service, now: Timestamp) -> Step:
-    """Update the records of the service's slots, and carry out a user's order to return."""
+    """Update the records of the service's slots, and carry out `swarmd volume return`."""
     if not follows_volumes(view.spec(service)) or level_of(view.cluster) < SLOT_VOLUMES_LEVEL:
         return NOTHING
     slots: dict[int, list[Task]] = {}
@@ -42,7 +46,7 @@ def track_volumes(view: View, service: Service, now: Timestamp) -> Step:
         if task.is_wanted:
             slots.setdefault(task.slot, []).append(task)
     is_single = len(slots) == 1 and view.scaled_spec(service).replicas == 1
-    portion = Portion()
+    batch = Portion()
     wake: Wake = None
     for slot, wanted in sorted(slots.items()):
         node = find_volume_node(view, service, slot)
@@ -55,9 +59,9 @@ def track_volumes(view: View, service: Service, now: Timestamp) -> Step:
         else:
             changes = list(_update_record(view, service, wanted, now, is_single=is_single))
             reason = Reason(Cause.HOME_BOUND, service.name)
-        if changes and not portion.takes(changes, reason):
+        if changes and not batch.takes(changes, reason):
             break
-    step = portion.step(wake)
+    step = batch.step(wake)
     if not step.changes:
         return step
     return replace(step, changes=(*step.changes, *_forget_removed_slots(view)))

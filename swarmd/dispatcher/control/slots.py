@@ -1,12 +1,14 @@
 """Groups the tasks of a service into slots.
 
 A replicated service's slots are numbered, and a global service has one per node ("there, a node is
-a slot", swarmkit orchestrator/slot.go).  A slot has a history of tasks.  Normally one of them is
-wanted, and two are while a start-first update or a move is under way.
+a slot", swarmkit orchestrator/slot.go).  A slot has a history of tasks.  Normally one of those
+tasks is *wanted*, which means that it is meant to run.  Two are wanted while a start-first update
+or a move is under way.
 
-Most slots are quiet: one task is wanted, and it is placed and has not ended.  A service's `Roster`
-keeps those apart.  So processing a service of 10,000 tasks costs one fast scan, plus the slots that
-need a decision.
+Most slots are *quiet*, which means in a steady state: exactly one task is wanted, and that task has
+a node and has not ended.  A service's `Roster` lists a quiet slot only by that task, and builds
+`Slot` objects for the other slots.  So processing a service of 10,000 tasks costs one fast scan,
+plus the slots that need a decision.
 """
 
 import itertools
@@ -83,7 +85,7 @@ class Roster(msgspec.Struct, frozen=True, kw_only=True):
         return sum(map(len, self.quiet.values()))
 
     def whole(self, slots: Collection[Slot]) -> list[Slot]:
-        """Return the same slots, each with its history, which `alone` leaves out."""
+        """Return the same slots with their earlier tasks added, which `alone` leaves out."""
         history = _group_by_slot(self.history, {key_of(slot.newest) for slot in slots})
         return [_make_slot(slot.wanted, history.get(key_of(slot.newest), ())) for slot in slots]
 
@@ -95,7 +97,7 @@ def running_count(listed: Roster) -> int:
 
 
 def alone(task: Task) -> Slot:
-    """Return the slot of a quiet task, without its history."""
+    """Build the `Slot` of a quiet slot from its only wanted task, without its earlier tasks."""
     return Slot(key=task.slot_key, number=task.slot, tasks=(task,), wanted=(task,))
 
 
@@ -180,7 +182,7 @@ def slots_of(view: View, service: Service) -> dict[SlotKey, Slot]:
 
 
 def completed(view: View, service: Service) -> frozenset[SlotKey]:
-    """Return the slots of a job whose work any of their tasks has done in the current run."""
+    """Return the slots of a job in which a task has completed during the current run."""
     tasks = view.tasks_of(service.id).values()
     return frozenset(key_of(task) for task in tasks if is_completion(service, task))
 
@@ -211,15 +213,16 @@ def new_task(
 ) -> Task:
     """Create a task of the service's current spec.  Its id is derived from the view and the slot.
 
-    A held task is prepared, and runs once `release` lets it.
+    If `is_held` is set, the node only prepares the task, until the pass `restart.release` lets it
+    run.
     """
     key = str(slot) if slot else node_id
-    count = 0
+    collision_count = 0
     if view.cluster and view.cluster.begun_at:
         # A restore repeats indexes, and a node never starts a task that it has ended.
         key += f"@{view.cluster.begun_at}"
-    while view.task(new_id := task_id(view.index, service.id, key, count)) is not None:
-        count += 1
+    while view.task(new_id := task_id(view.index, service.id, key, collision_count)) is not None:
+        collision_count += 1
     iteration = None if service.job is None else service.job.iteration
     return Task(
         id=new_id,
@@ -250,9 +253,10 @@ def _default_log_driver(view: View, spec: ServiceSpec) -> Driver | None:
 
 
 class Cleanliness:
-    """Decides which tasks match their service's spec, and so are *clean*.  An update replaces others.
+    """Decides which tasks are *clean*, that is, up to date with their service's spec.
 
-    The result depends only on the view and the service.  Each pair of specs is compared once.
+    An update replaces the tasks that are not clean.  The result depends only on the view and the
+    service.  Each pair of specs is compared once.
     """
 
     def __init__(self, view: View, service: Service) -> None:

@@ -1,13 +1,17 @@
-"""Spares a running task whose node is down, until its successor has a node.
+"""Keeps a running task whose node is down, until its successor has a node.
+
+Such a task is *spared*: it stays *wanted* (meant to run) in its slot (its replica), because its
+container may still be running.  These events change its state:
 
     the node goes down         `restart` adds a successor to the slot, and the task stays wanted
     the successor is placed    the task is stopped in the same commit, which is usually the first
     the host does not answer   the task is marked unreachable, until its node reports on it again
     the node returns           the successor is removed
 
-So a task stays for as long as the scheduler cannot place its successor.  That happens if the slot is
-sticky, if a constraint pins the service to the node, or if no other node has room.  A task that gets
-no successor, such as a task of a global service, is spared too.
+So a task stays for as long as the scheduler cannot place its successor.  That happens if the slot
+must stay on the node with its data (its *home*), if a constraint pins the service to the node, or
+if no other node has room.  A task that gets no successor, such as a task of a global service, is
+spared too.
 """
 
 from collections.abc import Iterator, Sequence
@@ -62,7 +66,8 @@ def _may_return(node: Node) -> bool:
 def _is_home(view: View, service: Service, task: Task, node: Node) -> bool:
     """Return whether the node is the slot's home.
 
-    If the slot has a lease, the lease ends a spared task in time.
+    If the slot may move to another node, its home has a lease, and stops the spared task by itself
+    before the move.
     """
     labels = view.spec(service).labels
     return home_label(*home_slot(labels, service.name, task.slot)) in node.homes
@@ -81,16 +86,16 @@ def is_serving_unattended(view: View, task: Task) -> bool:
 
 def remove_successors(view: View, service: Service, _now: Timestamp) -> Step:
     """Remove the successors of tasks whose node has returned."""
-    portion = Portion()
+    batch = Portion()
     for _, task, successor in _list_successors(view, service):
         node = view.node(task.node_id)
         if node is None or _is_down(view, node.id):
             continue
         if not task.is_terminal and not successor.node_id:
             removal = PatchTask(id=successor.id, desired_state=TaskState.REMOVE)
-            if not portion.takes([removal], Reason(Cause.NODE_RETURNED, node.hostname or node.id)):
+            if not batch.takes([removal], Reason(Cause.NODE_RETURNED, node.hostname or node.id)):
                 break
-    return portion.step()
+    return batch.step()
 
 
 def settle_spared(view: View, service: Service) -> list[Change]:
@@ -102,7 +107,7 @@ def settle_spared(view: View, service: Service) -> list[Change]:
         return []
     slots = roster(view, service).slots
     stops: list[Change] = []
-    marks: list[Change] = []
+    unreachable_marks: list[Change] = []
     for task in [task for task in wanted_tasks if task.node_id in down_nodes]:
         slot = slots.get(key_of(task)) or alone(task)
         successor = find_successor(slot.wanted, task)
@@ -115,8 +120,8 @@ def settle_spared(view: View, service: Service) -> list[Change]:
             and is_spared(view, service, slot.wanted, task)
         ):
             status = replace(task.status, is_unready=True, err=UNREACHABLE)
-            marks.append(PatchTask(id=task.id, status=status, reason=reason))
-    return [*stops, *islice(marks, CHANGE_TASKS)]
+            unreachable_marks.append(PatchTask(id=task.id, status=status, reason=reason))
+    return [*stops, *islice(unreachable_marks, CHANGE_TASKS)]
 
 
 def _is_down(view: View, node_id: NodeID) -> bool:

@@ -1,7 +1,9 @@
 """Defines the result of a pass, the limit on its size, and the defaults of the policies.
 
-A pass limits its changes per round and reports whether work remains (`Portion`).  So even a very
-large service cannot block the leader's loop for long.
+A *pass* is a function that decides one kind of change for one service.  The control loop runs the
+passes in *rounds*, and commits each round as one write.  A pass collects its changes in a
+`Portion`, which limits their number per round.  So even a very large service cannot block the
+leader for long.
 
 Source of the defaults: swarmkit api/defaults/service.go.
 """
@@ -20,7 +22,8 @@ from swarmd.store.entry import Change
 
 #: A new task waits at least this long for the old one to stop.
 OLD_TASK_WAIT = 60 * SECOND
-#: It waits for the old task's stop grace period plus this margin, if that is longer.
+#: A new task waits for the old task's stop grace period plus this margin, if that is longer than
+#: `OLD_TASK_WAIT`.
 STOP_MARGIN = 10 * SECOND
 
 DEFAULT_RESTART = RestartPolicy()
@@ -45,13 +48,15 @@ class Step(msgspec.Struct, frozen=True, kw_only=True):
     is_waiting: bool = False
 
 
+#: The result of a pass that has nothing to change, and need not run again until something changes.
 NOTHING = Step()
 
 
 class Portion:
-    """The changes of one pass in one round, added slot by slot until the round is full.
+    """A batch of limited size, which collects the changes of one pass in one round.
 
-    A slot's old and new task stay together, so a portion may exceed CHANGE_TASKS by one slot.
+    Changes are added for one slot (replica) at a time.  Those for a slot's old and new task stay
+    together, so the batch may exceed CHANGE_TASKS by one slot's changes.
     """
 
     def __init__(self) -> None:
@@ -59,9 +64,9 @@ class Portion:
         self._was_refused = False
 
     def takes(self, slot: Iterable[Change], reason: Reason) -> bool:
-        """Add a slot's changes with their reason.
+        """Try to add one slot's changes with their reason, and return whether they were added.
 
-        If the round is full, add nothing and return False.
+        If the batch is full, nothing is added, and the pass continues in the next round.
         """
         if len(self._changes) >= CHANGE_TASKS:
             self._was_refused = True

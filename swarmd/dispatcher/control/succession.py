@@ -1,8 +1,9 @@
 """Maintains the configured number of managers when some are lost.
 
-A standby worker replaces a lost manager in one write; `roles` then changes Raft's voters one at a
-time.  Removing an unreachable voter cannot cost the others their majority.  A new manager votes
-once it has caught up.
+A *standby* is a worker that an operator has labelled as a spare manager.  One write promotes a
+standby and demotes the lost manager.  The module `roles` then changes Raft's voters one at a time.
+Removing an unreachable voter cannot cost the others their majority.  A new manager votes once it
+has caught up.
 """
 
 from collections import Counter
@@ -40,12 +41,12 @@ def succession(view: View, heard: Collection[str], now: Timestamp) -> Succeed | 
         return None
     managers = [node for node in view.nodes_marked(MANAGING) if node.spec.role is Role.MANAGER]
     cutoff = now - manager_grace(labels)
-    lost = [node.id for node in managers if _is_lost(node, heard, cutoff)]
-    alive = [node for node in managers if node.id not in lost]
-    first_lost = lost[0] if lost else None
-    if len(alive) >= wanted_count:
-        return Succeed(None, first_lost) if lost else None
-    successor = _pick_standby(standbys(view), alive)
+    lost_ids = [node.id for node in managers if _is_lost(node, heard, cutoff)]
+    live_managers = [node for node in managers if node.id not in lost_ids]
+    first_lost = lost_ids[0] if lost_ids else None
+    if len(live_managers) >= wanted_count:
+        return Succeed(None, first_lost) if lost_ids else None
+    successor = _pick_standby(standbys(view), live_managers)
     return Succeed(successor.id, first_lost) if successor else None
 
 

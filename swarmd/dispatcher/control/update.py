@@ -1,16 +1,19 @@
 """Replaces outdated tasks slot by slot, in a rolling update or a rollback.
 
+A *slot* is one replica.  Its *wanted* tasks are those meant to run, and a task is *clean* if it
+matches the current spec (see `slots`).  A version is *untried* until it has been seen to work.
+
 An update's whole state is in the store: which tasks it made, when each first ran, and which failed
 (`monitor`).  So another leader can continue it.  A slot counts towards `parallelism` from its new
 task's creation until `delay` after that task started running (or ended), and while it is not ready.
 
-An update is *held* while a dependency is not ready.  It stops no task then, and fails if the
-dependency does.  If an untried version had no task to replace, its update begins with its first
-task.
+An update is *held* while a dependency is not ready.  A held update stops no task, and fails if the
+dependency fails.  If a service has no task when it gets an untried version, the update begins when
+the first task is created.
 
-An update *awaits* a user who has paused it, or who has to promote its canaries.  It still watches
-its tasks then, and so does an update whose answers are in doubt.  The verdict on the answers comes
-from `api.writes.verdict`.
+An update *awaits* a user who has paused it, or who has to promote its canaries.  Meanwhile it still
+watches its tasks.  An update also replaces no further task while the new tasks' HTTP responses
+(their *answers*) look bad.  `api.writes.verdict` stores the verdict on those responses.
 
 Source: swarmkit orchestrator/update/updater.go.
 """
@@ -116,7 +119,10 @@ def _has_failed_dependency(view: View, service: Service, status: UpdateStatus) -
 
 
 def _needs_watching(view: View, service: Service, now: Timestamp) -> bool:
-    """Return whether tasks of an untried version start without an update, and could go back."""
+    """Return whether an update should begin only to watch the first tasks of an untried version.
+
+    That is the case if such tasks start without replacing any, and a rollback is possible.
+    """
     current = view.current(service)
     status = service.update_status
     if not current.is_untried or (status and (status.failed_tasks or status.state.is_rollback)):
@@ -182,9 +188,9 @@ class _Update:
             return failure_step
         if status.is_pulling:
             timeout = pre_pull_timeout(self._view.spec(self._service).labels)
-            until = status.started_at + (timeout or DEFAULT_PRE_PULL_TIMEOUT)
-            if now < until:
-                return Step(changes=self._put_status(status, self._reason), wake_at=until)
+            pull_deadline = status.started_at + (timeout or DEFAULT_PRE_PULL_TIMEOUT)
+            if now < pull_deadline:
+                return Step(changes=self._put_status(status, self._reason), wake_at=pull_deadline)
             status = status.after_pull()
         stalls_at = self._stalls_at(work)
         is_in_doubt = self._monitor.is_in_doubt
@@ -298,8 +304,8 @@ class _Update:
         if work.dirty_count and not self._status.awaits:
             waiting_since += [task.created_at for task in watched if _is_awaited(task)]
         tasks = (task for slot in work.slots for task in slot.wanted)
-        is_begun = self._canary_share is None and any(map(self._clean.is_clean, tasks))
-        if not (waiting_since or is_begun or self._is_held(work)):
+        has_slot_in_progress = self._canary_share is None and any(map(self._clean.is_clean, tasks))
+        if not (waiting_since or has_slot_in_progress or self._is_held(work)):
             return None  # the next replacement gets the full deadline
         ran_at = [task.running_at + self._config.delay for task in watched if task.running_at]
         interrupted_at = [task.observed_at for task in watched if task.status.is_interrupted]
@@ -335,8 +341,10 @@ class _Update:
                     view, service, target, now, message=message, is_manual=False
                 )
                 assert reverted.update_status is not None, "only a job has none"
-                if failure and (reopened := describe_openings(view.spec(service), target.spec)):
-                    cause = f"{failure.cause} (after the rollback, {'; '.join(reopened)})"
+                if failure and (
+                    access_warnings := describe_openings(view.spec(service), target.spec)
+                ):
+                    cause = f"{failure.cause} (after the rollback, {'; '.join(access_warnings)})"
                     failure = msgspec.structs.replace(failure, cause=cause)
                 with_failure = msgspec.structs.replace(reverted.update_status, failure=failure)
                 reverted = msgspec.structs.replace(reverted, update_status=with_failure)
@@ -351,7 +359,7 @@ class _Update:
         state = UpdateState.ROLLBACK_PAUSED if self._is_rollback else UpdateState.PAUSED
         is_held = reason.cause is Cause.DEPENDENCY_FAILED
         # Docker's message begins with "update paused" even if a rollback is paused.
-        paused = msgspec.structs.replace(
+        paused_status = msgspec.structs.replace(
             status,
             state=state,
             awaits=None,
@@ -360,8 +368,8 @@ class _Update:
             failure=failure,
         )
         # Pending tasks give their slots back to the last good version.
-        dropped = self._stop_unplaced(reason) if is_held and last_good(view, service) else ()
-        return Step(changes=(*self._put_status(paused, reason), *dropped))
+        stop_changes = self._stop_unplaced(reason) if is_held and last_good(view, service) else ()
+        return Step(changes=(*self._put_status(paused_status, reason), *stop_changes))
 
     def _build_failure(self, status: UpdateStatus, reason: Reason, why: str) -> Failure | None:
         """Return the failure to store.  A failed rollback's cause is appended to the update's."""
@@ -389,21 +397,21 @@ class _Update:
 
     def _replace_slots(self, work: Work, now: Timestamp) -> Step:
         """Advance the slots in progress, and start as many others as the limits allow."""
-        busy, wake = self._busy_slots(self._monitor.tasks, now)
-        portion = Portion()
+        busy_slots, wake = self._busy_slots(self._monitor.tasks, now)
+        batch = Portion()
         queued_slots: list[Slot] = []
         for slot in work.slots:
             changes, reason = self._advance_slot(slot, now)
             if changes is None:
                 queued_slots.append(slot)
-            elif changes and not portion.takes(changes, reason):
-                return portion.step(wake)
+            elif changes and not batch.takes(changes, reason):
+                return batch.step(wake)
             elif any(isinstance(change, PutTask) for change in changes):
-                busy[slot.key] = None
+                busy_slots[slot.key] = None
         if self._is_suspended:
-            return portion.step()
-        capacity = (self._config.parallelism or work.count) - len(busy)
-        stoppable = self._count_stoppable()
+            return batch.step()
+        capacity = (self._config.parallelism or work.count) - len(busy_slots)
+        stoppable_count = self._count_stoppable()
         # The slots that an earlier, unfinished update has given an untried version are replaced
         # first, because the other slots run a version that is known to work.
         untried_slots = [slot for slot in queued_slots if any(map(self._is_untried, slot.wanted))]
@@ -421,32 +429,36 @@ class _Update:
             stops_running_task = slot.is_running and not self._starts_first
             # The old task stays while a dependency keeps its replacement from starting.
             keeps_old_task = self._dependency_waits and slot.wanted and not self._starts_first
-            if slot.key in busy or keeps_old_task or (stops_running_task and stoppable <= 0):
+            if (
+                slot.key in busy_slots
+                or keeps_old_task
+                or (stops_running_task and stoppable_count <= 0)
+            ):
                 continue
-            if not portion.takes(self._start(slot, now, is_first=self._starts_first), self._reason):
+            if not batch.takes(self._start(slot, now, is_first=self._starts_first), self._reason):
                 break
             capacity -= 1
-            stoppable -= 1 if stops_running_task else 0
-        return portion.step(wake)
+            stoppable_count -= 1 if stops_running_task else 0
+        return batch.step(wake)
 
     def _advance_slot(self, slot: Slot, now: Timestamp) -> tuple[list[Change] | None, Reason]:
         """Return the slot's changes that `parallelism` does not limit, and their reason.
 
         The changes are None if the slot must wait for its turn.
         """
-        new = next((task for task in slot.wanted if self._clean.is_clean(task)), None)
-        obsolete = [task for task in slot.wanted if self._is_obsolete(task)]
-        if new is None and obsolete and len(obsolete) == len(slot.wanted):
+        updated_task = next((task for task in slot.wanted if self._clean.is_clean(task)), None)
+        obsolete_tasks = [task for task in slot.wanted if self._is_obsolete(task)]
+        if updated_task is None and obsolete_tasks and len(obsolete_tasks) == len(slot.wanted):
             return self._start(slot, now, is_first=False), self._reason
-        if obsolete:
-            return _stop(obsolete), self._reason
-        if new is None:
+        if obsolete_tasks:
+            return _stop(obsolete_tasks), self._reason
+        if updated_task is None:
             return None, self._reason
-        others = [task for task in slot.wanted if task is not new]
-        was_canary = CANARY in self._view.spec_of(new).labels
-        if new.is_ready or not (self._starts_first or was_canary):
-            return _stop(others), self._reason
-        changes = _stop(others) if self._lacks_room(new, others, now) else []
+        other_tasks = [task for task in slot.wanted if task is not updated_task]
+        was_canary = CANARY in self._view.spec_of(updated_task).labels
+        if updated_task.is_ready or not (self._starts_first or was_canary):
+            return _stop(other_tasks), self._reason
+        changes = _stop(other_tasks) if self._lacks_room(updated_task, other_tasks, now) else []
         return changes, Reason(Cause.NO_ROOM_BESIDE)
 
     def _is_obsolete(self, task: Task) -> bool:

@@ -1,11 +1,14 @@
 """Tracks which versions of a service have worked, and decides what a new version inherits.
 
 Every write of a spec makes a version.  A version is *untried* until the pass `prove` has seen it
-work.  The one that was proven last is the *last good version*: a failed update returns to it, and
-lost tasks come back in it until the update has reached their slots.
+work.  The one that was proven last is the *last good version*: a failed update returns to it, and a
+replica (*slot*) that loses its task restarts with that version until the update has reached it.
 
 A version that makes the same tasks as a proven one is proven from the start.  So scaling a service
 or deploying its file again does not change where a rollback leads.
+
+A version's *answers* are the HTTP responses of its tasks, which are compared with those of the last
+good version.
 """
 
 from msgspec.structs import replace
@@ -70,7 +73,12 @@ def list_failed_releases(view: View, service: Service) -> list[StoredSpec]:
 def find_data_owner(
     view: View, service: Service, good: StoredSpec, *, skips_current: bool = False
 ) -> StoredSpec:
-    """Return `good`, or a release with bad answers that has since run another image on its data."""
+    """Return the version that is safe to run on the service's data.
+
+    That is `good`, unless a later release has run another image on the data, and may have migrated
+    it, before its answers failed.  Then it is the latest such release.  `skips_current` ignores the
+    releases that are equivalent to the current spec.
+    """
     for stored in list_failed_releases(view, service):
         is_skipped = skips_current and is_equivalent(stored.spec, view.spec(service))
         if _may_have_migrated(stored, good) and not is_skipped:
@@ -239,7 +247,10 @@ def successor(view: View, service: Service, spec: ServiceSpec) -> StoredSpec:
 
 
 def _inherit_check(source: StoredSpec, spec: ServiceSpec) -> AnswerCheck | None:
-    """Return the new version's answer check.  Scaling keeps a verdict; other writes restart it."""
+    """Return the state of the answer check for a new version that is equivalent to `source`.
+
+    Scaling keeps the result so far.  Any other write starts the check again.
+    """
     if (
         not (source.answers and routes_of(spec))
         or value(spec.labels, ANSWER_CHECK) == CheckMode.OFF

@@ -1,8 +1,10 @@
 """Tracks which services the leader must process, and when.
 
-The queue sits between the store's changes and the passes, and does no I/O.  A change marks services
-dirty, and a plan sets wake-up times.  A service with unplaced tasks is processed again when any
-node changes or any task ends.  A new leader marks everything dirty and processes it in slices.
+The control loop works in *rounds*, and takes each round's services from this queue, which does no
+I/O.  A change in the store marks the services that it may affect as *dirty*.  The result of a
+round, its `Plan`, says when a service must be processed again even if nothing changes.  A service
+with unplaced tasks is *waiting*, and is *released* (marked dirty again) when any node changes or
+any task ends.  A new leader marks everything dirty and works through it in several rounds.
 """
 
 import heapq
@@ -146,7 +148,8 @@ class WorkQueue:
     def _on_node_change(self, view: View, change: Touched) -> None:
         """Mark the services dirty that have a task or a home on the changed node.
 
-        If the node only got new homes, its other tasks are concerned only through constraints on
+        A node is the *home* of the replicas whose data it has.  If the only change is that it
+        became the home of more replicas, a task on it is affected only if it has a constraint on
         node labels.
         """
         for task in view.tasks_on(change.id).values():
@@ -255,7 +258,8 @@ class WorkQueue:
 def _may_end_wait(view: View, change: Touched) -> bool:
     """Return whether the change may end a task's wait.
 
-    A task may wait for a container's addresses, for its slot, or for the choice of a copy.
+    A task may wait for the addresses of a standalone container, for an operation on its data, or
+    for a user to choose between two copies of its data.
     """
     if change.kind is Kind.MIRROR and (mirror := view.mirrors().get(change.id)):
         return mirror.copy is None
