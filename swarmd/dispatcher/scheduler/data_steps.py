@@ -1,6 +1,8 @@
-"""The steps by which a person chooses a copy of a slot's data, or gives one up.  Pure.
+"""Builds the advice with which a user chooses a copy of a slot's data, or gives one up.
 
-A `subject` is a slot's name, such as db.1.
+A *slot* is one replica of a service, and its *home* is the node with its data.  A `subject` is a
+slot's name, such as db.1.  Each `NextStep` is one suggestion in a message, usually with a command.
+This module does no I/O.
 """
 
 from collections.abc import Iterator, Sequence
@@ -36,14 +38,15 @@ def advise_taking_backup(subject: str) -> NextStep:
 
 
 def advise_former_name(service: str) -> NextStep:
-    """The step for data whose backups are those of a service that is gone."""
+    """Return the step for data whose backups were made under the name of a removed service."""
     return NextStep(f"deploy it as {service} again, so that you can restore it")
 
 
 def advise_choosing(view: View, subject: str, node: Node, purpose: str, loss: str = "") -> NextStep:
-    """The step that lets a slot go on with the node's copy.  `loss` says what that gives up.
+    """Return the step that lets a slot go on with the node's copy of its data.
 
-    For a sticky slot it changes the labels of nodes, which only an administrator may.
+    `loss` says what the user gives up by that choice.  If the slot is pinned to a home, the step
+    changes node labels, which only an administrator may do.
     """
     args = ("swarmd", "volume", "return", subject, refer_to_node(view, node))
     service = view.service_named(subject.rpartition(".")[0])
@@ -56,7 +59,8 @@ def list_ways_to(
 ) -> tuple[NextStep, ...]:
     """Return the steps that let a slot go on with the copy on another node than its own.
 
-    The last step is that of `advise_choosing`.  If the node is not ready, a step for that precedes it.
+    The last step is the result of `advise_choosing`.  If the node is not ready, a step that makes
+    it ready comes first.
     """
     if node.is_ready:
         return (advise_choosing(view, subject, node, purpose, loss),)
@@ -74,7 +78,7 @@ def list_returns(view: View, record: SlotVolumes, copies: Sequence[LeftCopy]) ->
 
 
 def advise_readying(view: View, node: Node) -> NextStep:
-    """The step for a node that takes no tasks."""
+    """Return the step that makes a node take tasks again, if it is down, drained or paused."""
     if node.status.state is NodeState.DOWN or node.spec.availability is Availability.ACTIVE:
         return advise_reaching(node)
     args = ("swarmd", "node", "update", "--availability", "active", refer_to_node(view, node))

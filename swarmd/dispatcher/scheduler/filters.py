@@ -3,6 +3,10 @@
 A filter is made for one spec, and is left out if the spec gives it nothing to check.  The order is
 swarmkit's (manager/scheduler/filter.go), and the first filter that fails is the reason counted for
 a node.
+
+Some filters protect data.  A *slot* is one replica of a service, and a *sticky* slot must run on
+its *home*, the node with its data.  An *old copy* is a volume that stayed behind when its data
+moved to another node.
 """
 
 from collections import Counter
@@ -90,9 +94,9 @@ def _format_nodes(count: int) -> str:
 def pipeline(view: View, task: Task, *, brings_data: bool = False) -> list[Filter]:
     """Return the filters that apply to the task, in order.
 
-    The filters on its data depend on the task's slot, and the others apply to its whole spec. Set
-    `brings_data` for a move or a restore.  Those set an old copy aside, so the filters that guard
-    against old copies are left out.
+    The filters on its data depend on the task's slot, and the others apply to its whole spec.  Set
+    `brings_data` for a move or a restore.  These operations bring the current data, and set any old
+    copy on the node aside.  So the filters that guard against old copies are left out.
     """
     spec = view.spec_of(task)
     service = view.service(task.service_id)
@@ -260,7 +264,7 @@ def _home_filter(view: View, task: Task) -> Filter | None:
 def _old_mount_filter(view: View, task: Task) -> Filter | None:
     """Refuse the nodes with an old copy that `_old_copy_filter` does not cover.
 
-    That happens if the task is not sticky, or is outdated.
+    There can be such nodes if the task is not sticky, or was made from an outdated spec.
     """
     names = find_old_mounts(view, task)
     if names:
@@ -301,23 +305,27 @@ def _server_filter(view: View, task: Task, labels: Mapping[str, str]) -> Filter 
     """Keep a second server away from a known database's files."""
     if not (is_sticky(labels) and find_database_volumes(view.spec_of(task))):
         return None
-    placed: set[NodeID] = set()
+    used_node_ids: set[NodeID] = set()
     return Filter(
         passes=lambda candidate: (
-            candidate.node.id not in placed and not find_other_server(view, task, candidate.node.id)
+            candidate.node.id not in used_node_ids
+            and not find_other_server(view, task, candidate.node.id)
         ),
         explain=lambda count: f"another server has its database's files on {_format_nodes(count)}",
         tell=lambda candidate: refusals.second_server(
             find_other_server(view, task, candidate.node.id)
         ),
-        on_placed=lambda node: placed.add(node.id),
+        on_placed=lambda node: used_node_ids.add(node.id),
     )
 
 
 def _pool_filter(
     view: View, task: Task, labels: Mapping[str, str], others: list[Filter]
 ) -> Filter | None:
-    """Require a pool for a mirrored slot's first home, if any node with one is eligible."""
+    """Require a pool on the first home of a mirrored slot, if any node with a pool is eligible.
+
+    A *pool* is the file system in which a node keeps the volumes that are mirrored to another node.
+    """
     owner = view.service_named(labels[SHARED_HOME]) if labels.get(SHARED_HOME) else None
     if not (view.spec(owner).labels if owner else labels).get(MIRROR) or homes(view, task):
         return None
@@ -379,10 +387,10 @@ def _tunnel_port_filter(view: View, spec: ServiceSpec) -> Filter | None:
     """Keep a node's first encrypted network from taking a port that a service claims there."""
     if not spec.is_encrypted:
         return None
-    claims_to = cache(lambda port: list_claims(view, ("udp", port)))
+    list_port_claims = cache(lambda port: list_claims(view, ("udp", port)))
 
     def passes(candidate: Candidate) -> bool:
-        claims = claims_to(find_tunnel_port(candidate.node))
+        claims = list_port_claims(find_tunnel_port(candidate.node))
         return not find_claimant(view, claims, candidate.node) or has_tunnel(view, candidate.node)
 
     return Filter(
@@ -408,7 +416,10 @@ def _address_filter(view: View, network_id: NetworkID) -> Filter | None:
 
 
 def _grants_filter(spec: ServiceSpec) -> Filter | None:
-    """Require the host access that the spec needs.  In Swarm, tasks get no devices or privileges."""
+    """Require that the node allows the devices and privileges that the spec asks for.
+
+    Docker's swarm has no such filter, because its tasks get no devices or privileges.
+    """
     options = options_of(spec)
     needed = missing_grants(options, ())
     if not needed:

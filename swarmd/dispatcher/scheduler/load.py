@@ -35,16 +35,18 @@ class Loads:
 
         The load is infinite if it is unknown.
         """
-        used = self._usage.get(one.node.id)
-        if used is None or one.node.description is None:
+        node_usage = self._usage.get(one.node.id)
+        if node_usage is None or one.node.description is None:
             return math.inf
         capacity = one.node.description.resources
-        measured_tasks = sum(load.tasks for load in used.services.values())
+        measured_tasks = sum(load.tasks for load in node_usage.services.values())
         unmeasured_tasks = max(0, one.usage.active - measured_tasks)
-        cpu = (
-            (used.cores + unmeasured_tasks * self._cores_per_task) * 1e9 / (capacity.nano_cpus or 1)
+        cpu_share = (
+            (node_usage.cores + unmeasured_tasks * self._cores_per_task)
+            * 1e9
+            / (capacity.nano_cpus or 1)
         )
-        memory = (used.memory_bytes + unmeasured_tasks * self._memory_per_task) / (
+        memory_share = (node_usage.memory_bytes + unmeasured_tasks * self._memory_per_task) / (
             capacity.memory_bytes or 1
         )
-        return math.floor(max(cpu, memory) * _STEPS)
+        return math.floor(max(cpu_share, memory_share) * _STEPS)

@@ -1,8 +1,10 @@
 """Decides when a slot that has no home returns to the node with its local volumes.
 
-That node is only preferred.  If it cannot take the task, another node does, as in Docker, and
-`control.slot_volumes` records the data that stays behind.  The task waits for the node only
-in two cases:
+A *slot* is one replica of a service.  A *sticky* slot is pinned to its *home*, the node with its
+data.  This module is about the other slots, for which the node with their volumes is only
+preferred.  If that node cannot take the task, another node does, as in Docker, and
+`control.slot_volumes` records the data that stays behind.  The task waits for the node only in two
+cases:
 
 - The slot's previous task is still stopping there.
 - The service has a single replica, and its node is restarting or has only just fallen silent.
@@ -83,7 +85,11 @@ def find_record(view: View, service: Service, slot: int) -> SlotVolumes | None:
 
 
 def _is_gone(view: View, heir: Service, record: SlotVolumes) -> bool:
-    """Return whether the record's service was removed, or is the heir and no longer has that slot."""
+    """Return whether the record's slot no longer exists, so that `heir` may inherit its data.
+
+    The slot is gone if its service was removed, or if that service is `heir` and no longer has the
+    slot.
+    """
     if record.service != heir.name:
         return view.service_named(record.service) is None
     tasks = view.tasks_of(heir.id).values()
@@ -93,7 +99,10 @@ def _is_gone(view: View, heir: Service, record: SlotVolumes) -> bool:
 def _find_former_home(
     view: View, service: Service, slot: int, names: Collection[str]
 ) -> SlotVolumes | None:
-    """Build a record for the node with a kept volume of one of these names that no slot uses."""
+    """Build a record for the node on which a formerly sticky slot has left one of these volumes.
+
+    Return None if there is no such volume, or if a sticky service still uses it.
+    """
     volumes = (volume for name in names for volume in view.volumes_named(name))
     for volume in volumes:
         owners = [home_service(label) for label in volume.homes]

@@ -1,7 +1,11 @@
-"""The advice for slots whose host is down or gone, or has only an old copy.  Pure.
+"""Builds the advice for slots whose data is on a host that is down or gone, or is outdated.
 
-The steps are safe to follow in their order: the restore comes first, and no later command undoes
-it.
+A *slot* is one replica of a service, and its *home* is the node with its data.  A *mirror* is a
+copy that a second node keeps up to date.  An *old copy* is a volume that stayed behind when its
+data moved to another node.
+
+The steps of the advice are safe to follow in their order: the restore comes first, and no later
+command undoes it.  This module does no I/O.
 """
 
 import shlex
@@ -132,7 +136,7 @@ def _describe_restore(
 def _describe_missed_mirrors(
     view: View, copies: Mapping[Slot, Backup], now: Timestamp | None, *, hides_names: bool
 ) -> Iterator[str]:
-    """Yield a remark for each node that is away with a slot's newest copy."""
+    """Yield a remark for each unreachable node whose mirror has a slot's newest copy."""
     by_place: dict[str, dict[Slot, Timestamp]] = {}
     for slot, chosen in copies.items():
         place = describe_unreachable_mirror(view, slot)
@@ -217,7 +221,7 @@ def advise_recovering(view: View, loss: Loss, now: Timestamp | None) -> Advice:
 
 
 def _advise_rejoining(view: View, loss: Loss) -> Iterator[NextStep]:
-    """Yield the step that loses nothing, unless the host with the data is in the swarm already."""
+    """Yield the step that joins the host with the lost data again, unless it is in the swarm."""
     is_member = view.node(loss.node_id) or any(view.nodes_marked(with_name(loss.hostname)))
     if loss.is_first and not is_member:
         yield advise_joining(loss.hostname, ", if that host still has the data")
@@ -287,12 +291,12 @@ def advise_on_old_home(view: View, spec: ServiceSpec, slot: int) -> Advice | Non
         cause = (
             f"{subject} has its home on {name}, where volume {', '.join(volumes)} is an old copy"
         )
-        stay = advise_choosing(view, subject, home, f"stay on {name}", _LOSES_LATER_WRITES)
+        stay_step = advise_choosing(view, subject, home, f"stay on {name}", _LOSES_LATER_WRITES)
         if target := _find_last_target(view, volumes[0], number):
-            go = list_ways_to(view, subject, target, f"go to the data on {target.hostname}")
-            return Advice(cause, (*go, stay))
-        search = NextStep("see which node has the current copy", ("swarmd", "volume", "ls"))
-        return Advice(cause, (search, stay))
+            move_steps = list_ways_to(view, subject, target, f"go to the data on {target.hostname}")
+            return Advice(cause, (*move_steps, stay_step))
+        search_step = NextStep("see which node has the current copy", ("swarmd", "volume", "ls"))
+        return Advice(cause, (search_step, stay_step))
     return None
 
 

@@ -1,4 +1,13 @@
-"""Why the records of a slot's volumes forbid its start, and how a person decides.  Pure."""
+"""Explains why a slot may not start on its present data, and how a user can decide what to do.
+
+A *slot* is one replica of a service.  A *sticky* slot must run on its *home*, the node with its
+data.  Each copy of a volume has a *stamp*, a file that tells whether the copy is the current one,
+an *old* one, or a *rival* that may have writes which the current one lacks.  A *claimant* is
+another node that has a rival copy, or remembers becoming the slot's home.
+
+`store.data_location` finds these cases, and this module builds the messages about them.  It does no
+I/O.
+"""
 
 from collections.abc import Mapping
 
@@ -42,7 +51,7 @@ def _name_slot(spec: ServiceSpec, slot: int) -> str:
 
 
 def advise_on_doubt(view: View, spec: ServiceSpec, slot: int) -> Advice | None:
-    """Why the slot's home may have old data, and how to decide; None if nothing says so."""
+    """Explain why the slot's home may have outdated data, or return None if nothing suggests so."""
     if not is_sticky(spec.labels):
         return None
     label = make_home_label(spec, slot)
@@ -82,33 +91,38 @@ def _advise_on_contest(view: View, subject: str, label: str) -> Advice:
 
 
 def _advise_on_claim(view: View, subject: str, label: str, home: Node, claimant: Node) -> Advice:
-    name = _name(home)
-    other = _name(claimant)
-    if other == name and home.status.state is NodeState.DOWN:
+    home_name = _name(home)
+    claimant_name = _name(claimant)
+    if claimant_name == home_name and home.status.state is NodeState.DOWN:
         is_unseen = can_stamp(view, claimant) and any(
             record.condition is Condition.STAMPED and not record.find_copy(claimant.id)
             for record in view.volumes_of_home(label)
         )
-        data = f"{'but has not shown' if is_unseen else 'with'} the data of {subject}"
+        data_clause = f"{'but has not shown' if is_unseen else 'with'} the data of {subject}"
         return Advice(
-            f"{name} has joined again {data}", list_ways_to(view, subject, claimant, "start there")
+            f"{home_name} has joined again {data_clause}",
+            list_ways_to(view, subject, claimant, "start there"),
         )
-    if other == name:
-        other = f"node {claimant.id}"
-    stay = advise_choosing(
-        view, subject, home, f"stay on {name}", f"what only {other} has stays behind"
+    if claimant_name == home_name:
+        claimant_name = f"node {claimant.id}"
+    stay_step = advise_choosing(
+        view, subject, home, f"stay on {home_name}", f"what only {claimant_name} has stays behind"
     )
-    *readying, go = list_ways_to(
-        view, subject, claimant, f"go to the data on {other}", f"what only {name} has stays behind"
+    *readying_steps, move_step = list_ways_to(
+        view,
+        subject,
+        claimant,
+        f"go to the data on {claimant_name}",
+        f"what only {home_name} has stays behind",
     )
     if _is_earlier_rival(view, label, claimant):
         cause = (
-            f"{other} has an earlier copy of {subject}, which may have writes that the one on "
-            f"{name} lacks"
+            f"{claimant_name} has an earlier copy of {subject}, which may have writes that the "
+            f"one on {home_name} lacks"
         )
-        return Advice(cause, (stay, go))
-    cause = f"{other} says that it has newer data of {subject} than {name}"
-    return Advice(cause, (*readying, go, stay))
+        return Advice(cause, (stay_step, move_step))
+    cause = f"{claimant_name} says that it has newer data of {subject} than {home_name}"
+    return Advice(cause, (*readying_steps, move_step, stay_step))
 
 
 def _is_earlier_rival(view: View, label: str, node: Node) -> bool:
@@ -128,7 +142,7 @@ def advise_on_wrong_home(view: View, spec: ServiceSpec, slot: int) -> Advice | N
 
 
 def advise_on_misplaced(view: View, spec: ServiceSpec, slot: int) -> Advice | None:
-    """Which of a sticky slot's volumes are not at its home, if it cannot follow them."""
+    """Explain which of a sticky slot's volumes are on other nodes, if it cannot move to them."""
     location = locate_data(view, spec, slot)
     if location.verdict is not Verdict.SCATTERED:
         return None
@@ -153,7 +167,10 @@ def advise_on_misplaced(view: View, spec: ServiceSpec, slot: int) -> Advice | No
 def _advise_gathering(
     view: View, subject: str, places: Mapping[str, Node], target: Node
 ) -> NextStep:
-    """The step that brings the volumes of one other node to `target`.  A move takes what is mounted."""
+    """Return the step that brings the volumes of one other node to `target`.
+
+    A move takes all volumes that the service mounts, so the user must first mount only these.
+    """
     source = next((node for node in places.values() if node.id != target.id), target)
     names = ", ".join(name for name, node in places.items() if node.id == source.id)
     args = ("swarmd", "volume", "move", subject, refer_to_node(view, target))
@@ -162,12 +179,12 @@ def _advise_gathering(
 
 
 def describe_misplaced(view: View, spec: ServiceSpec, slot: int) -> str:
-    """`advise_on_misplaced` as a text, which may be empty."""
+    """Return the result of `advise_on_misplaced` as text, or "" if there is none."""
     return str(advise_on_misplaced(view, spec, slot) or "")
 
 
 def summarize_unusable(view: View, record: VolumeRecord) -> str:
-    """What is wrong with one of `DataLocation.unusable`."""
+    """Say what is wrong with a volume that keeps its slot from starting."""
     node = view.node(record.node_id)
     if node is None:
         return f"only old copies of volume {record.name} were found"
@@ -181,7 +198,10 @@ def summarize_unusable(view: View, record: VolumeRecord) -> str:
 def advise_on_unusable(
     view: View, spec: ServiceSpec, slot: int, record: VolumeRecord, now: Timestamp | None
 ) -> Advice:
-    """The remedies for one of `DataLocation.unusable`.  The cause names the copies that it lacks."""
+    """Advise what to do about a volume that keeps its slot from starting.
+
+    The advice's cause adds what limits the choice, such as "it has no backup".
+    """
     node = view.node(record.node_id)
     subject = _name_slot(spec, slot)
     accept = advise_accepting(subject, _WITHOUT_DATA)
@@ -209,26 +229,27 @@ def _advise_on_removed(
     """How to get the newest data that is left of a volume which its node no longer has."""
     if copy := find_newest_copy(view, slot):
         return Advice("", (advise_restoring_copy(slot, copy, now),))
-    if saved := find_saved_slot(view, record):
-        cause = f"its backups are those of {format_slots([saved])}"
-        step = advise_former_name(saved[0])
-        if view.service_named(saved[0]):  # that name is taken
+    if slot_with_backup := find_saved_slot(view, record):
+        cause = f"its backups are those of {format_slots([slot_with_backup])}"
+        step = advise_former_name(slot_with_backup[0])
+        if view.service_named(slot_with_backup[0]):  # that name is taken
             step = NextStep(
-                f"mount {record.name} in {saved[0]} too, at an unused path, so that you can restore it"
+                f"mount {record.name} in {slot_with_backup[0]} too, at an unused path, "
+                "so that you can restore it"
             )
         return Advice(cause, (step,))
     copies = sorted(record.copies, key=lambda copy: copy.generation, reverse=True)
-    if other := next(filter(None, (view.node(copy.node_id) for copy in copies)), None):
-        purpose = f"use the old copy on {_name(other)}"
+    if node_with_old_copy := next(filter(None, (view.node(copy.node_id) for copy in copies)), None):
+        purpose = f"use the old copy on {_name(node_with_old_copy)}"
         steps = list_ways_to(
-            view, format_slots([slot]), other, purpose, "it loses the later writes"
+            view, format_slots([slot]), node_with_old_copy, purpose, "it loses the later writes"
         )
         return Advice("it has no backup", steps)
     return Advice("it has no backup")
 
 
 def explain_unusable(view: View, spec: ServiceSpec, slot: int, record: VolumeRecord) -> Advice:
-    """Summarize what is wrong with one of `DataLocation.unusable`, and add the remedies."""
+    """Say what is wrong with a volume that keeps its slot from starting, and add the remedies."""
     remark, steps = advise_on_unusable(view, spec, slot, record, None)
     return Advice(": ".join(filter(None, (summarize_unusable(view, record), remark))), steps)
 
@@ -249,7 +270,7 @@ def explain_data_wait(view: View, spec: ServiceSpec, slot: int) -> str:
 
 
 def _advise_on_former_loss(view: View, spec: ServiceSpec, slot: int) -> Advice | None:
-    """Why a slot waits for the restore that its volume awaits under a former name."""
+    """Advise on a renamed slot whose lost volume awaits a restore under the former name."""
     label = make_home_label(spec, slot)
     if not view.losses() or label in view.losses() or homes_of(view, label):
         return None

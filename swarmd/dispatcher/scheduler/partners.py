@@ -1,8 +1,9 @@
 """Pairs a task with its partners: the tasks whose namespaces or volumes it uses.
 
-The first partner determines the node, and the others must be on that node too.  Tasks are spread
-over the slots of the first partner's service, including slots that do not run yet.  So two services
-with the same number of replicas pair one to one, in whatever order their tasks start.
+The first partner, the *lead*, determines the node, and the other partners must be on that node too.
+Tasks are spread over the slots (replicas) of the first partner's service, including slots that do
+not run yet.  So two services with the same number of replicas pair one to one, in whatever order
+their tasks start.
 """
 
 from collections import Counter
@@ -42,7 +43,7 @@ class Pairing:
         self._load = Counter(self._lead_slots.values())
 
     def paired(self, task: Task) -> Task | str:
-        """Return the task with its node and partners, or else a message that says what it waits for."""
+        """Return the task with its node and partners, or a message that says what it waits for."""
         first_name, *other_names = self._options.shared
         lead = (
             self._by_node[first_name].get(task.node_id)

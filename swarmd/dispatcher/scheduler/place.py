@@ -6,9 +6,12 @@ where this service keeps failing come last.  The others are ordered by `ranking`
 of the service's tasks, then by the number of all tasks.
 
 A task that already has a node, as in a global service, is checked against that node.  A task whose
-slot has volumes on a node tries that node first.  A task that finds no place stays PENDING, and its
-status says why.  So does one that waits for a dependency, a partner, or room in the quota of its
-stack.
+slot (its replica) has volumes on a node tries that node first.  A task that finds no place stays
+PENDING, and its status says why.  The same holds for a task that waits for a dependency, for a
+*partner* (a task whose namespaces or volumes it shares), or for room in the quota of its stack.
+
+A slot's *home* is the node to which its data pins it.  A *domain* is a set of nodes with the same
+value for the key of a GROUP_BY constraint, such as a rack.
 
 Source: swarmkit manager/scheduler/scheduler.go.
 """
@@ -65,8 +68,9 @@ from swarmd.store.saves import find_awaited_save
 from swarmd.store.tables import Tables
 from swarmd.store.view import View
 
-#: A node with this many failures of a service in the window ranks last.  swarmkit counts to five in
-#: the leader's memory; here the history is counted, which by default has four failures of a slot.
+#: A node with this many failures of a service within `FAULTS_WINDOW` ranks last. swarmkit's limit
+#: is five, counted in the leader's memory.  Here the failures are counted in the task history,
+#: which by default keeps only four ended tasks of a slot.
 FAULTS_MANY = 4
 #: The time within which those failures are counted.
 FAULTS_WINDOW = 300 * SECOND
@@ -253,26 +257,27 @@ class _GroupPlacer:
         return candidate(self._view, node, self._needs, own=self._own_counts.get(node.id, 0))
 
     def _shortlist(self, size: int) -> list[Candidate]:
-        """Return the best `size` nodes if they can be found without examining all, else [].
+        """Return the best `size` nodes if they can be found without examining all nodes, else [].
 
-        Without preferences, these are the eligible nodes with the fewest tasks, among those where
-        the service neither runs nor keeps failing.  Each takes at most one task of a smaller group,
-        so the group goes where it would go among all nodes.
+        That is possible if the service has no preferences.  The best nodes are then the eligible
+        ones with the fewest tasks, among those where the service neither runs nor keeps failing.
+        The group has fewer tasks than `size`, so each of these nodes takes at most one, and the
+        result is the same as with all nodes.
         """
-        is_plain = not (
+        has_no_preferences = not (
             self._ranking or self._loads or self._on_placed_hooks or spread_keys(self._spec)
         )
         nodes_without_service = len(self._view.nodes()) - len(self._own_counts)
-        if self._project_homes or not is_plain or nodes_without_service <= size:
+        if self._project_homes or not has_no_preferences or nodes_without_service <= size:
             return []
         excluded = {
             *self._own_counts,
             *(node_id for node_id, failures in self._failures.items() if failures >= FAULTS_MANY),
         }
-        free = (node for node in self._view.nodes_by_tasks() if node.id not in excluded)
+        unused_nodes = (node for node in self._view.nodes_by_tasks() if node.id not in excluded)
         eligible = (
             candidate
-            for candidate in map(self._candidate, free)
+            for candidate in map(self._candidate, unused_nodes)
             if first_no(self._filters, candidate) is None
         )
         best = list(itertools.islice(eligible, size))
@@ -294,10 +299,12 @@ class _GroupPlacer:
             return spread(eligible, descriptors, count, self._fill)
         # A task in one branch of the preferences can make the others eligible again.
         self._queues.clear()
-        left = count
-        while left and (placed := spread(eligible, descriptors, left, self._fill_evenly)):
-            left -= placed
-        return count - left
+        remaining_count = count
+        while remaining_count and (
+            placed := spread(eligible, descriptors, remaining_count, self._fill_evenly)
+        ):
+            remaining_count -= placed
+        return count - remaining_count
 
     def _fill(self, candidates: Sequence[Candidate], count: int) -> int:
         """Place up to `count` tasks on the eligible candidates; return how many."""
@@ -442,12 +449,12 @@ def needs_room_of(view: View, service: Service, task: Task, old: Task, now: Time
         changes = place(state, service, now, most=len(state.tasks_of(service.id)), usage={})
         return [change.record.id for change in changes if isinstance(change, PutTask)]
 
-    before = simulate(view)
-    if task.id in before:
+    placed_ids_now = simulate(view)
+    if task.id in placed_ids_now:
         return False
-    after = Tables.of(view)
-    after.put_task(old.observed(TaskStatus(state=TaskState.SHUTDOWN), now))
-    return len(simulate(after)) > len(before)
+    view_without_old = Tables.of(view)
+    view_without_old.put_task(old.observed(TaskStatus(state=TaskState.SHUTDOWN), now))
+    return len(simulate(view_without_old)) > len(placed_ids_now)
 
 
 def _place_with_partners(view: View, pairing: Pairing, task: Task, now: Timestamp) -> Change:
@@ -460,8 +467,8 @@ def _place_with_partners(view: View, pairing: Pairing, task: Task, now: Timestam
 def _place_with_volumes(view: View, service: Service, task: Task, now: Timestamp) -> Change | None:
     """Assign the task to the node with its slot's volumes, or return None if that refuses it.
 
-    A slot with data of its own stays even where it keeps failing, because on an empty volume it
-    would only seem to be cured.
+    If no other replica mounts the slot's volumes, the slot stays on that node even if its tasks
+    keep failing there.  On another node it might run, but with empty volumes.
     """
     node = find_volume_node(view, service, task.slot)
     if node is None:

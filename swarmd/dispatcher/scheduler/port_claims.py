@@ -1,7 +1,8 @@
 """Decides on which nodes a published port belongs to a service, also while none of its tasks runs.
 
-swarmd's own listeners leave such a port alone.  Whether it is free at the moment says nothing: the
-service may be restarting, stopped, or scaled to zero.
+The service then *claims* the port, and swarmd's own listeners do not use it.  It is not enough to
+check whether the port is free at the moment, because the service may be restarting, stopped, or
+scaled to zero.
 """
 
 from collections.abc import Iterable, Iterator
@@ -93,7 +94,8 @@ def _has_platform(spec: ServiceSpec, node: Node) -> bool:
 def _may_be_home(view: View, spec: ServiceSpec, node: Node) -> bool:
     """Return whether the node is, or may become, the home of one of the spec's slots.
 
-    A slot with a home runs only there, so its claim follows a move or a fail-over.
+    A slot (replica) with a *home*, the node with its data, runs only there.  So its claim moves
+    with its data.
     """
     if not is_sticky(spec.labels):
         return True

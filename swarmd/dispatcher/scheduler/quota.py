@@ -5,7 +5,7 @@ the bookings within the quota.  But they cannot foresee everything, such as a ne
 task to a global service, so the scheduler checks too.  A task that no booking covers gets only room
 that nobody has booked, and a task that is stopping keeps its room until it ends.
 
-A slot counts once while its task is replaced, so an update needs no spare room.
+A *slot* (one replica) counts once while its task is replaced, so an update needs no spare room.
 
 The stacks that match a pattern with a quota count as one stack, whose name is the pattern.
 """
@@ -165,7 +165,11 @@ def booking(view: View, service: Service) -> Amount:
 
 
 class Room(NamedTuple):
-    """How far an autoscaled service may grow, and the bound that limits it."""
+    """How far an autoscaled service may grow.
+
+    `bound` is a clause for messages that names the limit, such as "the quota of stack shop is 8
+    CPUs".
+    """
 
     replicas: int
     bound: str
@@ -180,21 +184,21 @@ def room_for(view: View, service: Service) -> Room | None:
     quota = quota_of(view, stack)
     if quota is None:
         return None
-    size = _max_amount(*map(size_of, _possible_specs(view, service)))
+    task_size = _max_amount(*map(size_of, _possible_specs(view, service)))
     bounds = Amount.allowed_by(quota)
-    taken = booked(view, stack)
+    booked_amount = booked(view, stack)
     headroom = [
-        ((bounds[resource] - taken[resource]) // size[resource], resource)
+        ((bounds[resource] - booked_amount[resource]) // task_size[resource], resource)
         for resource in RESOURCES
-        if bounds[resource] and size[resource]
+        if bounds[resource] and task_size[resource]
     ]
     if not headroom:
         return None
-    count, resource = min(headroom)
+    extra_tasks, resource = min(headroom)
     if canary_share(view, service) is not None:
-        count //= 2  # each further replica may need a canary
+        extra_tasks //= 2  # each further replica may need a canary
     planned = planned_tasks(view, view.scaled_spec(service))
-    return Room(planned + max(0, count), _describe_bound(stack, quota, resource))
+    return Room(planned + max(0, extra_tasks), _describe_bound(stack, quota, resource))
 
 
 def _describe_bound(stack: str, quota: Quota, resource: int) -> str:
@@ -368,18 +372,18 @@ def waiting_for_room(view: View, service: Service, pending: Sequence[Task]) -> d
     others = [other for other in list_scope_services(view, stack) if other.id != service.id]
     bookings = [_Booking(view, other, counts_nodes=False).amount for other in others]
     usages = [_total_usage(view, view.tasks_of(other.id).values()) for other in others]
-    removed = _removed_services_usage(view, stack)
-    others_usage = total([*usages, *removed])
+    removed_usages = _removed_services_usage(view, stack)
+    others_usage = total([*usages, *removed_usages])
     # Each other service takes what it uses or what it has booked, whichever is more.
     shares = [_max_amount(used, reserved) for used, reserved in zip(usages, bookings, strict=True)]
-    others_share = total([*shares, *removed])
+    others_share = total([*shares, *removed_usages])
     own_booking = _Booking(view, service, counts_nodes=False)
     slots = _sizes_by_slot(view, view.tasks_of(service.id).values())
     usage = total(map(_slot_usage, slots.values()))
     own_booked = own_booking.amount
     # A booking that was accepted stays valid when the quota is lowered.  So a task that a booking
     # covers waits only if the usage would exceed both the quota and the sum of the bookings.
-    accepted = total([*bookings, own_booked])
+    all_bookings = total([*bookings, own_booked])
     reasons: dict[TaskID, str] = {}
     for task in sorted(pending, key=lambda task: (task.created_at, task.slot, task.id)):
         size = size_of(view.spec_of(task))
@@ -389,11 +393,11 @@ def waiting_for_room(view: View, service: Service, pending: Sequence[Task]) -> d
         new_booked = own_booked
         if own_booking.try_admit(_slot_key(task), size):
             message = "waiting for other tasks to stop"
-            after = total([others_usage, new_usage])
+            stack_usage = total([others_usage, new_usage])
             over_quota = [
                 resource
-                for resource in exceeded(quota, growth, after)
-                if after[resource] > accepted[resource]
+                for resource in exceeded(quota, growth, stack_usage)
+                if stack_usage[resource] > all_bookings[resource]
             ]
         else:
             message = _NO_ROOM
@@ -410,7 +414,10 @@ def waiting_for_room(view: View, service: Service, pending: Sequence[Task]) -> d
 
 
 def is_shut_out(task: Task) -> bool:
-    """Return whether the task waits for room that nobody has booked for it, and that may never come."""
+    """Return whether the task waits for room in the quota that no booking covers.
+
+    Such room may never become free.
+    """
     return task.state in UNPLACED_STATES and task.status.err.startswith(_NO_ROOM)
 
 

@@ -2,12 +2,17 @@
 
 Dependencies only delay starts.  A running task is never stopped because a dependency went away.
 
-An untried version waits for the versions that were deployed with it: the current version of each
-dependency, provided that it was not rolled back.  A version that has worked accepts any version of
-a server, and does not wait for a migration again.  So it can recover while another release fails.
+A version of a service is *untried* until it has been seen to work.  An untried version waits for
+the versions that were deployed with it: the current version of each dependency, provided that it
+was not rolled back.  A version that has worked accepts any version of a long-running dependency,
+and does not wait again for one that must complete, such as a migration.  So its tasks can restart
+even while another service's release fails.
 
 An optional dependency is awaited only while it is on its way to being met, without a retry or a
 person's help.  So a problem with an optional dependency never blocks the services that name it.
+
+A new version may also wait for a *save*: a snapshot or backup of its stack's data that is taken
+before a release.
 """
 
 from collections.abc import Sequence
@@ -207,8 +212,10 @@ def _check_dependency(
     is_completion = condition is Condition.COMPLETED
     if is_completion and stored.proven_at and not spec.runs_to_completion:
         return None
-    is_interrupted = is_completion and dependency.is_stopped  # a stop completes no migration
-    dependency_spec = view.spec(dependency) if is_interrupted else view.scaled_spec(dependency)
+    is_stopped_unfinished = is_completion and dependency.is_stopped  # stopping does not complete it
+    dependency_spec = (
+        view.spec(dependency) if is_stopped_unfinished else view.scaled_spec(dependency)
+    )
     if _wants_no_task(view, dependency_spec):
         return None
     dependency_stack = view.spec(dependency).labels.get(NAMESPACE_LABEL)
@@ -224,11 +231,11 @@ def _check_dependency(
         dependency.update_status and dependency.update_status.state.is_under_way
     )
     is_one_shot = spec.runs_to_completion and not is_scheduled(spec.labels)
-    is_current = is_same_release or (is_one_shot and is_being_replaced and is_same_stack)
+    needs_current_version = is_same_release or (is_one_shot and is_being_replaced and is_same_stack)
     if is_completion:
         is_met = has_completed(view, dependency)
     else:
-        is_met = _is_met(view, dependency, condition, since, is_current=is_current)
+        is_met = _is_met(view, dependency, condition, since, is_current=needs_current_version)
         is_met = is_met and not _awaits_first_check(view, spec, dependency)
     if is_met:
         return None
@@ -240,9 +247,9 @@ def _awaits_first_check(view: View, spec: ServiceSpec, dependency: Service) -> b
     """Return whether the dependency may be listening, while its name still refuses connections.
 
     A service's name leads to a task only after the task's first health check has passed, whereas
-    under Docker Compose the name works at once.  So a project's service waits for that check.
-    A failed check ends the wait, since the check may need the dependent service.  A partner is not
-    awaited, because it is not reached by its name.
+    under Docker Compose the name works at once.  So a project's service waits for that check.  A
+    failed check ends the wait, since the check may need the dependent service.  A service whose
+    namespaces or volumes the spec shares is not awaited, because it is not reached by its name.
     """
     if not is_compose(spec) or dependency.name in options_of(spec).shared or dependency.job:
         return False
@@ -322,7 +329,11 @@ def has_completed(view: View, service: Service) -> bool:
 
 
 def may_finish(view: View, service: Service) -> bool:
-    """Return whether an exit with 0 is a success, since a service awaits it or uses the volumes."""
+    """Return whether the service is expected to exit with 0.
+
+    That is the case if another service waits for it to complete, or mounts its volumes with
+    `volumes_from`.
+    """
     for spec in map(view.spec, view.services().values()):
         names = [name for name, until in dependencies(spec).items() if until is Condition.COMPLETED]
         names += [source.service for source in options_of(spec).volumes_from]

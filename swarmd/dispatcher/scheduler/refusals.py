@@ -1,8 +1,12 @@
 """Explains why a node cannot take a service's task, and what would help.
 
-`filters` decides, and this module gives more detail than Swarm's counts of nodes.  Remedies are
-shell-quoted, since users paste them and nodes choose their own names.  A `reference` is the name or
-id that identifies a node in such a command.
+The module `filters` decides whether a node is refused.  Docker's messages only count the refused
+nodes, and this module adds the detail for one node.  Remedies are shell-quoted, since users paste
+them and nodes choose their own names.  A `reference` is the name or id that identifies a node in
+such a command.
+
+A *slot* is one replica of a service, and its *home* is the node with its data.  An *old copy* is a
+volume that stayed behind when its data moved to another node.
 """
 
 import shlex

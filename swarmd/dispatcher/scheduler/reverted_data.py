@@ -1,7 +1,8 @@
 """Gives advice on a slot whose home has lost writes, while the slot's mirror still has them.
 
-That happens when the home's disk is reverted to an earlier state.  A person has to choose between
-the two copies.  This module does no I/O.
+A *slot* is one replica of a service, its *home* is the node with its data, and its *mirror* is a
+copy that a second node keeps up to date.  The two conflict when the home's disk is reverted to an
+earlier state.  A person has to choose between the two copies.  This module does no I/O.
 """
 
 from swarmd.dispatcher.scheduler.data_steps import advise_accepting, advise_taking_mirror
@@ -26,7 +27,7 @@ def find_mirror_conflict(view: View, label: str) -> Mirror | None:
 
 
 def advise_on_conflict_at(view: View, node: Node) -> Advice | None:
-    """Say why the node must stay, if it has the mirror's copy of a conflict."""
+    """Explain why the node must not be removed, if it has the mirror's copy in such a conflict."""
     for label, mirror in sorted(view.mirrors().items()):
         has_copy = mirror.copy is not None and mirror.copy.node_id == node.id
         if has_copy and (conflict := advise_on_mirror_conflict(view, label)):

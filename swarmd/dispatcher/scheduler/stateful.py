@@ -1,9 +1,12 @@
 """Decides where and when the tasks of sticky and ordered services may be placed.
 
-A slot's *home* is the node that has its data.  It is stored in that node's record, so it outlives
-the service as the volumes do, and ends with the node.  The operator changes it by a label.  The host
-remembers it too, and `store.data_location` compares the two.  All slots of the services with one
-`swarmd.shared-home` have one home.
+A *slot* is one replica of a service.  An *ordered* service starts its slots one after the other.  A
+*sticky* service keeps each slot on its *home*, the node that has its data.
+
+The home is stored in that node's record.  So it outlives the service, as the volumes do, and ends
+when the node is removed.  An operator changes a home through a node label.  The host also remembers
+its homes on its own disk, and `store.data_location` compares that with the records.  All slots of
+the services with the same `swarmd.shared-home` have one home.
 """
 
 from collections.abc import Iterator, Sequence
@@ -123,7 +126,8 @@ def held_back(
             for task in pending
             if (reason := _explain_home_wait(view, service, task))
         }
-        # A slot without a home must not take the room of one that is about to return to its own.
+        # A slot without a home must not take the room on a node to which another slot is about to
+        # return.
         if _WAITING_FOR_PREVIOUS in reasons.values():
             for task in pending:
                 if not homes(view, task):
@@ -247,7 +251,7 @@ def _explain_operation_wait(view: View, service: Service, task: Task) -> str:
 
 
 def doubt(view: View, service: Service, slot: int) -> str:
-    """Say why the slot's home may have old data and how to decide, or return "" without doubt."""
+    """Explain why the slot's home may have outdated data, or return "" if nothing suggests so."""
     return str(advise_on_doubt(view, view.spec(service), slot) or "")
 
 

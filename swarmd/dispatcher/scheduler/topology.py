@@ -1,7 +1,8 @@
 """Checks topology constraints, which depend on where other tasks are.
 
-The nodes with one value of a constraint's key form a domain, such as a rack.  These constraints are
-checked when a task is placed.  They never stop a running task.
+The nodes with one value of a constraint's key form a domain, such as a rack.  The constraints are
+UNIQUE, MAX_PER, GROUP_BY, CLUSTER, NEAR and APART.  They are checked when a task is placed.  They
+never stop a running task.
 """
 
 from collections import Counter
@@ -46,8 +47,8 @@ class Tally:
 
     def __init__(self, view: View, like: Task, term: Term, open_nodes: Iterable[Node]) -> None:
         self._term = term
-        #: whether the slot has a home, to which it returns even if that leaves the domains of
-        #: GROUP_BY uneven
+        #: whether the task is pinned to the node with its data (its home); it returns there even if
+        #: that leaves the domains of GROUP_BY uneven
         self._has_home = bool(homes(view, like))
         constraints = view.spec_of(like).constraints
         if term.operator in OF_ANOTHER:
