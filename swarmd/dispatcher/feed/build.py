@@ -1,7 +1,11 @@
-"""Builds the parts of the data plane, which say what nodes must know of each committed object.
+"""Builds the entries of the nodes' network configuration from the committed records.
 
-A backend is a wanted, ready task whose node may serve.  An endpoint is any task that may have a
-container, so forwarding works before a task's name resolves and after it stops resolving.
+That configuration is called the *data plane*, and each entry a *part*.  A part describes one node,
+network, service, endpoint or backend.
+
+A *backend* is a task that may get new connections: it is meant to run, is ready, and its node may
+serve.  An *endpoint* is any task that may have a container.  So packets reach a task before its
+name resolves, and after its name stops resolving.
 """
 
 from collections.abc import Iterator
@@ -72,7 +76,7 @@ def node_parts(view: View) -> Iterator[NodePart]:
 
 
 def parts_of(view: View, network_id: NetworkID) -> Iterator[Part]:
-    """Yield all parts of a network except its header."""
+    """Yield all parts of a network except its header, which describes the network itself."""
     for node in view.nodes().values():
         address = node.address_in(network_id)
         if address is not None:
@@ -234,11 +238,12 @@ def is_serving(view: View, task: Task) -> bool:
 
 
 def is_abandoned(view: View, task: Task) -> bool:
-    """Return whether the task's peers must reset their connections, although its end is not reported.
+    """Return whether the task's peers must reset their connections, though no end is reported.
 
-    A spared task is not abandoned, because it may return.  A task that was replaced while its host
-    answers goes on serving its open connections, unless its slot has moved.  In that case it is
-    either fenced, or writing to an old copy.
+    This concerns a task that was replaced while its node is down.  A task that is still wanted is
+    not abandoned, because its node may return.  If the host still answers, the replaced task goes
+    on serving its open connections.  The exception is a task whose data has moved to another node:
+    it is either cut off from the network, or writing to an outdated copy.
     """
     node = None if task.is_wanted else view.node(task.node_id)
     if node is None or node.status.state is not NodeState.DOWN:

@@ -1,4 +1,7 @@
-"""The loop around `digests`, which sends each node its expected digest every few seconds."""
+"""Sends each node the expected checksum of its network configuration every few seconds.
+
+The module `digests` computes these checksums, and explains how a node uses them.
+"""
 
 import asyncio
 from collections.abc import Callable

@@ -1,8 +1,10 @@
 """Finds the nodes whose data plane differs from the committed state.  This module does no I/O.
 
-A change may be lost between the state and a node, by a fault in the change log, a session or the
-node.  So every few seconds each session gets the expected digest, computed directly from the state.
-A node whose digest differs requests the whole plane again.
+A node's *data plane* (or *plane*) is its network configuration, which consists of entries called
+*parts*.  A *digest* is a checksum of those parts.  A change may be lost between the state and a
+node, by a fault in the change log, a session or the node.  So every few seconds each session gets
+the expected digest, computed directly from the state.  A node whose digest differs requests the
+whole plane again.
 
 The state changes while the digest is computed.  So at the start each node is asked to *mark* its
 plane, which means to record the digest of what it has then.  A node that still has a change pending
@@ -57,21 +59,23 @@ class PlaneDigests:
         """
         if view.index != self._index:
             self._feeds = dict.fromkeys(self._feeds, False)
-        marked = {feed: feed.mark() for feed, is_sent in self._feeds.items() if not is_sent}
-        if not marked:
+        network_ids_by_feed = {
+            feed: feed.mark() for feed, is_sent in self._feeds.items() if not is_sent
+        }
+        if not network_ids_by_feed:
             return
         if view.index != self._index:
             self._log.renew()
             self._index = None
             self._sums = {}
             for number, part in enumerate(all_parts(view), 1):
-                place = place_of(part)
-                self._sums[place] = self._sums.get(place, 0) + digest_of(part)
+                network_id = place_of(part)
+                self._sums[network_id] = self._sums.get(network_id, 0) + digest_of(part)
                 if number % PORTION_PARTS == 0:
                     yield
             self._index = view.index
-        for feed, network_ids in marked.items():
+        for feed, network_ids in network_ids_by_feed.items():
             if network_ids is not None and feed in self._feeds:
                 self._feeds[feed] = True
-                total = sum(self._sums.get(place, 0) for place in (NODES, *network_ids))
+                total = sum(self._sums.get(network_id, 0) for network_id in (NODES, *network_ids))
                 feed.confirm(total % DIGESTS)

@@ -1,7 +1,12 @@
-"""The log of changes to the data plane of *all* nodes, as the leader derives them from its writes.
+"""Keeps a log of the changes to the network configuration of all nodes.
+
+That configuration is called the *data plane* (or *plane*), and each of its entries a *part*: one
+node, network, service, endpoint or backend (see `build`).  A part's *place* is the id of its
+network, or `NODES`.  The leader derives the changes from its writes, and each node's session reads
+the log.
 
 A change is encoded once, and copied once per session, whatever the cluster's size.  An unrelated
-write wakes no session.  Sessions that start together share the work of encoding the whole.
+write wakes no session.  Sessions that start together share one encoded snapshot of each network.
 """
 
 import itertools
@@ -131,8 +136,8 @@ class PlaneLog:
     def learn(self, view: View) -> Iterator[None]:
         """Load the whole state, yielding every few hundred nodes or tasks; then call `forget`.
 
-        If writes go on meanwhile, `view` must be the live tables.  An older record would overwrite
-        what `changed` has noted.
+        If writes go on meanwhile, `view` must be the live tables.  With a snapshot, an outdated
+        record would overwrite a newer one that `changed` has already logged.
         """
         self._sync_cluster(view)
         self._networks = {network.id: network_part(network) for network in view.networks().values()}
@@ -149,8 +154,8 @@ class PlaneLog:
             self._sync_shares(view, service.id)
             yield
         for service_id in list(view.services_with_tasks()):
-            for portion in portions(list(view.tasks_of(service_id))):
-                for task_id in portion:
+            for batch in portions(list(view.tasks_of(service_id))):
+                for task_id in batch:
                     self._sync_task(view, task_id)
                 yield
         for container_id in view.containers():
@@ -159,31 +164,31 @@ class PlaneLog:
 
     def changed(self, view: View, touched: Iterable[Touched]) -> bool:
         """Record a batch of writes; return whether the plane or its participants changed."""
-        before = self.end
+        previous_end = self.end
         # The ids of each kind are the keys of a dict, which keeps their order.
-        objects: dict[Kind, dict[str, None]] = {}
+        ids_by_kind: dict[Kind, dict[str, None]] = {}
         for change in touched:
             kind = Kind.SERVICE if change.kind is Kind.SPEC else change.kind
             object_id = change.service_id if kind is Kind.SERVICE else change.id
-            objects.setdefault(kind, {})[object_id] = None
+            ids_by_kind.setdefault(kind, {})[object_id] = None
         if self.end - self._pruned_at > KEPT_CHANGES // 10:
             # Sessions that start together share a snapshot.  For later ones a new snapshot is
             # cheaper than an old one with all changes since.
             self._pruned_at = self.end
             self._snapshots.clear()
-        if Kind.CLUSTER in objects:
+        if Kind.CLUSTER in ids_by_kind:
             self._sync_cluster(view)
-        for network_id in objects.get(Kind.NETWORK, ()):
+        for network_id in ids_by_kind.get(Kind.NETWORK, ()):
             self._sync_network(view, NetworkID(network_id))
-        for node_id in objects.get(Kind.NODE, ()):
+        for node_id in ids_by_kind.get(Kind.NODE, ()):
             self._sync_node(view, NodeID(node_id))
-        for service_id in objects.get(Kind.SERVICE, ()):
+        for service_id in ids_by_kind.get(Kind.SERVICE, ()):
             self._sync_service(view, ServiceID(service_id))
-        for task_id in objects.get(Kind.TASK, ()):
+        for task_id in ids_by_kind.get(Kind.TASK, ()):
             self._sync_task(view, TaskID(task_id))
-        for container_id in objects.get(Kind.CONTAINER, ()):
+        for container_id in ids_by_kind.get(Kind.CONTAINER, ()):
             self._sync_container(view, container_id)
-        return self.end > before
+        return self.end > previous_end
 
     def _append(self, part: Part) -> None:
         encoded = msgspec.Raw(pack(part))
@@ -235,17 +240,17 @@ class PlaneLog:
             {address.network_id: address.address for address in node.addresses} if node else {}
         )
         is_down = node is None or node.status.state is NodeState.DOWN
-        outage = (is_down, node is None or not node.may_serve)
-        old_addresses, last_outage = self._node_states.pop(node_id, ({}, outage))
+        outage_flags = (is_down, node is None or not node.may_serve)
+        old_addresses, old_outage_flags = self._node_states.pop(node_id, ({}, outage_flags))
         if node is not None:
-            self._node_states[node_id] = (addresses, outage)
+            self._node_states[node_id] = (addresses, outage_flags)
         for network_id in dict.fromkeys((*old_addresses, *addresses)):
             if old_addresses.get(network_id) != addresses.get(network_id):
                 self._append(node_part(view, node_id, network_id, addresses.get(network_id)))
         self._unattended_nodes.pop(node_id, None)
         if node is not None and node.status.is_host_up:
             self._unattended_nodes[node_id] = None
-        if outage != last_outage or node_id in self._unattended_nodes:
+        if outage_flags != old_outage_flags or node_id in self._unattended_nodes:
             self._sync_containers_on(view, node_id)
 
     def _sync_containers_on(self, view: View, node_id: NodeID) -> None:
@@ -258,12 +263,12 @@ class PlaneLog:
     def _sync_service(self, view: View, service_id: ServiceID) -> None:
         service = view.service(service_id)
         parts = {part.network_id: part for part in service_parts(view, service)} if service else {}
-        before = self._services.pop(service_id, {})
+        old_parts = self._services.pop(service_id, {})
         if service is not None:
             self._services[service_id] = parts
-        for network_id in dict.fromkeys((*before, *parts)):
+        for network_id in dict.fromkeys((*old_parts, *parts)):
             part = parts.get(network_id, ServicePart(id=service_id, network_id=network_id))
-            if part != before.get(network_id):
+            if part != old_parts.get(network_id):
                 self._append(part)
         was_early = service_id in self._early_name_services
         is_early = has_early_names(view, service_id)
@@ -272,7 +277,7 @@ class PlaneLog:
         else:
             self._early_name_services.discard(service_id)
         has_new_shares = self._sync_shares(view, service_id)
-        if has_new_shares or _stacks(before) != _stacks(parts) or was_early or is_early:
+        if has_new_shares or _stacks(old_parts) != _stacks(parts) or was_early or is_early:
             for task_id in view.tasks_of(service_id):
                 self._sync_task(view, task_id)
         for node_id in self._unattended_nodes:
@@ -294,15 +299,15 @@ class PlaneLog:
         task = view.task(task_id)
         if task_id in self._containers or (task and task.service_id in self._early_name_services):
             self._sync_standalone_parts(task_id, early_parts(view, task) if task else ())
-        before = self._tasks.pop(task_id, None)
+        old_entry = self._tasks.pop(task_id, None)
         entry = self._build_task_entry(view, task) if task else None
         if entry is not None:
             self._tasks[task_id] = entry
-        if entry == before:
+        if entry == old_entry:
             return
-        latest_entry = entry or before
+        latest_entry = entry or old_entry
         assert latest_entry is not None
-        old = before or _ABSENT
+        old = old_entry or _ABSENT
         new = entry or _ABSENT
         # If an endpoint's attributes have changed, it is sent again in all its networks.
         is_same_endpoint = (
@@ -317,9 +322,9 @@ class PlaneLog:
         is_same_backend = (
             old.canary_share == new.canary_share and old.is_fallback == new.is_fallback
         )
-        resent = () if is_same_backend else new.backends
+        backends_to_resend = () if is_same_backend else new.backends
         added_or_removed = _symmetric_difference(old.backends, new.backends)
-        for network_id in dict.fromkeys((*added_or_removed, *resent)):
+        for network_id in dict.fromkeys((*added_or_removed, *backends_to_resend)):
             is_backend = network_id in new.backends
             self._append(
                 BackendPart(
@@ -430,12 +435,12 @@ class Whole:
 
     def fill(self) -> bool:
         """Add a batch of parts to the shards, and return whether more may remain."""
-        portion = [
+        batch = [
             msgspec.Raw(pack(part)) for part in itertools.islice(self._remaining, PORTION_PARTS)
         ]
-        for encoded in portion:
+        for encoded in batch:
             self.shards.add(self.place, digest_of(encoded), encoded)
-        return len(portion) == PORTION_PARTS
+        return len(batch) == PORTION_PARTS
 
 
 def _is_node_update(part: Part) -> bool:
@@ -446,7 +451,10 @@ def _is_node_update(part: Part) -> bool:
 
 
 def _stacks(parts: Mapping[NetworkID, ServicePart]) -> dict[NetworkID, str]:
-    """Return a service's stack by network: all that its tasks' parts take from its own parts."""
+    """Return the stack in each of a service's parts, by network.
+
+    The stack is the only field that the parts of the service's tasks take from the service's parts.
+    """
     return {network_id: part.stack for network_id, part in parts.items()}
 
 
@@ -464,5 +472,5 @@ def _symmetric_difference(
 def portions(records: Iterable[T]) -> Iterator[Sequence[T]]:
     """Split the records into batches of at most PORTION_PARTS."""
     rest = iter(records)
-    while portion := tuple(itertools.islice(rest, PORTION_PARTS)):
-        yield portion
+    while batch := tuple(itertools.islice(rest, PORTION_PARTS)):
+        yield batch

@@ -1,7 +1,10 @@
-"""Builds the data plane messages for one node.
+"""Builds the messages that keep one node's network configuration up to date.
 
-Each session reads the `PlaneLog` from its own position onward, and takes the changes in its node's
-networks. A new session is sent the shards that its node lacks (`wire.plane_shards`).
+That configuration is called the *data plane*, and each of its entries a *part*.  Each session reads
+the `PlaneLog` from its own position onward, and takes the changes in its node's networks.
+
+For a new session, the parts are grouped into *shards*, each identified by a checksum.  The node
+lists the shards that it has, and is sent only the others (`wire.plane_shards`).
 """
 
 import itertools
@@ -26,7 +29,7 @@ _NetworkIDs = frozenset[NetworkID]
 
 
 class PlaneFeed:
-    """One session's data plane: a core that turns the log into messages."""
+    """Turns the log into the data plane messages of one session.  It does no I/O."""
 
     def __init__(self, node_id: NodeID, log: PlaneLog, request: PlaneRequest | None = None) -> None:
         self._node_id = node_id
@@ -64,28 +67,30 @@ class PlaneFeed:
         position = self._position
         request = self._request
         self._request = None
-        is_first = position is None or not log.reaches(position)
-        previous_ids: _NetworkIDs = frozenset() if is_first else self._network_ids
+        needs_whole_plane = position is None or not log.reaches(position)
+        previous_ids: _NetworkIDs = frozenset() if needs_whole_plane else self._network_ids
         current_ids = _networks_of(view, self._node_id)
         parts = [
             msgspec.Raw(pack(NetworkPart(id=network_id)))
             for network_id in sorted(previous_ids - current_ids)
         ]
-        if position is not None and not is_first:
+        if position is not None and not needs_whole_plane:
             staying_ids = previous_ids & current_ids
             parts += log.encoded_since(position, {NODES, *staying_ids})
         self._network_ids = current_ids
         self._position = end
         headers = _headers(view, current_ids - previous_ids)
-        snapshots = [log.whole(view, NODES)] if is_first else []
+        snapshots = [log.whole(view, NODES)] if needs_whole_plane else []
         snapshots += [log.whole(view, header.id) for header in headers]
         parts.extend(
             msgspec.Raw(pack(part))
             for snapshot in snapshots
             for part in _changes_after(log, snapshot)
         )
-        head = log.head(self._node_id) if is_first else PlaneChange(has_more=True)
-        head = msgspec.structs.replace(head, parts=headers, is_complete=is_first and not request)
+        head = log.head(self._node_id) if needs_whole_plane else PlaneChange(has_more=True)
+        head = msgspec.structs.replace(
+            head, parts=headers, is_complete=needs_whole_plane and not request
+        )
         if self._is_marked or self._digest:
             mark = PlaneChange(
                 is_marked=self._is_marked, digest=self._digest, form=form(), has_more=True

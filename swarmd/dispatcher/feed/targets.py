@@ -1,7 +1,9 @@
-"""Finds the port and protocol at which a route reaches the tasks of each version.
+"""Finds the port and protocol at which a route reaches the tasks of each version of a service.
 
-Routes follow the newest spec at once, but a task listens where its own version said.  A change of
-labels alone replaces no task, so such a change corrects the port of the running tasks.
+A *route* sends the HTTP requests for a host name to a service, and its *target* is the port and
+protocol of the tasks.  Routes follow the newest spec at once, but during an update an old task
+still listens on the port of its own version.  A change of labels alone replaces no task, so such a
+change applies to the running tasks too.
 """
 
 from collections.abc import Iterator
@@ -49,9 +51,13 @@ def _list_other_versions(view: View, service: Service) -> Iterator[tuple[int, Se
         return
     for stored in versions:
         if not _is_same_server(stored.spec, spec):
-            alike = (other for other in versions if _is_same_server(other.spec, stored.spec))
-            last = max(alike, key=lambda other: (other.proven_at or 0, other.version))
-            yield stored.version, last.spec
+            same_server_versions = (
+                other for other in versions if _is_same_server(other.spec, stored.spec)
+            )
+            last_proven = max(
+                same_server_versions, key=lambda other: (other.proven_at or 0, other.version)
+            )
+            yield stored.version, last_proven.spec
 
 
 def _is_same_server(first: ServiceSpec, second: ServiceSpec) -> bool:
