@@ -1,8 +1,9 @@
-"""Keeps a vacated node from being marked down while it stops a task whose slot may fail over.
+"""Keeps a node from being marked down while it stops a task that may fail over to another node.
 
-A node is vacated before its host or engine stops.  A fail-over's delay counts from the moment at
-which the slot's home is marked down.  So as long as we tell the node that it is still up, no
-fail-over can begin: the node may renew its leases, and give the task its whole grace period.
+A node stops its tasks before its host or engine shuts down.  The delay of a fail-over counts from
+the moment at which the node with the task's data is marked down.  So as long as the leader tells
+the node that it is still up, no fail-over can begin.  The node may then renew its *leases*, its
+permission to keep running such tasks, and give each task its whole stop grace period.
 """
 
 from swarmd.dispatcher.nodes import ENGINE_GRACE, without_engine
@@ -13,13 +14,17 @@ from swarmd.store.view import View
 
 
 class SlowStops:
-    """The nodes that this leader has promised to keep up.  The next leader is not bound by that."""
+    """The nodes that this leader has promised to keep up.  A new leader makes its own promises."""
 
     def __init__(self) -> None:
         self._kept_up: set[NodeID] = set()
 
     def hold(self, node: Node | None, now: Timestamp, *, is_wanted: bool) -> bool:
-        """Return whether the node stays up until its next heartbeat, or its session's end."""
+        """Return whether the leader promises to keep the node up until its next heartbeat.
+
+        `is_wanted` says whether the node has asked for that.  The promise also ends with the node's
+        session.
+        """
         if node is None:
             return False
         # After `ENGINE_GRACE` it is too late for a new promise, because the write that marks the

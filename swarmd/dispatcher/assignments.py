@@ -1,7 +1,8 @@
-"""Computes a node's assignments, and what changed since they were last sent.
+"""Computes the tasks that a node must have, and what changed since they were last sent.
 
-A task belongs to its node's set from ASSIGNED until it is deleted from the store; only then is its
-container removed.  What an agent itself reported is not echoed back to it.
+A task is among its node's assignments from the state ASSIGNED until it is deleted from the store.
+Only then does the node remove the task's container.  A status that an agent reported is not sent
+back to it.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -42,7 +43,7 @@ Header = Callable[[Login | None, str], str]
 
 
 class AssignmentFeed:
-    """One session's assignments: a core that turns views into messages."""
+    """Builds the assignment messages of one session from views of the store.  It does no I/O."""
 
     def __init__(self, node_id: NodeID, term: int, header: Header = lambda _, own: own) -> None:
         self._build_header = header

@@ -1,7 +1,7 @@
 """Detects hosts that share a node identity, such as a cloned virtual machine.
 
-Each such host ends the other's session, and loses its own a moment later.  A node that merely moves
-to another address changes its host only once.
+The leader keeps one session for each node.  So two hosts with the same identity keep replacing each
+other's session.  A node that merely moves to another address changes its host only once.
 """
 
 from swarmd.model.ids import NodeID
@@ -21,9 +21,10 @@ class Clones:
         self._hosts: dict[NodeID, tuple[str, tuple[Seconds, ...]]] = {}
 
     def came(self, node_id: NodeID, host: str, now: Seconds) -> str:
-        """Record a new session; return the other host if two share the identity, else "".
+        """Record that a node has opened a session from `host`.
 
-        The count starts again after each report, so the same pair is not reported at every change.
+        Return the other host if two hosts share the node's identity, or else "".  The count starts
+        again after each such result, so the same pair is not reported at every change.
         """
         previous_host, changes = self._hosts.get(node_id, (host, ()))
         if host != previous_host:

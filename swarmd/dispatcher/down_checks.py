@@ -1,12 +1,14 @@
 """The checks that the dispatcher makes before it marks a node down on gossip's report.
 
-A node is down early only if gossip reports it dead and, for `CONFIRM_S`, neither its session nor its
-host answers.  The host is probed by dialling the node's port: its kernel accepts or refuses the
-connection however starved the daemon is.  While the host answers, the node keeps the deadline of its
-heartbeats.
+A node is normally marked down when its heartbeats have been missing for too long.  It is marked
+down sooner only if gossip reports it dead and, for `CONFIRM_S`, neither its session nor its host
+answers.  The host is probed by dialling the node's port: the host's kernel accepts or refuses the
+connection even if the daemon gets no CPU.  While the host answers, only the deadline for heartbeats
+applies.
 
-If the host is known to answer probes, they begin when gossip first suspects the node, so that both
-waits pass together.  Behind a firewall only the daemon can answer, so the waits run in sequence.
+If the host is known to answer probes, the probes begin when gossip first suspects the node, and so
+overlap with gossip's own wait.  Behind a firewall only the daemon can answer, so there the probes
+begin only after gossip reports the node dead.
 """
 
 import asyncio
@@ -105,7 +107,7 @@ class DownChecks:
         self._witness = witness
         self._clock = clock
         self._request_heartbeat = ask_session
-        #: rung when a node was found dead
+        #: wakes the loop that expires sessions, when a node was found dead
         self.found = Bell()
         #: nodes whose host answered a probe when their session began
         self._probeable: set[NodeID] = set()
@@ -132,7 +134,8 @@ class DownChecks:
             return
         check = _Check(node=node, report=report, since=self._clock.monotonic())
         if report is Report.SUSPECTED:
-            # A manager's port counts as reachable, because Raft needs it.
+            # Probe early only if the host is known to answer.  A manager's port counts as
+            # reachable, because Raft needs it.
             if node.id not in self._probeable and node.member is None:
                 return
             self._early_checks[node.id] = check

@@ -1,7 +1,10 @@
-"""Watches the hosts of nodes that are down but answer, so that their spared tasks keep their traffic.
+"""Watches the hosts of nodes that are marked down, but that still answer on the network.
 
-A host that falls silent is not trusted again before its node returns: it may have rebooted, or
-another one may have its address.
+The tasks on such a host may still run, although its daemon is gone.  A task that could not be
+replaced elsewhere keeps getting traffic for as long as its host answers.
+
+A host that falls silent is not trusted again before its node returns: the host may have rebooted,
+or another host may have its address.
 """
 
 import asyncio
@@ -65,7 +68,8 @@ class HostWatch:
     async def _is_reachable(self, node: Node) -> bool:
         """Return whether the node's host is up.
 
-        Gossip vouches for a host that is cut off only from this leader.
+        A host also counts as up if gossip reports its node alive, because it may be cut off only
+        from this leader.
         """
         if self._has_session(node.id) or self._witness.is_alive(node.id):
             return True

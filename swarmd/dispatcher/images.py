@@ -1,4 +1,9 @@
-"""Decides which nodes get an image, and which images the swarm still needs."""
+"""Decides which nodes get an image, and which images the swarm still needs.
+
+A *build* is an image that `swarmd up` has built, and that no registry has.  A *spared* image must
+not be pruned, however full a disk is.  An image's *family* is the part of its name that all its
+versions share.  A *pre-pull* fetches a new image on the nodes before an update stops any task.
+"""
 
 from collections.abc import Container, Iterator, Mapping, Sequence
 
@@ -64,7 +69,8 @@ class ImageNeeds(msgspec.Struct, frozen=True, kw_only=True):
         old_build_ranks = {image: rank for rank, image in enumerate(self.old, 2)}
         ranks: dict[str, int] = {}
         for key, (reference, own_threshold) in held.items():
-            # A threshold of 0 stays.  Any other gives way to the one that the services have now.
+            # If the image came with a threshold of 0, that applies.  Otherwise the services'
+            # current threshold applies, if there is one.
             threshold = (
                 self.thresholds.get(_family(reference), own_threshold) if own_threshold else 0
             )
@@ -132,7 +138,11 @@ def list_mirrored_versions(view: View, mirror: Mirror, node_id: str) -> list[Sto
 
 
 def _list_home_versions(view: View, work: Mirror | Operation) -> list[StoredSpec]:
-    """Return the versions of the active tasks that use the home which is moved or mirrored."""
+    """Return the versions of the active tasks that use the data which is moved or mirrored.
+
+    `work.sharers` are the other services whose data stays on the same node as that of
+    `work.service`.
+    """
     names = (work.service, *work.sharers)
     keys = {
         (service.id, task.spec_version)
@@ -166,7 +176,7 @@ def keepers(view: View) -> list[Node]:
     """Return the nodes that can keep images, in order of preference.
 
     The first `COPIES` of them keep a copy.  Managers come first, since they receive the uploads.
-    Witnesses come last: they get no copy, but may hold an upload.
+    Witnesses, the managers that only vote, come last: they get no copy, but may hold an upload.
     """
     ready = (node for node in view.nodes().values() if node.status.state is NodeState.READY)
     capable = (node for node in ready if node.feature_level >= BUILT_IMAGES_LEVEL)

@@ -1,6 +1,8 @@
 """Tracks the images that no registry has: which may be copied, and which nodes hold them.
 
-Such an image is a build of `up`, an id, or a tag that a task has run without a registry's digest.
+An image is such a *local* image if `swarmd up` has built it, if a spec names it by its id, or if a
+spec names it by a tag under which a node has found an image without a registry's digest.  A
+*version* is one stored spec of a service.
 """
 
 from collections.abc import Iterator, Mapping
@@ -46,18 +48,23 @@ def list_local_specs(view: View) -> list[StoredSpec]:
 
 
 def list_saved_specs(view: View) -> list[StoredSpec]:
-    """Return the versions that an undo could restore, unless a registry has their image."""
+    """Return the versions that a rollback with data could restore, if their image may be local.
+
+    Such a rollback returns to a *save*: a snapshot or backup of a stack's data from before a
+    release.
+    """
     if level_of(view.cluster) < HELD_IMAGES_LEVEL:
         return []
     specs = {}
     for stack in view.stacks():
-        data = find_data(view, stack)
-        for save in filter(None, (*data.complete, data.pending)):
-            for member in content_at(view, stack, save.revision).values():
-                if member.service:
-                    key = (member.service.service_id, member.service.version)
-                    specs[key] = view.stored_spec(*key) or member.service
-    # A revision's copy of a version does not know what the nodes have found under its tag.
+        stack_saves = find_data(view, stack)
+        for save in filter(None, (*stack_saves.complete, stack_saves.pending)):
+            for stack_object in content_at(view, stack, save.revision).values():
+                if stack_object.service:
+                    key = (stack_object.service.service_id, stack_object.service.version)
+                    specs[key] = view.stored_spec(*key) or stack_object.service
+    # A spec that comes from a stack revision may lack `local_images`, which the nodes report later.
+    # So any tag without a digest counts as local here.
     return [
         stored
         for stored in specs.values()
@@ -84,10 +91,11 @@ def may_share(spec: ServiceSpec) -> bool:
 
 
 def _choose_shared_image(view: View, stored: StoredSpec) -> str:
-    """Return the value for `StoredSpec.shared_image`.
+    """Return the id of the image that nodes may copy from each other for this version, or "".
 
-    Without `--share-image`, a service gets copies only of an image that it has run.  What a worker
-    reports about a tag is not trusted, since the worker could name any image.
+    The result is stored in `StoredSpec.shared_image`.  Without `--share-image`, a service gets
+    copies only of an image that it has run.  The id behind a tag is taken only from a manager's
+    report, because a worker could name any image.
     """
     spec = stored.spec
     if not (may_share(spec) and may_share(view.spec(view.services()[stored.service_id]))):
@@ -123,7 +131,10 @@ def _list_same_image(view: View, stored: StoredSpec) -> list[StoredSpec]:
 def plan_records(
     view: View, found: Mapping[tuple[ServiceID, Version], tuple[NodeID, ...]]
 ) -> list[Change]:
-    """Return the changes that say which images may be copied, and where they were found."""
+    """Return the changes that record which images may be copied, and where they were found.
+
+    `found` maps a service's id and version to the nodes that have that version's image.
+    """
     changes: list[Change] = []
     for stored in list_local_specs(view):
         changed = replace(
@@ -137,15 +148,15 @@ def plan_records(
 
 
 def is_copied(stored: StoredSpec) -> bool:
-    """Return whether a node that lacks the version's image can get it from another."""
+    """Return whether the version's image can be copied from one node to another."""
     return bool(stored.shared_image or built_parts(stored.spec.image))
 
 
 def may_keep(stored: StoredSpec, node: Node) -> bool:
-    """Return whether the node may get a copy of a `shared_image` that it has no task for.
+    """Return whether a node without a task of this version may receive a copy of its image.
 
-    Constraints may be what keeps a deployer with limited rights off the managers.  So copies go only
-    to nodes that meet the constraints, unless the service has `--share-image`.
+    Constraints may be what keeps a deployer with limited rights off the managers.  So copies go
+    only to nodes that meet the constraints, unless the service has `--share-image`.
     """
     return shares_image(stored.spec.labels) or matches(stored.spec.constraints, node)
 
@@ -172,12 +183,12 @@ def locate_images(view: View, service: Service) -> Iterator[tuple[StoredSpec, li
     if level_of(view.cluster) < HELD_IMAGES_LEVEL:
         return
     for stored in _list_local_versions(view, service):
-        records = (other.image_nodes for other in _list_same_image(view, stored))
-        recorded = next((nodes for nodes in records if nodes is not None), None)
-        if recorded is None:
+        node_lists = (other.image_nodes for other in _list_same_image(view, stored))
+        recorded_node_ids = next((nodes for nodes in node_lists if nodes is not None), None)
+        if recorded_node_ids is None:
             yield stored, None
             continue
-        node_ids = sorted({*recorded, *_list_running_nodes(view, stored)})
+        node_ids = sorted({*recorded_node_ids, *_list_running_nodes(view, stored)})
         nodes = filter(None, map(view.node, node_ids))
         yield stored, [node for node in nodes if _is_alive(node) and is_useful_on(stored, node)]
 
@@ -203,7 +214,9 @@ def describe_missing_image(view: View, service: Service, node_id: str) -> str:
     for stored, nodes in locate_images(view, service):
         image = stored.spec.image
         if nodes is None:
-            # `up` copies a build itself, and other nodes may well have a tag.
+            # The leader has not looked for the image yet.  Until then, only an image that is named
+            # by its id counts as missing: `swarmd up` distributes the images that it builds, and
+            # other nodes may have an image that is named by a tag.
             is_missing = _is_id(image) and _list_running_nodes(view, stored) <= {node_id}
         else:
             is_missing = all(node.id == node_id for node in nodes)

@@ -43,10 +43,10 @@ class _Reader:
         self.is_dropped = False
         self.has_room = asyncio.Event()
         self.has_room.set()
-        #: the nodes whose batches exceed the buffer's limit
+        #: the nodes whose last batch overfilled the buffer, and that must wait for room
         self.waiting: set[NodeID] = set()
         self._is_readable = asyncio.Event()
-        #: which node was asked for each task's lines
+        #: for each task, the node that was asked for its lines
         self.asked: dict[TaskID, NodeID] = {}
 
     async def next_batch(self) -> LogBatch:

@@ -1,4 +1,9 @@
-"""Updates the nodes' records from their sessions."""
+"""Turns what the leader learns from the agents' sessions into changes of the nodes' records.
+
+Most public functions are named after an event, such as `registered`, `described`, `down` or `left`,
+and return the changes that record it.  What a node says about itself is checked and limited first,
+because every manager stores it.
+"""
 
 import ipaddress
 import re
@@ -70,19 +75,20 @@ def registered(
     node = view.node(node_id)
     if node is None:
         return ()
-    before = node.status
+    old_status = node.status
     # An engine's grace period counts from its outage, not from the node's latest registration.
     is_unchanged = (
-        before.state is NodeState.READY and before.engine_reachable == request.engine_reachable
+        old_status.state is NodeState.READY
+        and old_status.engine_reachable == request.engine_reachable
     )
     status = msgspec.structs.replace(
-        before,
+        old_status,
         state=NodeState.READY,
         message="",
-        addr=host or before.addr,
+        addr=host or old_status.addr,
         engine_reachable=request.engine_reachable,
         engine_lost_at=0 if request.engine_reachable else _get_engine_loss_time(view, node, now),
-        since=before.since if is_unchanged else now,
+        since=old_status.since if is_unchanged else now,
         is_host_up=False,
     )
     _check_data_path(view, node, request.description, status.addr)

@@ -1,5 +1,8 @@
 """The dispatcher: the leader's side of the agents' sessions.
 
+An agent keeps one *session* with the leader, and opens streams in it for its tasks, for log
+requests, and for its *data plane* (or *plane*), which is the node's network configuration.
+
 Each term of leadership gets a new dispatcher.  It answers agents' calls, writes their reports and
 sends each node its changes.  It detects failed nodes through `sessions` and gossip.  The other
 modules of this package make the decisions, and this one does their I/O.
@@ -113,7 +116,8 @@ class Dispatcher:
         self._random = ports.random
         self._crypto = ports.crypto
         self._witness = witness
-        #: the highest heartbeat slowdown that a node may have been sent in this term
+        #: the highest factor by which a node may have been told, in this term, to lengthen its
+        #: heartbeat interval; see `session_facts.slowdown`
         self._slowdown = 1
         self._sessions = Sessions(self._period_s(store.view()))
         self._clones = Clones()
@@ -133,7 +137,7 @@ class Dispatcher:
         self._floating: FloatingPlan | None = None
         self._managers_in = Memo(managers_of)
         self._digests = DigestLoop(self._planes, store, ports.clock)
-        #: rung to load the whole data plane, as at the start of a term
+        #: wakes `_load_plane`, to load the whole data plane as at the start of a term
         self._plane_reload = Bell()
         #: set once the data plane can be sent to sessions
         self._plane_loaded = asyncio.Event()
@@ -221,20 +225,21 @@ class Dispatcher:
                 )
             was_in_doubt = self._sessions.is_in_doubt
             view = self._store.view()
-            failed = [
+            failed_nodes = [
                 (expiry.node_id, expiry.cause.value)
                 for expiry in expired
                 if view.node(expiry.node_id)
             ]
             self._sessions.period_s = self._period_s(view)
-            overdue = self._slow_stops.list_overdue(view, self._store.now())
-            failed += [(node_id, ENGINE_AWAY) for node_id in overdue]
+            without_engine_ids = self._slow_stops.list_overdue(view, self._store.now())
+            failed_nodes += [(node_id, ENGINE_AWAY) for node_id in without_engine_ids]
             async with asyncio.TaskGroup() as group:  # the store commits them as one batch
-                for node_id, cause in failed:
+                for node_id, cause in failed_nodes:
                     log.warning("marked a node down", extra={"node": node_id, "cause": cause})
                     group.create_task(self._write_with_retry(partial(_mark_down, node_id, cause)))
-            for node_id, _ in failed:
+            for node_id, _ in failed_nodes:
                 self._hosts.watch(node_id)
+            # Delete the records of standalone containers whose node is gone for good.
             if any(forgotten(view, self._store.now())):
                 await self._write_with_retry(lambda view, now: tuple(forgotten(view, now)))
 
@@ -293,9 +298,9 @@ class Dispatcher:
             )
         kinds = {change.kind for change in touched}
         if kinds & {Kind.NODE, Kind.CLUSTER}:
-            announced = self._floating
+            announced_floating = self._floating
             self._floating = floating_plan(self._store.glance())
-            if announced != self._floating:
+            if announced_floating != self._floating:
                 self._streams.wake_all()
         managers = managers_of(self._store.glance()) if Kind.NODE in kinds else self._managers
         if kinds & {Kind.CLUSTER, Kind.LOGIN} or managers != self._managers:
@@ -436,6 +441,7 @@ class Dispatcher:
         report = unpack(payload, StandaloneContainers)
         node_id = NodeID(peer.node_id)
         self._check_session(node_id, report.session_id)
+        # `followed` yields the changes that make the stored records match the report.
         if any(followed(self._store.view(), node_id, report)):
             await self._write(lambda view, _: tuple(followed(view, node_id, report)))
         return pack(misplaced(self._store.view(), node_id, report))
@@ -466,7 +472,7 @@ class Dispatcher:
         )
 
     def resume_plane(self, peer: Peer, payload: bytes) -> AsyncGenerator[bytes, None]:
-        """Like `data_plane`, without the shards that the node has: PlaneRequest → PlaneChanges."""
+        """Stream only what the node's data plane lacks: PlaneRequest → PlaneChanges."""
         node_id = NodeID(peer.node_id)
         request = unpack(payload, PlaneRequest)
         return self._stream_plane(

@@ -1,4 +1,9 @@
-"""Reads from the store what the dispatcher needs for its sessions, and what it tells each node."""
+"""Reads from the store what the dispatcher needs for its sessions, and what it tells each node.
+
+A *lease* is the time for which a node may run a task on its data without hearing from the leader.
+The *floating address* is an IP address that one of several candidate nodes holds at a time.  A
+*pool* is the file system in which a node keeps the volumes that are mirrored to another node.
+"""
 
 from collections.abc import Iterable
 
@@ -99,7 +104,7 @@ def _without_progress(mirror: Mirror) -> Mirror:
 
 
 def told_of(view: View, one: Touched) -> Iterable[NodeID]:
-    """Return the nodes that must be told of a change, as their session or assignments may differ."""
+    """Return the nodes that must be told of the change `one`, because their messages may differ."""
     if one.kind is Kind.OPERATION and (operation := view.operations().get(one.id)):
         return operation.node_id, operation.source
     if one.kind is Kind.VOLUME:
@@ -113,7 +118,7 @@ def told_of(view: View, one: Touched) -> Iterable[NodeID]:
         # The record does not name the nodes that it had before, so wake all that have a pool.
         return [node.id for node in view.nodes().values() if node.pool]
     service = view.service(one.id) if one.kind is Kind.SERVICE else None
-    if service and is_sticky(view.spec(service).labels):  # a label sets its lease
+    if service and is_sticky(view.spec(service).labels):  # its labels set the nodes' leases
         return dict.fromkeys(task.node_id for task in view.tasks_of(service.id).values())
     return (one.node_id,) if one.node_id else ()
 
@@ -126,9 +131,13 @@ def announced_role(node: Node, peer: Peer, cluster: Cluster) -> Role:
     certificate.  A node that missed both promotions presents a worker's certificate, and gets its
     recorded role.
     """
-    is_newest = node.certificate_serial in ("", peer.serial)
-    says_manager = peer.role == Role.MANAGER
-    if says_manager and is_newest and is_former_manager(node.id, issued_at(peer), cluster.demoted):
+    is_newest_certificate = node.certificate_serial in ("", peer.serial)
+    has_manager_certificate = peer.role == Role.MANAGER
+    if (
+        has_manager_certificate
+        and is_newest_certificate
+        and is_former_manager(node.id, issued_at(peer), cluster.demoted)
+    ):
         return Role.WORKER
     return node.role
 
@@ -161,5 +170,8 @@ def heartbeat_period_s(view: View) -> float:
 
 
 def slowdown(view: View) -> int:
-    """Return the heartbeat interval of a node without leases, in periods.  Gossip is not slowed."""
+    """Return the factor by which a node without leases lengthens its heartbeat interval.
+
+    The factor grows with the size of the swarm.  Gossip keeps its pace.
+    """
     return min(1 + len(view.nodes()) // NODES_PER_PERIOD, MOST_PERIODS)

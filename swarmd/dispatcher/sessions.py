@@ -3,12 +3,11 @@
 A node that sends no heartbeat for three periods is DOWN.  Gossip speeds this up: a node that it
 reports dead is DOWN if neither its session nor its host answers for `CONFIRM_S` (see `down_checks`).
 
-Three situations must not be mistaken for a node's death:
-- The leader stalls.  `expire` runs after pending input was read, and a call that comes late
-  moves every deadline by its lateness.
+Three situations must not be mistaken for a node's death: - The leader stalls.  `expire` runs after
+pending input was read, and a call of it that comes late postpones every deadline by the same delay.
 - The network breaks at the leader's end.  If more than a third of the nodes (two at least) would
-  expire within one window, none does for a long grace period.
-- A node announces its stop.  It then has `DISCONNECTED_S` to return.
+expire within one window, no node expires for `DOUBT_S`. - A node announces its stop.  It then has
+`DISCONNECTED_S` to return.
 
 Source: swarmkit manager/dispatcher/nodes.go (grace = 3 periods; 6 after a change of leader).
 """
@@ -22,6 +21,7 @@ import msgspec
 from swarmd.model.ids import NodeID
 from swarmd.ports import Seconds
 
+#: A node is down after this many heartbeat periods without a heartbeat.
 GRACE_PERIODS = 3
 #: How long the session and the host of a node that gossip reports have to answer.
 CONFIRM_S: Seconds = 1.0
@@ -29,7 +29,7 @@ CONFIRM_S: Seconds = 1.0
 DISCONNECTED_S: Seconds = 30.0
 #: Node failures within this time count as one event.
 WINDOW_S: Seconds = 5.0
-#: If more than this share of the nodes fails together, the leader doubts it for a time.
+#: If more than this share of the nodes fails together, the leader suspects its own network.
 DOUBTED_SHARE = 1 / 3
 #: How long the leader waits in that case before it marks the nodes down.
 DOUBT_S: Seconds = 30.0
@@ -144,7 +144,7 @@ class Sessions:
         return self._last_tick is not None and session.deadline <= self._last_tick
 
     def is_awaited(self, node_id: NodeID, since: Seconds) -> bool:
-        """Return whether the node is not down yet, and has not been heard from since then."""
+        """Return whether the node is not down yet, and has sent no heartbeat after `since`."""
         session = self._sessions.get(node_id)
         return session is not None and session.last_beat <= since
 
@@ -222,7 +222,7 @@ class Sessions:
         total = len(self._sessions) + len(self._deaths)
         if failures < 2 or failures <= total * DOUBTED_SHARE:
             return False
-        # A doubt that has only just ended is not renewed, or these nodes would never expire.
+        # Do not start another wait right after one has ended, or these nodes would never expire.
         if self._doubt_until < now - WINDOW_S:
             self._doubt_until = now + DOUBT_S
         return now < self._doubt_until

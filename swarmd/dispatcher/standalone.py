@@ -1,9 +1,10 @@
 """Allocates and frees the addresses of standalone containers in cluster networks.
 
-This module does no I/O.  A node requests an address before its engine creates an endpoint, and
-reports all its containers whenever one is added or removed.  The records follow the reports, so an
-address is freed no matter who removed the container.  A reported address is accepted unless
-something else holds it.
+A *standalone* container belongs to no service: it was started with `docker run` or Compose, and
+attached to a network of the swarm.  This module does no I/O.  A node requests an address before its
+engine creates an endpoint, and reports all its containers whenever one is added or removed.  The
+records follow the reports, so an address is freed no matter who removed the container.  A reported
+address is accepted unless something else holds it.
 
 Source: swarmkit manager/resourceapi/allocator.go, which represents each such container as a task
 without a service.
@@ -195,12 +196,14 @@ def _validate_address(view: View, network: Network, address: str) -> str:
         raise InvalidArgumentError(
             f"address {address} is not in network {network.spec.name}: choose one of {subnet_list}"
         )
-    ends = {end for subnet in subnets for end in (subnet.network_address, subnet.broadcast_address)}
+    network_and_broadcast = {
+        end for subnet in subnets for end in (subnet.network_address, subnet.broadcast_address)
+    }
     reserved = {
         ip for config in network.subnets for ip in (config.gateway, *config.auxiliary.values())
     }
     is_allocated = str(requested) in view.holders(network.id)
-    if is_allocated or str(requested) in reserved or requested in ends:
+    if is_allocated or str(requested) in reserved or requested in network_and_broadcast:
         raise ConflictError(
             f"Address already in use: {address} in network {network.spec.name}. Choose another, or "
             "leave --ip out"
@@ -252,24 +255,26 @@ class _Reconciler:
 
     def changes(self) -> Iterator[Change]:
         """Yield the changes that make the records match the report, keeping reserved addresses."""
-        after = {container.id: container for container in self._build_records()}
+        new_records = {container.id: container for container in self._build_records()}
         for container in self._records.values():
-            updated = after.get(container.id, msgspec.structs.replace(container, attachments=()))
+            updated = new_records.get(
+                container.id, msgspec.structs.replace(container, attachments=())
+            )
             reserved = tuple(
                 attachment
                 for attachment in container.attachments
                 if (container.id, attachment.network_id) in self._reserved
                 and updated.in_network(attachment.network_id) is None
             )
-            after[container.id] = msgspec.structs.replace(
+            new_records[container.id] = msgspec.structs.replace(
                 updated, attachments=(*updated.attachments, *reserved)
             )
-        _check_size(container for container in after.values() if container.attachments)
-        for record_id, updated in after.items():
-            before = self._records.get(record_id)
-            if updated.attachments and updated != before:
+        _check_size(container for container in new_records.values() if container.attachments)
+        for record_id, updated in new_records.items():
+            old_record = self._records.get(record_id)
+            if updated.attachments and updated != old_record:
                 yield PutContainer(record=updated)
-            elif before is not None and not updated.attachments:
+            elif old_record is not None and not updated.attachments:
                 yield Delete(kind=Kind.CONTAINER, id=record_id)
 
     def misplaced(self) -> Iterator[tuple[str, NetworkID]]:

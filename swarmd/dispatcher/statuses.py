@@ -89,14 +89,22 @@ def accepted(view: View, node_id: NodeID, updates: Iterable[StatusUpdate]) -> It
 
 
 def _confirm_stamps(view: View, task: Task) -> Iterator[Change]:
-    """Yield the changes for volumes that got their first stamp with the task's start."""
+    """Yield the changes which record that the task's new volumes now have their stamps.
+
+    A *stamp* is a file that tells which copy of a volume this is.  The node writes a new volume's
+    stamp when it starts the task.
+    """
     for expected in task.copies:
         if record := view.volumes().get(expected.stamp.id):
             yield from store_record(view, confirm(record, expected.stamp))
 
 
 def _must_answer(view: View, task: Task) -> bool:
-    """Return whether the task's version is untried, and replaces one whose port answered."""
+    """Return whether the task counts as ready only while its port is open.
+
+    That is the case if its version has not been seen to work yet, and the last version that worked
+    had an open port.
+    """
     service = view.service(task.service_id)
     good_version = last_good(view, service) if service else None
     if good_version is None or not good_version.has_answered:

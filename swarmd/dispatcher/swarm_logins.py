@@ -1,8 +1,9 @@
 """Chooses the swarm's registry login for an image, and builds the header for the engine.
 
-An engine gets one header for a pull.  If the service also has a login of its own, that login
-travels inside the swarm's, in a field that engines ignore.  An older node therefore uses only the
-swarm's login.
+The swarm stores registry credentials (*logins*), each for a *scope*: a registry or a path in one.
+A service may also have a login of its own.  A pull has only one X-Registry-Auth header, so the
+service's login is put into an extra field of the swarm's login, which engines ignore.  A node with
+an older swarmd does not know that field, and uses only the swarm's login.
 """
 
 import base64

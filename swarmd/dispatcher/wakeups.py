@@ -11,7 +11,7 @@ from swarmd.ports import Seconds
 
 #: The batch size: nodes whose streams run in one iteration of the event loop.
 TOGETHER = 200
-#: The pause per node for updates that can wait.  Sending a message takes about half of it.
+#: The pause per node for updates that can wait.  Sending one message takes about half this time.
 PAUSE_S: Seconds = 0.0002
 #: The most streams of one node, since an unread stream retains a message and a view.  An agent has
 #: up to three streams in a connection.
@@ -68,8 +68,9 @@ class Wakeups:
     async def run(self) -> None:
         """Serve `wake_all` until cancelled, and let heartbeats and requests through meanwhile.
 
-        Updates that can wait are paced.  Thus many joins in a row reach a node in one message,
-        and cost the leader no more messages a second than a few do.
+        Updates that can wait are sent at a limited rate.  So if many nodes join in a row, each
+        other node learns of several in one message, and the leader's rate of messages does not
+        grow.
         """
         async with asyncio.TaskGroup() as group:
             group.create_task(self._wake_in_batches(self._urgent, 0))
