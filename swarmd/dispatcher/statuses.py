@@ -100,7 +100,7 @@ def _confirm_stamps(view: View, task: Task) -> Iterator[Change]:
 
 
 def _must_answer(view: View, task: Task) -> bool:
-    """Return whether the task counts as ready only while its port is open.
+    """Return whether the task counts as unready while its port is closed.
 
     That is the case if its version has not been seen to work yet, and the last version that worked
     had an open port.

@@ -243,7 +243,8 @@ def _make_record(
 def _is_obsolete(view: View, task: Task) -> bool:
     """Return whether the task has not started, and its expected stamps are out of date.
 
-    Its node would refuse to start it.  The same holds if one of its volumes has become unusable.
+    Its node would refuse to start such a task.  A task also counts as obsolete if one of its
+    volumes has become unusable.
     """
     if not (task.copies and task.is_active) or task.has_process:
         return False

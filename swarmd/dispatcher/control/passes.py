@@ -179,56 +179,20 @@ def _select_passes(view: View, service: Service) -> tuple[Pass, ...]:
 
 
 def _passes_for_mode(view: View, service: Service) -> tuple[Pass, ...]:
-    final_passes = (end_unplaced, release)
+    tidy = (end_unplaced, release)
     spec = view.spec(service)
     match kind := spec.mode.kind:
         case ModeKind.REPLICATED:
-            volume_passes = (track_volumes,) if spec.mounts else ()
-            replica_passes = (
-                renew,
-                enforce,
-                prove_before_canary,
-                stop_canaries,
-                drain,
-                restart,
-                replicated,
-            )
-            update_passes = (update, prove, release_homes)
-            return (
-                *volume_passes,
-                remove_successors,
-                *replica_passes,
-                *update_passes,
-                *final_passes,
-                rebalance,
-                reap,
-            )
+            track = (track_volumes,) if spec.mounts else ()
+            fill = (renew, enforce, prove_before_canary, stop_canaries, drain, restart, replicated)
+            roll_out = (update, prove, release_homes)
+            return (*track, remove_successors, *fill, *roll_out, *tidy, rebalance, reap)
         case ModeKind.GLOBAL:
-            return (renew, enforce, restart, global_service, update, prove, *final_passes, reap)
+            return (renew, enforce, restart, global_service, update, prove, *tidy, reap)
         case ModeKind.REPLICATED_JOB:
-            return (
-                schedule,
-                retire,
-                expire,
-                enforce,
-                restart,
-                replicated_job,
-                prove,
-                *final_passes,
-                reap,
-            )
+            return (schedule, retire, expire, enforce, restart, replicated_job, prove, *tidy, reap)
         case ModeKind.GLOBAL_JOB:
-            return (
-                schedule,
-                retire,
-                expire,
-                enforce,
-                restart,
-                global_job,
-                prove,
-                *final_passes,
-                reap,
-            )
+            return (schedule, retire, expire, enforce, restart, global_job, prove, *tidy, reap)
         case _:
             assert_never(kind)
 

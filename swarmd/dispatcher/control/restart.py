@@ -5,9 +5,9 @@ lost with its node, or stopped by its engine or host, is replaced at once and do
 attempt.  The module `spared` describes when a task on a node that is down stays until it can be
 replaced.
 
-The new task is first only prepared.  `release` lets it run once the delay has passed and the old
-task has ended.  Each task stores the earlier attempts of its *slot* (its replica), so a new leader
-loses nothing.
+A new task that has to wait for the delay, or for the old task's end, is at first only prepared.
+`release` lets it run afterwards.  Each task stores the earlier attempts of its *slot* (its
+replica), so a new leader loses nothing.
 
 A restart keeps the slot's version while the service's current version is *untried*, that is, not
 yet seen to work (see `versions`).  The terms *wanted*, *quiet* and *clean* are those of `slots`:
@@ -240,7 +240,7 @@ def is_last(view: View, service: Service, task: Task, now: Timestamp) -> bool:
 
 
 def _is_retried(view: View, service: Service, task: Task) -> bool:
-    """Return whether a client has deployed the same spec again since this task failed."""
+    """Return whether a client has deployed the same work again since this task failed at it."""
     current = view.current(service)
     if task.spec_version >= service.task_version or task.state not in FAILED_STATES:
         return False

@@ -8,8 +8,8 @@ An update's whole state is in the store: which tasks it made, when each first ra
 task's creation until `delay` after that task started running (or ended), and while it is not ready.
 
 An update is *held* while a dependency is not ready.  A held update stops no task, and fails if the
-dependency fails.  If a service has no task when it gets an untried version, the update begins when
-the first task is created.
+dependency fails.  If an untried version has no task to replace, its update begins when its first
+task is created.
 
 An update *awaits* a user who has paused it, or who has to promote its canaries.  Meanwhile it still
 watches its tasks.  An update also replaces no further task while the new tasks' HTTP responses
@@ -341,10 +341,8 @@ class _Update:
                     view, service, target, now, message=message, is_manual=False
                 )
                 assert reverted.update_status is not None, "only a job has none"
-                if failure and (
-                    access_warnings := describe_openings(view.spec(service), target.spec)
-                ):
-                    cause = f"{failure.cause} (after the rollback, {'; '.join(access_warnings)})"
+                if failure and (warnings := describe_openings(view.spec(service), target.spec)):
+                    cause = f"{failure.cause} (after the rollback, {'; '.join(warnings)})"
                     failure = msgspec.structs.replace(failure, cause=cause)
                 with_failure = msgspec.structs.replace(reverted.update_status, failure=failure)
                 reverted = msgspec.structs.replace(reverted, update_status=with_failure)
@@ -411,7 +409,7 @@ class _Update:
         if self._is_suspended:
             return batch.step()
         capacity = (self._config.parallelism or work.count) - len(busy_slots)
-        stoppable_count = self._count_stoppable()
+        stoppable = self._count_stoppable()
         # The slots that an earlier, unfinished update has given an untried version are replaced
         # first, because the other slots run a version that is known to work.
         untried_slots = [slot for slot in queued_slots if any(map(self._is_untried, slot.wanted))]
@@ -429,16 +427,12 @@ class _Update:
             stops_running_task = slot.is_running and not self._starts_first
             # The old task stays while a dependency keeps its replacement from starting.
             keeps_old_task = self._dependency_waits and slot.wanted and not self._starts_first
-            if (
-                slot.key in busy_slots
-                or keeps_old_task
-                or (stops_running_task and stoppable_count <= 0)
-            ):
+            if slot.key in busy_slots or keeps_old_task or (stops_running_task and stoppable <= 0):
                 continue
             if not batch.takes(self._start(slot, now, is_first=self._starts_first), self._reason):
                 break
             capacity -= 1
-            stoppable_count -= 1 if stops_running_task else 0
+            stoppable -= 1 if stops_running_task else 0
         return batch.step(wake)
 
     def _advance_slot(self, slot: Slot, now: Timestamp) -> tuple[list[Change] | None, Reason]:
