@@ -1,8 +1,9 @@
-"""Whether a learner has caught up (diss. §4.2.1).
+"""Decides whether a learner has caught up with the leader (Ongaro's dissertation, §4.2.1).
 
-Replication to a learner is cut into rounds: each round carries the log as it was at the round's
-start.  A learner has caught up if its last round took less than an election timeout.  Making it a
-voter then delays commits by no more than an election would.
+A learner is a member that receives the log, but has no vote yet.  Replication to a learner is cut
+into rounds: each round carries the log as it was at the round's start.  A learner has caught up if
+its last round took less than an election timeout.  Making it a voter then delays commits by no more
+than an election would.
 """
 
 from swarmd.ports import Seconds

@@ -1,16 +1,20 @@
-"""One member without I/O: pysyncobj, guard, log and snapshots put together.
+"""Implements one Raft member without I/O, from pysyncobj, the guard, the log and snapshots.
 
-The caller drives the core in turns.  In each turn it passes the incoming messages to `receive`,
-calls `tick`, sends the messages from `take_early`, makes the batch from `log.take` durable, and
-then sends the messages from `take_late`.  Nothing may change the core between `tick` and the log's
-sync.  The same core runs under asyncio (`member.py`) and in the seeded simulator
-(`tests/sim/raft`).
+pysyncobj is the library that runs the Raft algorithm, and the *guard* filters its messages to
+correct its defects.  D1, D2 and so on number those defects; `tests/unit/raft` lists them.  An
+*image* is a serialized snapshot, and its *head* is its metadata.
+
+The caller drives the core in *turns*, which are the iterations of its loop.  In each turn it passes
+the incoming messages to `receive`, calls `tick`, sends the messages from `take_early`, makes the
+batch from `log.take` durable, and then sends the messages from `take_late`.  Nothing may change the
+core between `tick` and the log's sync.  The same core runs under asyncio (`member.py`) and in the
+seeded simulator (`tests/sim/raft`).
 
 A leader must count its own entry towards a majority only after it has synced that entry (D23).
 This holds because an entry is counted in a later tick than the one that appended it.  There is one
 exception: when a lone voter elects itself, pysyncobj counts the term's first entry in the same
-tick.  That is harmless: the entry is empty, all earlier entries were read from the disk, and no
-message or result leaves the member before the sync.
+tick.  That exception is harmless: the entry is empty, all earlier entries were read from the disk,
+and no message or result leaves the member before the sync.
 """
 
 import itertools
@@ -139,7 +143,7 @@ class Core:
         self._sync_peer_roles_if_changed()
         self.guard.restore_withheld()
         if self.syncobj.leads:
-            self.guard.ask_again()
+            self.guard.ask_again()  # Resend an unconfirmed read.
             for learner in self.configuration.learners:
                 match = self.syncobj.match_index(learner)
                 self._catch_up.observe(learner, match=match, last=self.log.last_index, now=now)
@@ -272,10 +276,11 @@ class Core:
         )
 
     def is_confirmed_by(self, witness: Witness) -> bool:
-        """Return whether the witness and this leader are a majority that confirms a read.
+        """Return whether this leader and the follower that forwarded a read are a majority.
 
-        Such a read may be answered at once.  Both members were in our term after the read began, so
-        no later leader had been elected by then.
+        `witness` is that follower's id and term.  If the result is True, the read may be answered
+        at once.  Both members were in our term after the read began, so no later leader had been
+        elected by then.
         """
         syncobj = self.syncobj
         member, term = witness

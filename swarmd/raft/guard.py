@@ -1,13 +1,18 @@
 """Filters every Raft message, in both directions, to correct the defects of pysyncobj.
 
-On its own, pysyncobj violates Raft's guarantees when messages are delayed, duplicated or stale, and
-after some restarts.  Each rule here names the defect that it repairs (the D-numbers are those of
-`tests/unit/raft`) and the section that it follows.  "paper" is Ongaro & Ousterhout, *In Search of
-an Understandable Consensus Algorithm* (extended version), and "diss." is Ongaro's dissertation.
+pysyncobj is the library that runs the Raft algorithm.  On its own, it violates Raft's guarantees
+when messages are delayed, duplicated or stale, and after some restarts.  Each rule here names the
+defect that it repairs (the D-numbers are those of `tests/unit/raft`) and the section that it
+follows.  "paper" is Ongaro & Ousterhout, *In Search of an Understandable Consensus Algorithm*
+(extended version), and "diss." is Ongaro's dissertation.
 
 The guard does no I/O: it queues outgoing messages in `early` and `late`.  Appends (diss. §10.2.1)
 and messages for reads may be sent before the local journal is synced.  All other messages, such as
 votes and acknowledgements, rely on state that must survive a crash, so they wait for the sync.
+
+An *append* is an AppendEntries message.  A *reset* is a follower's rejection of an append, which
+asks the leader to resend from an earlier index.  *Bulk* data is log entries and snapshot pieces, as
+opposed to heartbeats and votes.  A *turn* is one iteration of the member's loop.
 """
 
 import logging
@@ -72,6 +77,7 @@ class Guard:
         self.early: list[Post] = []
         #: votes and acknowledgements, which are sent after the journal is synced
         self.late: list[Post] = []
+        #: the state of this member's pre-vote
         self.canvass = Canvass(me, config.election_min_s)
         self.reads = Reads(me)
         #: when all voters were last asked to confirm a read
@@ -456,7 +462,7 @@ class Guard:
         if message.reset:
             state = self._peer_state(peer)
             if message.number <= state.reset_handled:
-                return  # it answers an append from before the last reset (D7)
+                return  # this answers an append from before the last reset (D7)
             state.reset_handled = self._last_sent_number.get(peer, 0)
             next_index = self._next_index_after_reset(peer, state, next_index)
         elif message.success:

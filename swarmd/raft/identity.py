@@ -1,8 +1,9 @@
-"""A disk's Raft id, and the journal that must exist with it.
+"""Creates, reads and deletes a disk's Raft id, and the journal that must exist with it.
 
 A Raft id is valid until its disk is wiped.  It is random and never reused, since a wiped disk with
-an old id could vote twice in a term (D13).  For the same reason a disk that has an id but no
-journal is refused: the journal is written before the id.
+an old id could vote twice in a term (defect D13 in `tests/unit/raft`).  For the same reason a disk
+that has an id but no journal is refused.  A crash cannot cause that state, because the journal is
+written before the id.
 """
 
 import errno

@@ -8,6 +8,8 @@ the same request id.
 A higher layer provides the state machine, which is driven from one task.  `apply` is called once
 per entry, in the order of the log.  After a restart, `install` is called with the last snapshot,
 and then `apply` with the entries that follow it.
+
+In citations, "diss." is Ongaro's dissertation on Raft.
 """
 
 from collections.abc import Callable, Collection, Iterable
@@ -61,7 +63,7 @@ class ChangeInProgressError(RefusedError):
 
 
 class NotCaughtUpError(RefusedError):
-    """The learner's last round did not finish within an election timeout (diss. §4.2.1)."""
+    """The learner still lags the leader by more than an election timeout (diss. §4.2.1)."""
 
 
 class ApplyFailedError(SwarmError):
@@ -123,7 +125,7 @@ class RaftConfig(msgspec.Struct, frozen=True, kw_only=True):
     #: the longest election timeout; a leader also steps down after this long without contact with a
     #: majority
     election_max_s: Seconds = 1.0
-    #: longest pause between two turns of the loop
+    #: the longest pause between two turns, which are the iterations of a member's loop
     turn_s: Seconds = 0.03
     #: how long the leader waits for another entry to send along with a new commit index
     commit_s: Seconds = 0.005
@@ -140,7 +142,8 @@ class RaftConfig(msgspec.Struct, frozen=True, kw_only=True):
     #: older snapshots kept for the operator; the member never reads them
     old_snapshots: int = 0
     max_command_bytes: int = 3 * MIB // 2
-    #: the size limit of one append before it is split; larger than any command (D17)
+    #: the size limit of one append before it is split; it must be larger than any command, because
+    #: pysyncobj splits a single large entry wrongly (D17 in `tests/unit/raft`)
     batch_bytes: int = 2 * MIB
     #: entries and snapshots are split into frames of about this size, so as not to delay heartbeats
     piece_bytes: int = 256 << 10

@@ -1,8 +1,10 @@
-"""The journal's format: encrypted batches in segments; tells corruption from torn writes.
+"""Defines the format of Raft's write-ahead journal, and tells corruption from torn writes.
+
+The journal is a series of files, called *segments*, that hold encrypted batches of records:
 
     segment = magic | salt | batch | batch | ... | zeros
     batch   = u32 length | u32 crc32 of salt, number and body | u64 number | body
-    body    = the records of one turn, sealed as one
+    body    = the records of one group commit, encrypted together
 
 A batch holds all records of one group commit.  It is checked as a whole, because a torn write may
 lose only its middle.  Batch numbers rise by one from batch to batch, across segments.  The first
@@ -89,7 +91,10 @@ def parse_segment(data: bytes, sealer: Sealer, after: int | None) -> Segment:
     while (batch := _parse_batch(data, segment.end, salt)) is not None:
         number, body, end = batch
         previous_number = segment.number if segment.batches else after
-        expected_number = previous_number + 1 if previous_number else previous_number
+        # None allows any number: the segments before the oldest one may have been deleted.
+        expected_number = previous_number
+        if previous_number:  # Batch numbers start at 1.
+            expected_number = previous_number + 1
         if expected_number is not None and number != expected_number:
             raise CorruptError(f"journal: batch {expected_number} is missing, {number} is there")
         segment.batches.append(_unseal(sealer, salt, number, body))
@@ -128,6 +133,7 @@ def _has_later_intact_batch(data: bytes, segment: Segment) -> bool:
     lowest_number = segment.number + 1
     highest_number = segment.number + _SEARCHED_BATCH_NUMBERS
     for offset in range(segment.end + 1, len(data.rstrip(b"\0"))):
+        # In a batch's header, the number follows 4 bytes of length and 4 of checksum.
         number = int.from_bytes(data[offset + 8 : offset + HEAD_BYTES], "little")
         if (
             lowest_number <= number <= highest_number

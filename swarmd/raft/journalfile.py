@@ -1,8 +1,9 @@
-"""The journal on a disk: segments that grow in steps of zeros, synced once per batch.
+"""Stores Raft's write-ahead journal on a disk, with one sync for each batch of records.
 
-All calls block: make them inside `Disk.run`, one at a time.  The file is preallocated with zeros,
-so that syncing a batch writes no metadata.  Whole segments are deleted once the log starts after
-them, so trimming copies nothing.
+The journal is a series of files, called *segments*, in the format of `journal`.  All calls block:
+make them inside `Disk.run`, one at a time.  Each segment is preallocated with zeros, in steps, so
+that syncing a batch writes no metadata.  Whole segments are deleted once all their entries have
+been dropped from the log, so trimming copies nothing.
 
 If the disk is full before the sync, nothing is lost: the caller gets `NoSpaceError`, and writes the
 same batch again later.  Any other error, above all a failed sync, is a `JournalError`.  The kernel

@@ -1,10 +1,10 @@
-"""Stores the encryption keys in commands and snapshots separately, so they can be destroyed.
+"""Stores the encryption keys of commands and snapshots apart from them, so they can be destroyed.
 
-Log entries stay on disk until their segment is deleted, and longer in copies.  So a proposer
-encrypts data that must vanish sooner with a key of its own, and puts the key into the command.  The
-key is then written to `raft/keys-*`, while the journal and the snapshots get zeros in its place.
-Deleting the key from that file makes the data unreadable.  A command or snapshot slice that has
-keys begins with them:
+Log entries stay on disk until their journal file is deleted, and longer in copies of the disk.  If
+some data must vanish sooner, the proposer encrypts that data with a separate key, and puts the key
+into the command.  The key is then written to `raft/keys-*`, while the journal and the snapshots get
+zeros in its place.  Deleting the key from that file makes the data unreadable.  A command, or a
+slice (one piece) of a snapshot, that has keys begins with them:
 
     MARK | u16 count | (u8 length | name | key of 32 bytes)* | body
 

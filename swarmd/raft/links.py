@@ -2,15 +2,17 @@
 
 The caller of `serve` identifies the peer by its certificate; frames are never trusted for that.
 Only the newest connection to each peer is kept.  When a connection ends, its queued messages are
-dropped, because the guard tracks append numbers and resets per connection (D6).
+dropped, because `guard` tracks the sequence numbers and rejections of appends per connection
+(defect D6 in `tests/unit/raft`).
 
 A peer's permission is checked again before its messages are delivered, because it may have been
-demoted or removed since it connected.  The `believes` callback decides that, because the Raft
-configuration would refuse peers that we need.  A lagging follower's configuration may not name the
-leader yet, and an uncommitted entry may remove the only member that can lead.
+demoted or removed since it connected.  The `believes` callback decides whether a peer is permitted.
+The Raft configuration cannot decide that, because it would refuse peers that this member needs.  A
+lagging follower's configuration may not name the leader yet, and an uncommitted entry may remove
+the only member that can lead.
 
-Received messages wait in the inbox for the member's turn.  While it is full, reading stops and TCP
-holds back the rest.
+Received messages wait in the inbox for the next *turn*, which is one iteration of the member's
+loop.  While the inbox is full, reading stops and TCP holds back the rest.
 """
 
 import asyncio

@@ -1,12 +1,13 @@
 """A Raft member: the I/O loop around the core, and the implementation of `interface.Raft`.
 
-The loop runs in turns.  The order of a turn's steps is what keeps the core and the disk consistent:
+The *core* (`core.Core`) holds the Raft state and does no I/O.  Each iteration of the loop is called
+a *turn*.  The order of a turn's steps is what keeps the core and the disk consistent:
 
     1  deliver the received messages        (first, so that heartbeats queued during a stall count)
     2  tick the core                        (it elects, commits, applies, and appends the proposals)
     3  send appends                         (they may leave before our own sync)
     4  write the journal and sync it once   (off the event loop, so that the daemon keeps running)
-    5  send everything else                 (acknowledgements and votes, which are promises)
+    5  send everything else                 (acknowledgements and votes, which rely on that sync)
 
 The leader's own entries count towards a majority in step 2 of the next turn, which is after their
 sync.  Only this loop changes the core between steps 2 and 5.  Messages and proposals that arrive
@@ -242,9 +243,9 @@ class RaftDriver:
             self._needed_keys = None
         cast(Snapshotter, self._snapshotter).turn(now)
         self._links.deliver(core, now)
-        if self._storage.journal.is_short:
+        if self._storage.journal.is_short:  # The disk is nearly full.
             self._handle_low_disk(core, now)
-        self._proposals.hand_over(core)
+        self._proposals.hand_over(core)  # Pass the queued proposals to the core.
         core.tick(now)
         self._advance_transfer(core, now)
         self._serve_reads(core)
@@ -269,6 +270,8 @@ class RaftDriver:
         """Persist this turn's log changes and any received snapshot."""
         image = core.transfers.take_unsaved()
         journal = self._storage.journal
+        # An empty batch after the last real one lets a restart tell corruption of that batch from a
+        # torn write (see `journal`).
         needs_confirmation = not journal.is_confirmed and now - self._written_at >= _DISK_INTERVAL_S
         if core.log.is_dirty or image is not None or needs_confirmation:
             await self._write_with_retry(core.log.take(), image)
@@ -386,6 +389,7 @@ class RaftDriver:
         applied = core.syncobj.applied
         unapplied = (command for command, index, _ in core.log.entries if index > applied)
         self._needed_keys = names, applied
+        # `start=1` skips the type byte with which each command in the log begins.
         await self._storage.retain_keys({*names, *names_in(unapplied, start=1)})
 
     async def reseal(self, sealer: Sealer) -> None:

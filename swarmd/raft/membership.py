@@ -4,6 +4,8 @@ A change takes effect as soon as its entry is in the log, committed or not (pape
 and is undone if the entry is truncated.  So the configuration is stored only in snapshots, as of a
 snapshot's last entry.  There is no separate list of founding members: the founder's log begins with
 the entry that adds it, and every joining member receives that entry or a snapshot that covers it.
+
+"paper" is the Raft paper by Ongaro and Ousterhout, and "diss." is Ongaro's dissertation.
 """
 
 from collections.abc import Collection, Sequence
@@ -15,7 +17,7 @@ from swarmd.errors import WireError
 from swarmd.raft.interface import RaftID
 
 #: The first byte of a command is one of pysyncobj's types.  This one marks a command for the state
-#: machine.  Type 3 is pysyncobj's VERSION, which we never write (D15).
+#: machine.  Type 3 is pysyncobj's VERSION, which we never write (defect D15 in `tests/unit/raft`).
 REGULAR = 0
 #: The type of the empty entry that begins a log or a leadership.
 NO_OP = 1

@@ -1,4 +1,9 @@
-"""Quorum checks that change no state: PreVote (diss. §9.6) and ReadIndex (diss. §6.4)."""
+"""Implements two quorum checks that change no state: PreVote and ReadIndex.
+
+With PreVote (`Canvass`), a member asks whether it could win an election before it starts one.  With
+ReadIndex (`Reads`), a leader confirms that it still leads before it answers a read.  See §9.6 and
+§6.4 of Ongaro's dissertation.
+"""
 
 from collections.abc import Collection
 
@@ -56,7 +61,7 @@ class Reads:
         self._me = me
         self._last_id = 0
         self._pending: dict[int, _PendingRead] = {}
-        #: the members that confirmed the last read
+        #: the members that were the first to confirm the last read, and so made up its majority
         self.quickest: Collection[RaftID] = ()
 
     def ask(self, term: int, commit: int) -> int:

@@ -8,10 +8,11 @@ from swarmd.raft.snapshot import Head
 def reconcile(log: Log, head: Head | None, keep_entries: int) -> None:
     """Trim or reset the log so that it is consistent with the snapshot.
 
-    If the log holds the snapshot's last entry, the entries after it are kept, because they may have
-    been acknowledged.  If the log ends earlier, or holds another entry at that index, the snapshot
-    came from a leader, and the log restarts from it.  Raises CorruptError if entries are missing
-    between the snapshot and the log.
+    `head` is the snapshot's metadata, or None if there is no snapshot.  If the log holds the
+    snapshot's last entry, the entries after it are kept, because they may have been acknowledged.
+    If the log ends earlier, or holds another entry at that index, the snapshot came from a leader,
+    and the log restarts from it.  Raises CorruptError if entries are missing between the snapshot
+    and the log.
     """
     if head is None:
         if log.entries and log.first_index > 1:

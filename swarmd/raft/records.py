@@ -5,9 +5,13 @@
              STATE  u64 term | id voted for, or nothing
              CUT    u64 index: entries from it on are void
 
-`Log` replaces the journal of pysyncobj.  pysyncobj changes the log in memory, and `Log` also
-buffers every change as a record.  `take` returns the buffer as one `Batch`, which the caller writes
-to disk.  Nothing that depends on a record may be promised before its batch is durable.
+`Log` replaces the journal of pysyncobj, the library that runs the Raft algorithm.  pysyncobj
+changes the log in memory, and `Log` also buffers every change as a record.  `take` returns the
+buffer as one `Batch`, which the caller writes to disk.  No vote or acknowledgement that depends on
+a record may be sent before the record's batch is durable.
+
+A *segment* is one file of the journal.  A command may contain encryption *keys*, which are stored
+apart from the journal so that they can be destroyed (see `keys`).
 """
 
 import struct
@@ -55,7 +59,7 @@ def with_keys_of(keys: Keys, entry: Entry) -> Entry:
 
 
 class Batch(msgspec.Struct, frozen=True, kw_only=True):
-    """The changes of one turn, to be made durable together."""
+    """The log's changes from one iteration of the member's loop, to be made durable together."""
 
     records: bytes
     #: the term after these records; a new segment begins with the term and the vote
@@ -216,7 +220,8 @@ class Log:
 
     def compact(self, snapshot_index: int, keep_entries: int) -> None:
         """Drop the entries that a snapshot covers, except up to `keep_entries` for slow followers."""
-        # The snapshot's last two entries stay: pysyncobj looks at both ends of the log (D16).
+        # The snapshot's last two entries stay: pysyncobj looks at both ends of the log (defect D16
+        # in `tests/unit/raft`).
         drop_count = snapshot_index - self.first_index - 1
         droppable = self.entries[: max(0, drop_count)]
         keepable = droppable[max(0, drop_count - keep_entries) :]

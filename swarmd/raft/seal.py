@@ -1,7 +1,8 @@
-"""Encryption on disk: one key per file, derived from the data key and the file's salt.
+"""Encrypts (*seals*) Raft's files, each with a key derived from the data key and the file's salt.
 
-Each batch or record number is used once per file, so it can serve as the nonce.  The number of a
-torn batch is used again, so the journal starts a new segment, with a new salt, after a torn write.
+Each batch or record number is used once per file, so it can serve as the nonce.  After a torn
+write, the journal uses the torn batch's number again.  So it first starts a new file, with a new
+salt.
 """
 
 import hashlib

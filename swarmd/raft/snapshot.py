@@ -1,11 +1,14 @@
-"""A snapshot as bytes: a head, then the state machine's slices.
+"""Encodes and decodes a snapshot as bytes.
+
+The encoded snapshot is called an *image*.  It consists of a *head*, which is its metadata, and the
+*slices*, which are the pieces in which the state machine has serialized its state:
 
     image = part* ;  part = u32 length | bytes ;  the first part is the head
 
-Members send each other the image, and identify it by its SHA-256.  On disk its parts are sealed one
-by one (`snapshotfile.py`).  The head carries the last two entries, because pysyncobj's log never
-holds fewer (D16).  It also carries the configuration as of the last entry, which is the one that
-belongs to the state (D12).
+Members send each other the image, and identify it by its SHA-256.  On disk its parts are encrypted
+one by one (`snapshotfile.py`).  The head carries the last two entries, because pysyncobj's log
+never holds fewer (defect D16 in `tests/unit/raft`).  It also carries the configuration as of the
+last entry, which is the one that belongs to the state (D12).
 """
 
 import struct

@@ -1,9 +1,12 @@
-"""The snapshot file `raft/snapshot`: replaced atomically, and encrypted part by part.
+"""Reads and writes the file `raft/snapshot`, which is replaced atomically and encrypted in parts.
+
+A snapshot's *image* is its serialized form: a *head* with metadata, and *slices* of the state (see
+`snapshot`).  To *seal* is to encrypt and authenticate.  The file has this format:
 
     file   = magic | salt | record* ;  record = u32 length | u32 crc32 | sealed body
     body   = u8 kind | payload ;  HEAD, then SLICEs, then END with the image's SHA-256
 
-A record's position is its nonce, so none can be omitted or moved, and a file without END is
+A record's position is its nonce, so no record can be omitted or moved, and a file without END is
 damaged.  A member needs only the newest snapshot, since the log before it is gone.  The operator
 may choose to keep older ones, as `raft/snapshot.<index>`.  All calls block: make them inside
 `Disk.run`.

@@ -1,8 +1,9 @@
-"""Takes snapshots, and loads the image when a peer needs it, outside the member's turns.
+"""Takes snapshots in the background, and loads a snapshot from disk when a peer needs it.
 
-The state machine's slices are encoded in portions, so that heartbeats are not delayed.  Once the
-snapshot is on disk, a later turn trims the log.  A snapshot replaces the stored one only if it is
-still the newest.
+The state is encoded and written a little at a time, so that heartbeats are not delayed.  Once the
+snapshot is on disk, a later *turn* (an iteration of the member's loop) trims the log.  A snapshot
+replaces the stored one only if it is still the newest.  An *image* is a serialized snapshot, and
+its *head* is its metadata.
 """
 
 import asyncio

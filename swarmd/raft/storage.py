@@ -1,9 +1,10 @@
-"""A member's journal, snapshot and keys on disk, and the order in which they are written.
+"""Stores a member's journal, snapshot and keys on disk, in an order that is safe after a crash.
 
-Keys are written before the entries and snapshots that contain them.  A received snapshot is written
-before the journal that follows it.  All I/O goes through `Disk.run`, which runs calls one at a time
-and in order.  So an older snapshot never replaces a newer one, provided that the caller checks
-which is newer before it starts the rename.
+The *keys* are encryption keys inside commands, which are stored apart so that they can be destroyed
+(see `keys`).  They are written before the entries and snapshots that contain them.  A received
+snapshot is written before the journal that follows it.  All I/O goes through `Disk.run`, which runs
+calls one at a time and in order.  So an older snapshot never replaces a newer one, provided that
+the caller checks which is newer before it starts the rename.
 """
 
 from collections.abc import Collection

@@ -1,16 +1,19 @@
-"""The one module that imports pysyncobj, and the one place for its private names.
+"""Adapts pysyncobj, the Raft library.  No other module imports it or uses its private names.
 
-`SyncObjAdapter` is its `SyncObj` without journal, dumps, sockets, threads, clock or randomness.
-Eight private methods are replaced (`pinned.py` lists them and refuses any other source), and the
-caller drives the rest.  Decisions are made in `SyncObjHooks`, which `core.Core` implements.
+`SyncObjAdapter` is pysyncobj's `SyncObj` without its own journal, dumps, sockets, threads, clock or
+randomness.  Eight private methods are replaced (`pinned.py` lists them and refuses any other
+source), and the caller drives the rest.  Decisions are made in `SyncObjHooks`, which `core.Core`
+implements.
 
-pysyncobj looks up `monotonicTime` and `random` in its module at each call.  Both are replaced once,
-by an object that `enter` must set before every call that may read them.  So several members in one
-process each have their own clock, and time stands still during a call.
+pysyncobj looks up `monotonicTime` and `random` in its module at each call.  Both names are replaced
+once, by an object that `enter` must set before every call that may read them.  So several members
+in one process each have their own clock, and time stands still during a call.
 
 pysyncobj has three traps.  `SyncObj.__init__` evaluates every attribute of the instance, including
 properties.  It keeps nodes in sets, so `Peer` has a hash that does not depend on PYTHONHASHSEED.
 Importing it patches the standard library's `pickle._Unpickler`, which nothing here uses.
+
+D14, D15 and so on number the defects of pysyncobj; `tests/unit/raft` lists them.
 """
 # Names of pysyncobj's methods, mangled as Python does it.
 # ruff: noqa: N802

@@ -1,12 +1,13 @@
-"""Snapshot transfers from a leader to its followers; replaces pysyncobj's `Serializer`.
+"""Transfers snapshots from a leader to its followers, in place of pysyncobj's `Serializer`.
 
-Every piece names its snapshot and its offset, so pieces of different snapshots are never combined,
-and nothing is installed before its digest has been checked.  The image is read from disk only while
-a peer needs it (`wants_image`).  Until it is loaded, the peer gets empty heartbeats.
+A serialized snapshot is called an *image*, and its metadata is its *head*.  An image is sent in
+*pieces*.  Every piece names its snapshot and its offset, so pieces of different snapshots are never
+combined, and nothing is installed before its digest has been checked.  The image is read from disk
+only while a peer needs it (`wants_image`).  Until it is loaded, the peer gets empty heartbeats.
 
-A received snapshot is `unsaved` until the member has written it to disk.  The member does that
-before it writes the journal of the same turn, because a log that starts after a snapshot must never
-be on disk without that snapshot.
+A received snapshot is `unsaved` until the member has written it to disk.  The member writes the
+snapshot before the journal's next batch, because a log that starts after a snapshot must never be
+on disk without that snapshot.
 """
 # pysyncobj's names.
 # ruff: noqa: N802

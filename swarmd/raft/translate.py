@@ -1,8 +1,9 @@
-"""pysyncobj's transport: converts its dictionaries to typed calls and back.
+"""Implements pysyncobj's transport, by converting its message dictionaries to typed calls and back.
 
-Each dictionary that pysyncobj sends becomes a call of `Outgoing`.  Each `deliver_*` method builds
-the dictionary that pysyncobj expects to receive.  This module only converts; the rules are in
-`guard.py`.
+pysyncobj is the library that runs the Raft algorithm.  Each dictionary that it sends becomes a call
+of `Outgoing`.  Each `deliver_*` method builds the dictionary that pysyncobj expects to receive.
+This module only converts; the rules are in `guard.py`.  D17 and D21 are defects of pysyncobj that
+`tests/unit/raft` lists.
 """
 # The names are those of pysyncobj's transport.
 # ruff: noqa: N802, N815

@@ -1,6 +1,7 @@
-"""Callers that wait for a member's turns: proposals and read barriers.
+"""Queues the proposals and linearizable reads that wait for a Raft member's loop.
 
-Nothing here awaits: the member resolves the futures in its turns.  Cancelled futures are skipped.
+Nothing here awaits: the member resolves the futures in its *turns*, which are the iterations of its
+loop.  The *core* is the member's Raft state (`core.Core`).  Cancelled futures are skipped.
 """
 
 import asyncio
@@ -139,6 +140,8 @@ class Barriers:
         """Resolve the current read's futures once it is confirmed, or leadership is lost."""
         if self._read_id is None:
             return
+        # True means confirmed, None means still pending, and False means that the read has failed
+        # or that no caller waits for it.
         is_confirmed: bool | None = False
         if all(future.done() for future in self._confirming):
             core.drop_read(self._read_id)
