@@ -1,7 +1,8 @@
 """This node's estimate of its own health (Lifeguard, §IV-A: local health).
 
-A node whose probes fail, whose relays send not even a Nack, or that has to refute suspicions is
-probably at fault itself.  It uses longer timeouts and probes less often until its probes succeed.
+A node whose probes fail, whose helpers in indirect probes send not even a negative answer (Nack),
+or that has to refute suspicions is probably at fault itself.  It uses longer timeouts and probes
+less often until its probes succeed.
 """
 
 from swarmd.ports import Seconds

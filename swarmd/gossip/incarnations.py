@@ -1,14 +1,16 @@
 """Rejects incarnations that are far ahead of this node's clock.
 
-A node refutes a report about itself by announcing a higher incarnation.  A report with the highest
+An *incarnation* is the version number of a node's record in gossip.  A node refutes a report about
+itself, such as that it is dead, by announcing a higher incarnation.  A report with the highest
 possible incarnation could never be refuted, so incarnations need a bound, and the clock gives one.
 An incarnation begins as the seconds since 1970 and rises by one with each refutation, so a correct
-one stays close to or below its node's clock.
+incarnation stays close to or below its node's clock.
 
 A node whose clock is badly wrong can still take part.  If its clock is ahead, the others lower the
 incarnation in its own announcements to the last one that they know, plus one.  They ignore what
 third nodes report about it with too high an incarnation.  If its clock is behind, all other nodes
-seem to be ahead, and it treats them in that way.  It then detects failures only by its own probes.
+seem to be ahead, and it lowers or ignores their incarnations in the same way.  It then detects
+failures only by its own probes.
 """
 
 import msgspec

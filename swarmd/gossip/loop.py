@@ -1,4 +1,4 @@
-"""The I/O loop of gossip: connects the core (`members`) to a UDP socket and a clock.
+"""Connects the gossip protocol's logic (`members.GossipCore`) to a UDP socket and a clock.
 
 Each datagram is handled in the callback that receives it.  One task, `run`, waits for the core's
 next timer.  Callers query `alive`, or get a callback at every change.

@@ -5,8 +5,9 @@ are in *own time*, which excludes stalls (see `stall_clock`).  So a process that
 no member dead before it has read the packets that arrived meanwhile.
 
 Three mechanisms make all tables converge, and heal partitions.  Recent updates are sent to random
-members.  Two members exchange rows if their digests differ.  Dead members are retried and told that
-they count as dead, so that they can refute it.
+members.  Two members compare hashes (digests) of their member tables, and exchange the tables' rows
+if the hashes differ.  Dead members are retried and told that they count as dead, so that they can
+refute it.
 
 Invariant (`check`): exactly the members with status SUSPECT have a suspicion timer.
 """
@@ -143,6 +144,8 @@ class GossipCore:
         except WireError:
             self.dropped_count += 1
             return []
+        # Record the packet's source address, which may be the only way to reach a sender behind
+        # NAT.
         self._prober.came(sender, origin)
         for message in messages:
             self._receive(message, sender, origin, own_time)
@@ -245,6 +248,7 @@ class GossipCore:
             self._refute(member, own_time)
             return
         old_record = self._table.get(member.node_id)
+        # The update is corrected or rejected if its incarnation is implausibly high.
         accepted = believed(member, reporter, old_record, self._wall_s)
         if accepted is not None:
             self._merge_update(accepted, reporter, old_record, own_time)

@@ -1,4 +1,8 @@
-"""Packs the output of one step into datagrams: messages first, then as many updates as fit."""
+"""Packs gossip's outgoing messages into datagrams, and fills the remaining room with updates.
+
+A *step* is the handling of one packet or timer.  An *update* is news about a member that waits in
+`Broadcasts` to be spread.
+"""
 
 from collections.abc import Sequence
 

@@ -1,4 +1,8 @@
-"""Runs this node's direct and indirect probes, and probes on behalf of other members."""
+"""Runs this node's direct and indirect probes, and probes on behalf of other members.
+
+A probe is a `Ping` that expects an `Ack`.  If none comes, this node asks a few other members, the
+*relays*, to ping the target.  A relay replies with a `Nack` if the target does not answer its ping.
+"""
 
 from collections.abc import Iterator
 
@@ -14,7 +18,8 @@ from swarmd.ports import Address, Random, Seconds
 class Prober:
     """Runs the probes of a `members.GossipCore`.
 
-    All times, including the parameters named `own`, are own time (see `stall_clock`).
+    All times, including the parameters named `own`, are *own time*: the time on a clock that pauses
+    while this process is stalled (see `stall_clock`).
     """
 
     def __init__(

@@ -1,9 +1,9 @@
 """A clock that pauses while this process is stalled.
 
 A process that was stopped, swapped out or blocked must not declare others dead on waking: their
-answers are unread in its socket.  So deadlines are kept in the process's *own* time.  If the
-process wakes late, every deadline moves by the delay, plus a grace period (`BREATH_S`) in which to
-read what has arrived.
+answers are unread in its socket.  So deadlines are kept in *own time*, which is the clock's time
+minus all stalls of this process.  If the process wakes late, every deadline moves by the delay,
+plus a grace period (`BREATH_S`) in which to read what has arrived.
 """
 
 from swarmd.ports import Seconds

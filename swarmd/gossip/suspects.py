@@ -1,4 +1,9 @@
-"""The suspicion timers, and the members that have confirmed each suspicion."""
+"""The suspicion timers, and the members that have confirmed each suspicion.
+
+A member that fails a probe is a *suspect*, and is declared dead unless it refutes that before its
+timer expires.  All times are *own time*: the time on a clock that pauses while this process is
+stalled (see `stall_clock`).
+"""
 
 import msgspec
 
@@ -21,7 +26,7 @@ class _Suspicion(msgspec.Struct, kw_only=True):
 
 
 class Suspects:
-    """The suspicions by node id.  All times, such as `own`, are own time (see `stall_clock`)."""
+    """The suspicions by node id.  A parameter named `own` is the current own time."""
 
     def __init__(self, settings: GossipSettings) -> None:
         self._settings = settings

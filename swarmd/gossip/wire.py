@@ -1,7 +1,7 @@
 """Encodes and encrypts messages into datagrams, and back.
 
 A packet is `[sender, [message, ...]]` in msgpack, each message an array that begins with its kind;
-a datagram is a sealed packet:
+a datagram is a sealed (encrypted) packet:
 
     version (1) | key id (4) | nonce (12) | AES-256-GCM of the packet (16 longer)
 
