@@ -6,7 +6,8 @@ A few backends are listed in the rule itself.  Many backends get numbered *slots
 that adding or removing one usually changes a single element.  Changing a rule would make the kernel
 validate the whole table.  A connection that draws an empty slot draws again in the next rule.
 
-Canaries have a rule of their own, which comes first and matches their share of the connections.
+*Canaries* are the tasks of a new version that get a fixed percentage of the connections.  They have
+a separate rule, which comes first and matches that percentage.
 """
 
 import ipaddress
@@ -32,7 +33,10 @@ _MAX_CAPACITY_RATIO = 8
 
 
 class Family(msgspec.Struct, frozen=True):
-    """An address family."""
+    """An address family.
+
+    For example, `IPV6` has the keyword `ip6` and the name `ipv6`.
+    """
 
     #: the nftables keyword for its tables and its header
     keyword: str
@@ -166,7 +170,8 @@ class Targets(msgspec.Struct, frozen=True):
     backends: tuple[Backend, ...] = ()
     addresses: Members[str] = Members()
     slots: Slots = NO_SLOTS
-    #: None if no backend is a canary.  Those at 0% are neither here nor in `addresses`.
+    #: None if no backend is a canary.  A canary with a share of 0% is neither here nor in
+    #: `addresses`.
     canaries: Canaries | None = None
 
     def following(self, backends: tuple[Backend, ...], family: Family) -> "Targets":
@@ -189,8 +194,10 @@ class Targets(msgspec.Struct, frozen=True):
         minimum = _MIN_BACKENDS_FOR_SLOTS // 2 if self.slots.places else _MIN_BACKENDS_FOR_SLOTS
         if len(addresses) < minimum:
             return Targets(backends, addresses)
-        slotted = self.addresses if self.slots.places else Members()
-        slots = self.slots.changed(gone=slotted - addresses, come=addresses - slotted)
+        addresses_with_slots = self.addresses if self.slots.places else Members()
+        slots = self.slots.changed(
+            gone=addresses_with_slots - addresses, come=addresses - addresses_with_slots
+        )
         return Targets(backends, addresses, slots)
 
     def _updated_addresses(self, backends: tuple[Backend, ...], family: Family) -> Members[str]:
@@ -289,7 +296,8 @@ def ipv4(texts: Iterable[str]) -> list[str]:
     return IPV4.among(texts)
 
 
-# Cached, because every plane repeats the same texts: parsing took an eighth of an agent's time.
+# The result is cached, because each update from the leader repeats the same addresses.  Parsing
+# them took an eighth of an agent's time.
 @lru_cache(maxsize=32_768)
 def family_of(text: str) -> Family:
     """Return the family of an address or subnet.

@@ -1,4 +1,4 @@
-"""The rules by which connections to published ports enter, for IPv4 and for IPv6."""
+"""Builds the nftables base chains that catch connections to published ports, for IPv4 and IPv6."""
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
@@ -13,8 +13,9 @@ def entry_chains(
 ) -> Iterator[Chain]:
     """Yield the base chains that apply `statements` to new connections to the host's addresses.
 
-    `loopback` is the nftables match for loopback destinations.  Connections that the host makes to
-    the ports `inside` on such an address are exempt, so that they reach local programs.
+    `loopback` is the nftables match for loopback destinations.  `inside` has the published ports on
+    which a local program listens at a loopback address.  The host's own connections to those ports
+    on loopback are exempt, so that they reach that program.
     """
     rules = tuple(f"fib daddr type local {statement}" for statement in statements)
     local_ports = ", ".join(f"{protocol} . {number}" for protocol, number in sorted(inside))

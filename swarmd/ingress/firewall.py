@@ -1,12 +1,16 @@
-"""The iptables rules that let cluster traffic through the host's firewall.
+"""Computes the iptables rules that let cluster traffic through the host's firewall.
 
-Containers query this node's resolver through the host's INPUT chain, which many hosts close.  The
-engine's FORWARD chain drops what the engine did not publish itself.
+Containers query this node's resolver through the host's INPUT chain, in which many hosts drop
+packets by default.  The engine's FORWARD chain drops what the engine did not publish itself.
 
-The chain `SWARMD-FORWARD` accepts what the mesh forwards.  An administrator's rules in DOCKER-USER
-must run before it, so there are two jumps to it.  The first is the last rule of DOCKER-USER.  The
-second is in FORWARD, after the jump to DOCKER-USER, for packets that left that chain by RETURN.
-When the engine restarts, it keeps DOCKER-USER, and inserts its own chains before the second jump.
+The chain `SWARMD-FORWARD` accepts what the routing mesh forwards to published ports.  An
+administrator's rules in DOCKER-USER must run before it, so there are two jumps to it.  The first is
+the last rule of DOCKER-USER.  The second is in FORWARD, after the jump to DOCKER-USER, for packets
+that left that chain by RETURN.  When the engine restarts, it keeps DOCKER-USER, and inserts its own
+chains before the second jump.
+
+The wanted rules follow from the *plane* (`DataPlane`), the network configuration that the leader
+sends to this node.
 """
 
 import re
@@ -55,8 +59,8 @@ def changes(plane: DataPlane, listed: str) -> list[tuple[str, ...]]:
 def lacks_rules(plane: DataPlane, listed: str) -> bool:
     """Return whether rules of ours are missing, and not just out of place.
 
-    The engine moves its own rules to the top when it starts or creates a network.  Reordering ours
-    after that is routine, and is not reported as a repair.
+    The engine moves its own rules to the top when it starts or creates a network.  Reordering
+    swarmd's rules after that is routine, and is not reported as a repair.
     """
     current = _FilterTable(listed)
     accepts = _forward_rules(plane)
@@ -75,7 +79,8 @@ def lacks_rules(plane: DataPlane, listed: str) -> bool:
 def is_ours(table: str, chain: str) -> bool:
     """Return whether a change in this chain may affect swarmd's rules or rules that precede them.
 
-    An empty `chain` means that the table was deleted.  An empty `table` means an unknown place.
+    An empty `chain` means that the table was deleted.  An empty `table` means that the place of the
+    change is unknown.
     """
     if not table:
         return True

@@ -1,10 +1,15 @@
-"""The host's rules that isolate its networks from one another, from hosts and from outsiders.
+"""Builds the *guards*: rules that isolate networks from each other, from hosts and from outsiders.
+
+The rules follow from the *plane* (`DataPlane`), the network configuration that the leader sends to
+this node.  An overlay network with several subnets has one *segment*, with its own bridge, for each
+subnet.
 
 Every packet passes the base chains, and each base chain costs as much as several rules.  So a table
-has only one per hook.  Cheap matches come first, because matching interface names is costly.
+has only one base chain per hook.  Cheap matches come first, because matching interface names is
+costly.
 
 The IPv4 rules are part of `table ip swarmd`.  The IPv6 rules have a table of their own, because
-some kernels refuse them and must still get the IPv4 rules.
+some kernels refuse the IPv6 rules and must still get the IPv4 rules.
 """
 
 from collections.abc import Collection, Iterator
@@ -28,7 +33,8 @@ _OVERLAY = f'"{BRIDGE_PREFIX}*"'
 #: The bridges of containers, unless an administrator has named them.
 _CONTAINER_BRIDGES = (_OVERLAY, '"docker0"', '"docker_gwbridge"', '"br-*"')
 _DROP_LEAVING = tuple(f"iifname {bridge} oifname != {bridge} drop" for bridge in _CONTAINER_BRIDGES)
-#: A client of a published port may have an address of the network, and yet be outside.
+#: Matches connections that did not come through a published port.  The outside client of a
+#: published port may happen to have an address in the network's subnet, and must not be dropped.
 _NO_DNAT = "ct status & dnat == 0"
 #: The VXLAN id: 24 bits, after 8 bytes of UDP header and 4 of flags.
 _VNI = "@th,96,24"

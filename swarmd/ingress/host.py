@@ -1,8 +1,11 @@
-"""Writes the mesh's routes and rules for a data plane into this host's kernel.
+"""Writes the routing mesh's routes and rules into this host's kernel.
+
+The input is the *plane* (`DataPlane`), the network configuration that the leader sends to this
+node.  A *round* is one call of `HostMesh.write`.  *Guards* are the rules that isolate networks.
 
 After a successful round the kernel's state is known, so the next round writes only differences: one
-transaction, plus routes if remote tasks changed.  If another program may have changed that state,
-`forget` makes the next round read and repair it.
+transaction, plus routes if remote tasks changed.  If another program may have changed the kernel's
+state, `forget` makes the next round read that state and repair it.
 """
 
 import logging
@@ -79,7 +82,7 @@ class HostMesh:
         self._changed_port_count = 0
         #: backend address → the name of the connection counter of its current or last service
         self._counter_by_backend: dict[str, str] = {}
-        #: ports that other programs use
+        #: the published ports that other programs on this host already use
         self.taken = NONE_TAKEN
         #: the plane whose routes are in the kernel; None if unknown
         self._routed_plane: DataPlane | None = None
@@ -175,6 +178,8 @@ class HostMesh:
         Raises OSError.
         """
         await self._update_ports(plane)
+        # The backends of each UDP port.  If a backend was removed, its flows need a new conntrack
+        # zone, in which they choose another backend (see `udp_flows`).
         udp_backends = self._lingering_udp.ways(self.ports.datagrams, now) if plane.ingress else {}
         zone = self._rules.zone
         if self._rules.ways is None or has_lost(self._rules.ways, udp_backends):
@@ -195,6 +200,7 @@ class HostMesh:
         self._routed_plane = None
         if routed_plane is None:
             return await self._write_all(plane, rules)
+        # The kernel's routes are known, so only the difference between the planes is written.
         work = moved_work(routed_plane, plane)
         await self._kernel.ip(work.before)
         await self._write_rules(rules)
@@ -254,7 +260,7 @@ class HostMesh:
             return
         self._has_iptables = True
         changes = firewall.changes(plane, listed)
-        # A missing rule is another program's doing only if the last check found everything in
+        # A missing rule is the work of another program only if the last check found everything in
         # place, and if the rule is not simply new in this plane.
         if (
             self.is_firewall_right
@@ -315,6 +321,7 @@ class HostMesh:
             await self._route_overlays(plane)
             return False
         work = route_work(plane, observed)
+        # The entries of the made-up neighbour to which replies are routed (see `marks`).
         placeholder = nobody_lines(plane)
         # A route that the previous plane needed too was there once, so another program deleted it.
         missing = set(work.before)

@@ -1,7 +1,12 @@
-"""Reconciles the host's mesh with the newest data plane: rules, routes and the firewall.
+"""Keeps this host's routing mesh up to date: its nftables rules, routes and firewall.
 
-A change of the plane is written at once, as a difference.  A full check runs every few seconds, and
-whenever another program may have changed something.
+The routing mesh makes a published port answer on every node.  It is built from the *plane*
+(`DataPlane`), the network configuration that the leader sends to this node.  The loop also writes
+the *guards*, which are the nftables rules that isolate the networks from one another.
+
+A *round* is one pass of the loop.  When the plane changes, a round writes only the difference, at
+once.  A *full check* is a round that also reads the kernel's state and repairs it.  A full check
+runs every few seconds, and whenever another program may have changed something.
 """
 
 import asyncio
@@ -26,15 +31,15 @@ from swarmd.ports.kernel import IdleRelay
 
 log = logging.getLogger(__name__)
 
-#: Interval of full checks; longer if they are slow.
+#: The interval between full checks.  It grows if the checks are slow.
 PERIOD_S = 5.0
-#: Retry interval for ports that other programs use.
+#: While another program uses a published port, the loop tests at this interval whether it is free.
 FREED_S = 1.0
-#: Retry delay after a round that failed or was incomplete.
+#: The delay before the retry of a round that failed or was incomplete.
 AGAIN_S = 2.0
 #: After a round that read the kernel, the loop rests as long as the round took, but at most this.
 REST_S = 0.25
-#: Longest time that the creation of a network waits for its guards.
+#: The longest time that the creation of a network waits for the rules that isolate it.
 GUARDS_S = 1.0
 _COMPONENT = "published ports"
 
@@ -51,7 +56,7 @@ class MeshLoop:
         idle_relay: IdleRelay | None = None,
     ) -> None:
         self._kernel = kernel
-        self._pace = Pace(period_s)
+        self._full_check_interval = Pace(period_s)
         self._repairs = repairs or Repairs()
         self._host = HostMesh(kernel)
         #: the IPv6 relay, which has a loop of its own
@@ -59,8 +64,9 @@ class MeshLoop:
         self._plane: DataPlane | None = None
         #: the plane that the last round wrote completely
         self._converged_plane: DataPlane | None = None
-        self._bell = Bell()
-        self._settled = Settled()
+        self._wakeup = Bell()
+        #: counts the changes of the plane, so that `settled` can wait until they are written
+        self._write_progress = Settled()
         #: whether a full check was requested
         self._is_full_check_due = True
         #: when the next periodic full check is due, on the event loop's clock
@@ -83,13 +89,13 @@ class MeshLoop:
         before = self._plane
         self._plane = plane
         if before is None or not _has_same_mesh(before, plane):
-            self._settled.tell()
-            self._bell.ring()
+            self._write_progress.tell()  # One more change has to be written.
+            self._wakeup.ring()
 
     def resync(self) -> None:
         """Request a full check, such as after a new bridge or a restart of the engine."""
         self._is_full_check_due = True
-        self._bell.ring()
+        self._wakeup.ring()
 
     def route_directly(self, task_ids: Collection[TaskID]) -> None:
         """Set the containers that the host's programs reach, such as the engine's `docker-proxy`.
@@ -100,12 +106,12 @@ class MeshLoop:
             self.resync()
 
     def container_started(self) -> None:
-        """Look for new ports on the ingress bridge in the next round, which adds their backends."""
+        """Make the next round look for new containers' ports on the ingress bridge."""
         self._has_new_ports = True
 
     async def settled(self) -> None:
         """Wait, without a timeout, until the newest data plane is written."""
-        await self._settled.wait()
+        await self._write_progress.wait()
 
     async def guarded(self) -> frozenset[int]:
         """Return the VXLAN ids of the networks whose guards are in the kernel.
@@ -180,50 +186,60 @@ class MeshLoop:
         if is_complete:
             if is_full_check:
                 now = loop.time()
-                self._full_check_at = now + self._pace.pause_after(now - began_at)
+                self._full_check_at = now + self._full_check_interval.pause_after(now - began_at)
             pause_s = max(0.0, self._full_check_at - loop.time())
         else:
             self._is_full_check_due = True
-            pause_s = AGAIN_S
+            pause_s = AGAIN_S  # Retry soon.
         if reads_kernel:
+            # Reading the kernel is costly, so rest briefly even if more work is waiting.
             await asyncio.sleep(min(loop.time() - began_at, REST_S))
         return pause_s
 
     async def _wait_for_work(self, pause_s: Seconds | None) -> None:
         """Wait for a change, the end of the pause, or another program to free a published port."""
+        # No event tells that another program has freed a port, so poll every `FREED_S`.
         while self._host.lacks_ports and pause_s:
             step_s = min(pause_s, FREED_S)
-            if await self._bell.wait(step_s) or self._host.can_have_more():
+            if await self._wakeup.wait(step_s):
+                return
+            is_port_freed = self._host.can_have_more()
+            if is_port_freed:
                 return
             pause_s -= step_s
-        await self._bell.wait(pause_s)
+        await self._wakeup.wait(pause_s)
 
     async def _reconcile(self, plane: DataPlane, *, is_full_check: bool) -> bool:
         """Write the plane, and in a full check repair drift; return False if it needs a retry."""
-        generation = self._settled.begin()
+        generation = self._write_progress.begin()
         has_new_ports = self._has_new_ports
         self._has_new_ports = False
         converged = self._converged_plane
         is_same_mesh = converged is not None and _has_same_mesh(converged, plane)
         self._converged_plane = None
+        # `HostMesh` adds a description to this list for each thing that it repairs.
         self._host.mended = []
         if converged is None:
             self._host.is_firewall_right = False
         try:
             # Has another program written to nftables?  Pid 0 stands for the host's namespace.
-            is_touched = is_full_check and bool(await self._kernel.touched((0,)))
+            has_foreign_writes = is_full_check and bool(await self._kernel.touched((0,)))
             if is_full_check:
-                self._host.forget(rules_too=is_touched)
+                # Drop the cached state, so that `write` reads the kernel's actual state.
+                self._host.forget(rules_too=has_foreign_writes)
             # Comparing the listings before and after the write reveals another program's change
             # only if the wanted rules have stayed the same.
-            listing_before = await self._list_rules() if is_touched and is_same_mesh else None
+            listing_before = (
+                await self._list_rules() if has_foreign_writes and is_same_mesh else None
+            )
             rules_before = self._host.rules
             is_complete = await self._host.write(plane, asyncio.get_running_loop().time())
-            self._settled.end(generation)
-            await self._host.pause()
-            if is_touched:
+            self._write_progress.end(generation)
+            await self._host.pause()  # Let the daemon's other loops run.
+            if has_foreign_writes:
                 self.relaying.forget_flows()
-            self.relaying.follow(self._host.ports, self._host.taken, is_look=is_full_check)
+            ports_used_by_others = self._host.taken
+            self.relaying.follow(self._host.ports, ports_used_by_others, is_look=is_full_check)
             if is_full_check:
                 await self._host.open_firewall(plane)
             elif has_new_ports:
@@ -242,12 +258,13 @@ class MeshLoop:
             log.warning(
                 "could not update the routing mesh, trying again", extra={"reason": str(error)}
             )
+            # Record the failure for `swarmd doctor` and `docker info`.
             self._repairs.ended(_COMPONENT, f"{_COMPONENT} could not be updated: {error}")
             return False
         if is_full_check and converged is not None:
             now = asyncio.get_running_loop().time()
             self._repairs.repaired(dict.fromkeys(self._host.mended), now)
-        self._repairs.ended(_COMPONENT)
+        self._repairs.ended(_COMPONENT)  # This clears an earlier failure.
         self._converged_plane = plane if is_complete else None
         return is_complete
 
@@ -288,8 +305,8 @@ def _mesh_inputs(plane: DataPlane) -> tuple[object, ...]:
 async def leave(kernel: Kernel) -> None:
     """Remove the mesh from this node: everything with our name, mark, preference or protocol.
 
-    Networks that still exist keep their guards, so remove them first.  Raises OSError if the kernel
-    refuses.
+    Networks that still exist keep their guards, so remove the networks first.  Raises OSError if
+    the kernel refuses.
     """
     await HostMesh(kernel).remove()
     await RelayLoop(kernel).remove()

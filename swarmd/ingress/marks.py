@@ -1,9 +1,9 @@
-"""The numbers and names that identify the mesh's kernel objects.
+"""Defines the packet marks, numbers and names of the routing mesh's kernel objects.
 
 In a mark, the upper 8 bits identify swarmd.  The lower 24 bits name the node that a client came
-through, and are the last three bytes of that node's ingress address.  Since they depend only on
-that address, a connection that was marked before a change of the cluster still finds its way back
-after it.
+through, and are the last three bytes of that node's ingress address.  For example, the node with
+10.0.0.7 has the mark 0x5D000007.  A mark depends only on that address, so the replies of a marked
+connection still reach the right node after other nodes have joined or left.
 """
 
 import ipaddress

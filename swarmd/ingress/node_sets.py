@@ -1,6 +1,8 @@
-"""The sets of the host's tables that have an element for each node.
+"""Computes the nftables sets of the host's tables that have an element for each node.
 
-The rules only name these sets.  So a node that joins adds its elements, and changes no rule.
+The rules only name these sets.  So a node that joins adds its elements, and changes no rule.  The
+nodes come from the *plane* (`DataPlane`), the network configuration that the leader sends to this
+node.
 """
 
 import ipaddress
@@ -38,7 +40,7 @@ class NodeSets(msgspec.Struct, frozen=True):
     overlapped: Members[str] = _EMPTY
 
     def following(self, before: DataPlane, plane: DataPlane) -> "NodeSets | None":
-        """Return the sets of `plane`, updated from these sets of `before`.
+        """Return the sets for `plane`, given that `self` has the sets for the older plane `before`.
 
         Returns None if the sets must be rebuilt, as when a node loses an element.  Nodes may share
         an address, so another node may still need that element.

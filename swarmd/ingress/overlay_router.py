@@ -41,8 +41,9 @@ class OverlayRouter:
     ) -> bool:
         """Bring the routes and rules up to date.  Raises OSError.
 
-        `direct` has the ids of the tasks that need a direct route.  `plane` is None while the node has no
-        data plane yet.  Then only the routes of bridges without containers are moved.
+        `direct` has the ids of the tasks that need a direct route.  `plane`, the leader's network
+        configuration for this node, is None until a leader has sent one.  Then only the routes of
+        bridges without containers are moved.
 
         Return True if this was a repair: the inputs were the same as last time, and yet something had to
         be added, so another program must have deleted it.
@@ -70,6 +71,7 @@ class OverlayRouter:
         return previous_inputs == self._written_inputs and bool(work.additions)
 
     async def _ip(self, lines: Sequence[str]) -> None:
+        """Run these lines as one batch of `ip`, for this router's address family."""
         if self._family is IPV4:
             await self._kernel.ip(lines)
         elif lines:
@@ -89,8 +91,8 @@ async def separate_unused_overlays(kernel: Kernel) -> None:
     """Move the routes of overlays without containers out of the main table.  A failure is logged.
 
     After a reboot, the engine creates the overlays' bridges again, with routes in the main table.
-    Those cut this host off from real hosts in the same subnets.  This function needs no data plane,
-    so it also helps a manager that is still locked, and has to be reached to be unlocked.
+    Those routes cut this host off from real hosts in the same subnets.  This function needs no data
+    plane, so it also helps a manager that is still locked, and has to be reached to be unlocked.
     """
     try:
         links = await kernel.list_links()

@@ -12,8 +12,9 @@ table of its own, and routing rules lead only these packets there:
 - connections to containers that may publish ports through the engine, whose `docker-proxy` is an
   ordinary program of the host.
 
-An outside client may have the same address as a task, so its connection gets a mark to tell them
-apart.
+An outside client may have the same address as a task, so the client's connection gets a mark that
+tells it from the task's connections.  An overlay with several subnets has one *segment*, with its
+own bridge, for each subnet.
 """
 
 import ipaddress
@@ -43,11 +44,12 @@ from swarmd.ports import MAIN_TABLE, Link, Route, RoutingRule
 _OVERLAY = f'"{BRIDGE_PREFIX}*"'
 #: Matches `TO_OVERLAY` and `FROM_NODE`.
 _OVERLAY_MASK = 0xFE00_0000
-#: The user of HAProxy.
+#: The uid under which HAProxy runs.
 _NOBODY = 65534
 #: The source address of a socket that is opening a connection.
 _NO_SOURCE = str(ipaddress.IPv4Address(0))
-#: Leaves room for two rules between this one and the kernel's at 0, as wg-quick needs.
+#: The lowest preference that swarmd gives to a routing rule.  It leaves room for two rules after
+#: the kernel's own rule at preference 0, which wg-quick needs.
 _LOWEST_PREFERENCE = 3
 #: A preference after those of the tables `main` and `default`.
 _LAST_PREFERENCE = 32_800
@@ -186,8 +188,9 @@ def plan_routes(
 ) -> Work:
     """Return the changes to the routes and rules of one family.
 
-    `direct` has the addresses of the containers that the host's programs reach.  While they are
-    unknown (None), a bridge with containers keeps its route in the main table.
+    `direct` has the addresses of the containers that the host's programs reach.  While those
+    addresses are unknown, `direct` is None, and a bridge with containers keeps its route in the
+    main table.
     """
     overlay_routes = [route for route in routes if _is_overlay(route.device)]
     existing_routes = {(route.table, route.destination, route.device) for route in overlay_routes}

@@ -54,7 +54,7 @@ class Reservations:
         self._missing: dict[Port, None] = {}
         #: ports that were free, but for which no file descriptor could be spared
         self._unreserved: dict[Port, None] = {}
-        #: the other program that uses each conflicting port
+        #: for each published port that another program already uses, that program
         self._taken: dict[Port, PortUser] = {}
 
     async def take(self, ports: Published, *, excluding: frozenset[Port] = frozenset()) -> Taken:

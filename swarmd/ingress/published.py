@@ -1,4 +1,9 @@
-"""The published ports of a data plane and their backends, updated from the services that changed."""
+"""Lists this node's published ports with their backends, and updates the list incrementally.
+
+The input is the *plane* (`DataPlane`), the network configuration that the leader sends to this
+node.  Only the services that changed since the last plane are looked at.  A `Way` is one published
+port with its backends.  A port is *served* if the routing mesh handles its connections.
+"""
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
@@ -13,9 +18,11 @@ from swarmd.model.networking.port_addresses import Addresses
 
 #: A protocol and a port number, such as ("tcp", 8080).
 Port = tuple[str, int]
-#: A port with its service, its backends, and whether the service has a wide range.
+#: The inputs of a `Way`: the service's id, the port, its backends, and whether the service
+#: publishes at least `_WIDE_RANGE` ports.
 _Source = tuple[ServiceID, PlanePort, tuple[Backend, ...], bool]
-#: If a service publishes at least this many ports, they share their rules where they can.
+#: A service that publishes at least this many ports has a *wide range*.  Its ports share one chain
+#: where they can.
 _WIDE_RANGE = 100
 
 
@@ -51,14 +58,15 @@ class Way(msgspec.Struct, frozen=True):
 class Published(msgspec.Struct, frozen=True):
     """A data plane's published ports.  Each field keeps its identity until it changes."""
 
+    #: the `Way` of each port, together with the plane that it was computed from
     derived: Derived[Port, Way] = Derived()
     #: each port's `Way.is_served`
     is_served: Mapping[Port, bool] = {}
     #: number of a UDP port → the addresses of its backends
     datagrams: Mapping[str, Members[str]] = {}
-    #: the UDP ports that are not served
+    #: number of a UDP port that is not served → the host addresses that it is limited to, if any
     refused: Mapping[int, Addresses] = {}
-    #: the addresses of each port that is limited to some
+    #: the host addresses of each port that is published only on certain addresses
     addresses: Mapping[Port, Addresses] = {}
 
     @property

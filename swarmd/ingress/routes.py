@@ -1,9 +1,12 @@
-"""Computes the route changes that the mesh needs.
+"""Computes the changes to the host's routes that the routing mesh needs.
 
-A task on another node is reached through that node's bridge, so that its host sees the connection
-and can mark it.  On the way back, marked answers use a routing table of their own, whatever the
-client's address.  Local tasks have routes too, because an older HAProxy uses only routes to single
-addresses (`overlay_routes`).
+The wanted routes follow from the *plane* (`DataPlane`), the network configuration that the leader
+sends to this node.
+
+A task on another node is reached through that node's bridge, so that the task's host sees the
+connection and can mark it with the node that the client came through.  On the way back, marked
+answers use a routing table of their own, whatever the client's address.  Local tasks have routes
+too, because an older HAProxy uses only routes to single addresses (`overlay_routes`).
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
@@ -115,7 +118,8 @@ def moved_work(before: DataPlane, plane: DataPlane) -> RouteWork:
 def nobody_lines(plane: DataPlane) -> Nobody:
     """Return the entries of the placeholder neighbour.
 
-    They are always written, which is cheaper than reading them.
+    Replies to clients of other nodes are routed to this neighbour, which does not exist (see
+    `marks.BACK_ADDRESS`).  The entries are always written, which is cheaper than reading them.
     """
     if plane.ingress is None or not ipv4(plane.ingress.node_addresses(plane.node_id)):
         return Nobody()

@@ -1,7 +1,7 @@
 """Builds the routing mesh of one host as two nftables tables: one for IPv4, one for bridges.
 
-A published port answers on every address of the node and on 127.0.0.1, or on those that it is limited
-to, whether its tasks are here or elsewhere.  Tasks see the client's address:
+A published port answers on every address of the node and on 127.0.0.1, or only on the addresses
+that the service names, whether its tasks are here or elsewhere.  Tasks see the client's address:
 
 *Forward.*  A connection to a local address and a published port is translated to a backend in the
 ingress network.  A backend elsewhere is routed *via its node's bridge* (`routes`), so that its host
@@ -11,11 +11,17 @@ sees the connection and remembers, in the connection's mark, through which node 
 exist.  As the last step, the bridge table fills in the MAC address of the entry node and clears the
 mark, which would otherwise route VXLAN's outer packet too.  The entry node undoes its translation.
 
-Sources that belong to the cluster (nodes, loopback, cluster networks) are hidden behind the entry
-node's ingress address: answers to them would not come back here otherwise.
+If a client belongs to the cluster (a node, loopback, a cluster network), its source address is
+translated to the entry node's ingress address.  Otherwise the answers would bypass the entry node.
 
-A port without backends is not in the map: the host itself refuses the connection.  If its service
-scales to zero, first packets are counted and dropped instead, so that the client retries.
+A port without backends is not in the nftables map `ports`: the host itself refuses the connection.
+If its service scales to zero, first packets are counted and dropped instead, so that the client
+retries.
+
+Terms: the *plane* (`DataPlane`) is the network configuration that the leader sends to this node.  A
+`Way` is a published port with its backends.  The *entry node* is the node that a client has
+connected to.  *Guards* are the rules that isolate networks.  A table's *parts* are its chains, sets
+and counters.
 """
 
 import collections
@@ -61,13 +67,13 @@ from swarmd.model.networking.port_addresses import of_family
 
 
 class _SharedChain(msgspec.Struct, frozen=True):
-    """The chain that all ports of a wide range share.
+    """The chain that the ports of a service share if it publishes very many (`Way.is_shared`).
 
     The kernel would need many seconds to load thousands of chains, one for each port.
     """
 
     parts: tuple[Chain | Set, ...] = ()
-    #: how many served ports lead to it
+    #: how many served ports jump to this chain
     users: int = 0
 
 
@@ -307,6 +313,7 @@ def _build_base_tables(
     loopback_taken: Collection[Port],
     removed_vnis: Collection[int],
 ) -> _BaseTables:
+    """Build the guards and the mesh's fixed chains, which depend only on networks and nodes."""
     routed = Table(f"ip {TABLE}")
     bridged = Table(f"bridge {TABLE}")
     ipv6 = ipv6_guards(plane, sorted(removed_vnis), nodes)
@@ -389,8 +396,9 @@ def _zone_rule(ingress: PlaneNetwork) -> str:
     The task would see them as one connection.  With zones, the kernel gives the later connection
     another source port.
 
-    A task that ran under a version without zones gets none for as long as it runs.  In a zone, the
-    packets of its open connections would get another port too, and the task would reset them.
+    A task that was started by a version of swarmd without zones gets no zone for as long as it
+    runs.  In a zone, the packets of its open connections would get another port too, and the task
+    would reset them.
     """
     zone = "ct original zone set ether saddr map @zones"
     return f"{_external_client_match(ingress)} ip daddr != @unzoned {zone}"

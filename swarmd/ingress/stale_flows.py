@@ -1,7 +1,9 @@
-"""Deletes the conntrack entries of UDP flows that began before a port was served, or outlast it.
+"""Deletes the conntrack entries of UDP flows that no longer match the published ports.
 
-NAT decides once for each flow, and a steady sender keeps its entry alive.  Without the entry, its
-next datagram meets the current rules.  `udp_flows` handles the changes between backends.
+Such a flow either began before its port had a backend, or continues after its port was unpublished.
+NAT decides once for each flow, and a steady sender keeps its entry alive.  Once the entry is
+deleted, the sender's next datagram meets the current rules.  `udp_flows` handles the changes
+between backends.
 """
 
 import ipaddress
@@ -24,8 +26,9 @@ class StalePortFlows:
         self._family = family
         #: the ports that may have translated flows; None until they are known
         self._published: set[int] | None = None
-        #: served port → (its addresses, whether another program has it on loopback), as of when its
-        #: untranslated flows were deleted
+        #: number of a served port → its *scope* when its untranslated flows were last deleted.  A
+        #: scope is (the host addresses that the port is limited to, whether another program has the
+        #: port on loopback)
         self._served: dict[int, tuple[Addresses, bool]] = {}
 
     async def read(self) -> None:

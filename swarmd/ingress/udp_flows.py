@@ -4,12 +4,14 @@ NAT picks a backend once per connection, and a UDP socket that keeps sending is 
 connection.  Deleting its conntrack entry would lose replies in flight.  So the flow's next datagram
 still goes to the old backend, and moves the flow into a new conntrack *zone*.  That zone has no
 entries, so later datagrams get a new backend, while replies from the old one still arrive.  A
-backend is stopped half a second after its removal, so it can answer the late datagram.  Before
-that, `move_idle_flows` moves idle flows into the new zone as well.
+backend is stopped half a second after its removal, so it can answer the late datagram.  Before the
+backend is stopped, `move_idle_flows` moves idle flows into the new zone as well.
 
 Open TCP connections are left alone: they may finish while their task drains.
 
 The rules that move flows are called *leading* rules here, because they lead a flow to a new zone.
+An argument named `ways` maps each published port or virtual address to the addresses of its
+backends, such as `{"53": {"10.0.0.5", "10.0.0.6"}}`.
 """
 
 import re
@@ -88,7 +90,7 @@ def _subtract(first: Reachability, second: Reachability, frontends: Iterable[str
 
 
 def has_same_goals(before: Reachability, now: Reachability) -> bool:
-    """Return whether both have the same frontends, whatever their backends."""
+    """Return whether `before` and `now` have the same frontends, whatever their backends."""
     return all(frontend in before and frontend in now for frontend in changed_keys(before, now))
 
 
@@ -148,7 +150,8 @@ def leading_rules(
 ) -> str:
     """Return the nft lines that move UDP flows into `zone` unless their backend is in `ways`.
 
-    `listed` is the result of `listed_backends`.
+    `listed` is the result of `listed_backends`.  `are_ports` is True if the frontends are published
+    ports, and False if they are virtual addresses.
     """
     frontend = "udp dport" if are_ports else f"{family.keyword} daddr"
     table = flows_table(family)

@@ -1,4 +1,8 @@
-"""The relay's listening sockets, and the commands by which they pass from process to process."""
+"""Opens the IPv6 relay's listening sockets, and passes them from one process to the next.
+
+The *holder* is the process that has the sockets now: either a relay or the daemon.  The holder
+accepts commands of one byte on a Unix socket, the *control socket*.
+"""
 
 import errno
 import os

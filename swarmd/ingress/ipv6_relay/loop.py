@@ -1,8 +1,11 @@
 """Maintains the relay for IPv6 clients of published ports, with its route and rules.
 
-The route and the rules do not change as long as a port keeps a backend.  This loop is separate so
-that the IPv4 mesh never waits for a process to start, because other nodes wait for that mesh when a
-task stops.
+The *relay* is a process that accepts IPv6 clients and connects to the same port over IPv4, where
+the routing mesh takes over (see `main`).
+
+The route and the rules do not change as long as a port keeps a backend.  When a task stops, other
+nodes wait until this node's IPv4 mesh is updated.  So the relay has a separate loop, and the IPv4
+mesh never waits for the relay process to start.
 """
 
 import logging
@@ -27,11 +30,11 @@ class RelayLoop:
     """Keeps published ports reachable on the IPv6 addresses of one node."""
 
     def __init__(self, kernel: Kernel, idle_relay: IdleRelay | None = None) -> None:
-        """Without `idle_relay`, the relay runs whether it has clients or not."""
+        """Without `idle_relay`, the relay process runs whether it has clients or not."""
         self._kernel = kernel
         self._idle_relay = idle_relay
         self._reservations = Reservations(kernel, is_ipv6=True)
-        self._bell = Bell()
+        self._wakeup = Bell()
         #: the newest published ports, and those of them that other programs use on IPv4
         self._wanted_state: tuple[Published, Taken] | None = None
         self._is_full_check_due = True
@@ -42,6 +45,7 @@ class RelayLoop:
         self._stale_flows = StalePortFlows(kernel, IPV6)
         #: whether the rules, the route and the relay are in place; None if unknown
         self._is_up: bool | None = None
+        #: why the last write failed; empty if it succeeded
         self._problem = ""
 
     @property
@@ -65,7 +69,7 @@ class RelayLoop:
         if is_unchanged and not is_look and not needs_retry:
             return
         self._is_full_check_due = self._is_full_check_due or is_look
-        self._bell.ring()
+        self._wakeup.ring()
 
     def forget_flows(self) -> None:
         """Have the next round check the UDP flows of all ports: rules may have been missing."""
@@ -75,7 +79,7 @@ class RelayLoop:
         """Keep the relay and its rules up to date until cancelled; both stay afterwards."""
         try:
             while True:
-                await self._bell.wait()
+                await self._wakeup.wait()
                 if self._wanted_state is not None:
                     await self._reconcile(*self._wanted_state)
         finally:
@@ -111,7 +115,7 @@ class RelayLoop:
             self._writer.forget()
             self._is_up = None
             await self._ensure_relay()
-            await self._kernel.ip([rules.WAY])
+            await self._kernel.ip([rules.WAY])  # Add the route to the relay's addresses.
             await self._open_firewall(is_wanted=True)
         taken_on_ipv6 = await self._reservations.take(ports, excluding=taken.everywhere)
         everywhere = taken.everywhere | taken_on_ipv6.everywhere
@@ -132,7 +136,7 @@ class RelayLoop:
             await self._open_firewall(is_wanted=False)
             if await self._is_listening():
                 await self._kernel.output(*own_command("relay", "--end"))
-            await self._kernel.run(*rules.NO_WAY)
+            await self._kernel.run(*rules.NO_WAY)  # Delete the route to the relay's addresses.
             await self._stale_flows.delete(NO_PORTS, NONE_TAKEN)
         self._is_up = False
         self._has_started = False

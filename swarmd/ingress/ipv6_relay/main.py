@@ -5,9 +5,9 @@ does not translate between the families, so `table ip6 swarmd` redirects clients
 new destination address encodes the published port, so the relay needs no configuration.  It uses
 the mesh like any local program, and need not know about tasks.
 
-The relay keeps running while swarmd is down.  Each swarmd starts a new one, which takes over the
-sockets so that no client is refused.  The old one exits after its last connection.  A relay without
-clients gives the sockets to the daemon (`on_demand`).
+The relay keeps running while swarmd is down.  Each swarmd process starts a new relay, which takes
+over the sockets so that no client is refused.  The old relay exits after its last connection.  A
+relay without clients gives the sockets to the daemon (`on_demand`).
 """
 
 import asyncio

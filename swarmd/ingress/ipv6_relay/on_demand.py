@@ -1,7 +1,9 @@
 """Holds the relay's sockets in the daemon, and starts the relay when a client arrives.
 
-Most hosts never have an IPv6 client.  The first one waits in the sockets' queues until the relay has
-taken them over.  The daemon relays nothing itself, because its restart would cut the connections.
+The *relay* is the process that forwards IPv6 clients of published ports to IPv4 (see `main`).  Most
+hosts never have an IPv6 client.  The first client waits in the sockets' queues until the relay has
+taken over the sockets.  The daemon relays nothing itself, because a restart of the daemon would cut
+the connections.
 """
 
 import asyncio
@@ -64,8 +66,9 @@ class OnDemandRelay:
             self._close()
 
     async def _start_for_clients(self) -> None:
-        # After a crash the rules still redirect clients to the relay's port.  Listen at once,
-        # because it may take long until a leader sends a data plane.
+        # After a crash the rules still redirect clients to the relay's port.  If the relay's route
+        # exists (`SHOW_WAY` prints it), listen at once, because it may take long until a leader
+        # sends the network configuration.
         with suppress(OSError):
             if not _sockets.has_holder() and await self._kernel.output(*rules.SHOW_WAY):
                 await self.listen()

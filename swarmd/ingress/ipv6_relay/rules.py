@@ -1,7 +1,8 @@
-"""Published ports over IPv6: `table ip6 swarmd` and the ip6tables rules.
+"""Builds the rules for published ports over IPv6: `table ip6 swarmd` and the ip6tables rules.
 
-Clients are redirected to this node's relay (`main`).  A port that has no backends, or that another
-program uses, is left to the host, as with IPv4 (`ingress.rules`).
+Clients are redirected to this node's *relay*, a process that forwards them over IPv4 (see `main`).
+A `Way` is a published port with its backends.  A port that has no backends, or that another program
+uses, is left to the host, as with IPv4 (`ingress.rules`).
 """
 
 from collections.abc import Collection, Iterable, Iterator
@@ -37,7 +38,8 @@ _RELAYED_PROTOCOLS = ("tcp", "udp")
 class RelayRules:
     """Builds the IPv6 table for each change of the published ports.
 
-    A port is one element of a map, so it changes no rule.  Only a port with addresses has a rule.
+    A port is one element of a map, so publishing it changes no rule.  Only a port that is limited
+    to certain host addresses has a rule of its own.
     """
 
     def __init__(self) -> None:

@@ -1,8 +1,9 @@
 """Virtual addresses of services, translated in the network namespace of each client container.
 
-Every running container must have the table that follows from the newest data plane and from its
-networks.  Only additional backends may be written late.  The removal of a backend is written at
-once, and `VipLoop.settled` reports when no container sends new connections to it any more.
+Every running container must have the table that follows from its networks and from the newest
+*plane*, the network configuration that the leader sends to this node.  Only additional backends may
+be written late.  The removal of a backend is written at once, and `VipLoop.settled` reports when no
+container sends new connections to it any more.
 
 shared_rules  the VIP rules that all containers in the same networks share (pure)
 rules         builds a container's tables from the shared rules and its own (pure)

@@ -14,7 +14,8 @@ from swarmd.model.ids import ServiceID
 from swarmd.model.networking.dataplane import DataPlane, LocalTask, ServiceNetwork
 from swarmd.ports import Clock, Kernel, Seconds
 
-#: Readings are reused for this long per container, which bounds their share of the CPU.
+#: The counters are not read again for this time multiplied by the number of containers.  That
+#: bounds the share of the CPU that reading them takes.
 _CACHE_S_PER_CONTAINER: Seconds = 0.01
 
 
@@ -27,7 +28,7 @@ def sent_to(vip: str, service_id: ServiceID, part: ServiceNetwork) -> Iterator[C
     if part.is_counted:
         sent = f"{family_of(vip).keyword} daddr {vip}"
         yield f"{sent} ct status & confirmed == 0", COUNTER_PREFIX + service_id
-        if part.wakes:
+        if part.wakes:  # The service scales to zero, and is started again by a client.
             yield sent, PACKETS_PREFIX + service_id
 
 

@@ -1,4 +1,8 @@
-"""Describes the rules installed in a container's network namespace, and how to update them."""
+"""Describes the rules installed in a container's network namespace, and how to update them.
+
+A container's table has *shared* rules, which translate virtual addresses and are the same for all
+containers in the same networks, and *own* rules, which only this container has.
+"""
 
 import msgspec
 
@@ -33,7 +37,7 @@ class Written(msgspec.Struct, frozen=True):
         return moved_rules(old_table.ways, ways, self.zone, family, are_ports=False)
 
     def is_where(self, other: "Written") -> bool:
-        """Return whether both describe the same network namespace."""
+        """Return whether `other` describes the same network namespace: same container, same pid."""
         return (self.container_id, self.pid) == (other.container_id, other.pid)
 
     def strands_flows_of(self, before: "Written") -> bool:
@@ -44,7 +48,7 @@ class Written(msgspec.Struct, frozen=True):
         )
 
     def can_wait_for(self, wanted: "Written") -> bool:
-        """Return whether the new table can wait, because the current one still works."""
+        """Return whether writing `wanted` may be delayed, because it only adds backends."""
         return not self.is_stale and self.is_where(wanted) and wanted.table.only_adds_to(self.table)
 
     def kind_of_change(self, wanted: "Written") -> tuple[int, ...] | None:

@@ -1,15 +1,19 @@
 """Puts the VIP table into the network namespace of every container on this node.
 
+A *VIP* is the virtual IP address of a service, and the table is the nftables table that translates
+VIPs to the addresses of tasks.  It is built from the *plane* (`DataPlane`), the network
+configuration that the leader sends to this node.  A *round* is one pass of the loop.
+
 A table is written when its rules or its container changed, or another program wrote rules there.
 The resolver delays its first answer to a task until the table is written (`written`), so a name
 that resolves has a working VIP.
 
-Each new task changes the tables of all others, so additional backends are written in batches.  A
-new container, a VIP's first backend and a removed backend are written at once.  Containers in the
-same networks need the same transaction, so it is computed once.
+Each new task changes the tables of all other containers, so additional backends are written in
+batches.  A new container, a VIP's first backend and a removed backend are written at once.
+Containers in the same networks need the same transaction, so it is computed once.
 
-Moving UDP flows off a backend (`ingress.udp_flows`) needs a second table, and a process for each
-stopped task.  So it is done only in containers that have sent UDP to a VIP.
+Moving UDP flows off a backend (`ingress.udp_flows`) needs a second table, and a run of `conntrack`
+for each stopped task.  So flows are moved only in containers that have sent UDP to a VIP.
 """
 
 import asyncio
@@ -74,13 +78,14 @@ class VipLoop:
         ipv6_nat: IPv6Nat | None = None,
     ) -> None:
         self._kernel = kernel
-        self._pace = Pace(period_s)
+        self._check_interval = Pace(period_s)
         self._repairs = repairs or Repairs()
         self._ipv6_nat = ipv6_nat or IPv6Nat(kernel)
         #: when to check the tables for foreign changes next, on the loop's clock
         self._check_at: Seconds = 0.0
         self._plane: DataPlane | None = None
         self._tasks: dict[TaskID, LocalTask] = {}
+        #: the rules that were last written into each task's container
         self._written: dict[TaskID, Written] = {}
         self._stale_flows = StaleVipFlows(kernel, self._find_written)
         #: the rules of the last plane
@@ -89,8 +94,9 @@ class VipLoop:
         self._zone = 0
         #: standalone containers that left all cluster networks, but may still be running
         self._detached: list[LocalTask] = []
-        self._bell = Bell()
-        self._settled = Settled()
+        self._wakeup = Bell()
+        #: counts the changes of the plane, so that `settled` can wait until they are written
+        self._write_progress = Settled()
         #: when the deferred tables are due, on the loop's clock; None if there are none
         self._deferred_until: Seconds | None = None
         #: notified whenever tables were written
@@ -100,8 +106,8 @@ class VipLoop:
         """Set the newest data plane, which must exclude backends known to be dead."""
         if plane != self._plane:
             self._plane = plane
-            self._settled.tell()
-            self._bell.ring()
+            self._write_progress.tell()  # One more change has to be written.
+            self._wakeup.ring()
 
     def follow_tasks(self, tasks: Sequence[LocalTask]) -> None:
         """Set all running tasks of this node that have addresses in cluster networks."""
@@ -112,7 +118,7 @@ class VipLoop:
             for task_id, task in before.items()
             if not task.service_id and task_id not in self._tasks
         ]
-        self._bell.ring()
+        self._wakeup.ring()
 
     def counting_pids(self) -> list[int]:
         """Return the pid of each container whose table counts a service's traffic."""
@@ -123,7 +129,7 @@ class VipLoop:
 
     async def settled(self) -> None:
         """Wait, without a timeout, until no container's rules point to a removed backend."""
-        await self._settled.wait()
+        await self._write_progress.wait()
 
     async def written(self, task_id: TaskID) -> None:
         """Wait, without a timeout, until the task's container runs and has its table."""
@@ -170,7 +176,7 @@ class VipLoop:
         loop = asyncio.get_running_loop()
         pause_s = None if self._plane is None else 0.0
         while True:
-            await self._bell.wait(pause_s)
+            await self._wakeup.wait(pause_s)
             if self._plane is not None:
                 began_at = loop.time()
                 is_complete = await self._reconcile(self._plane, began_at)
@@ -178,11 +184,12 @@ class VipLoop:
                     problem = self._ipv6_nat.problem
                 else:
                     problem = f"not all containers have their {_COMPONENT}"
+                # Record the problem for `swarmd doctor`; an empty text clears an earlier one.
                 self._repairs.ended(_COMPONENT, problem)
                 if loop.time() >= self._check_at:
                     await self._repair_tables()
                     now = loop.time()
-                    self._check_at = now + self._pace.pause_after(now - began_at)
+                    self._check_at = now + self._check_interval.pause_after(now - began_at)
                 pause_s = self._pause_s(loop.time()) if is_complete else AGAIN_S
                 await asyncio.sleep(min(loop.time() - began_at, REST_S))
 
@@ -196,11 +203,12 @@ class VipLoop:
     async def _repair_tables(self) -> None:
         """Rewrite the tables in namespaces where another program has changed rules."""
         if self._ipv6_nat.problem and await self._ipv6_nat.check():
-            self._bell.ring()
+            self._wakeup.ring()
         task_by_pid = {written.pid: task_id for task_id, written in self._written.items()}
         if not task_by_pid:
             return
-        for pid in await self._kernel.touched(tuple(task_by_pid)):
+        pids_with_foreign_writes = await self._kernel.touched(tuple(task_by_pid))
+        for pid in pids_with_foreign_writes:
             task_id = task_by_pid[pid]
             written = self._written[task_id]
             if written.is_stale:
@@ -212,7 +220,7 @@ class VipLoop:
             )
             listing_before = await list_tables()
             if not await self._write(task_id, written):
-                self._bell.ring()
+                self._wakeup.ring()
             elif listing_before != await list_tables():
                 container = written.container_id[:12]
                 description = f"the virtual addresses in container {container}"
@@ -233,7 +241,7 @@ class VipLoop:
 
     async def _reconcile(self, plane: DataPlane, now: Seconds) -> bool:
         """Write the tables that are due, and return whether all writes succeeded."""
-        generation = self._settled.begin()
+        generation = self._write_progress.begin()
         tasks = self._tasks
         detached = self._detached
         self._detached = []
@@ -255,12 +263,12 @@ class VipLoop:
         results = [result for write in writes for result in write.result()]
         has_failed = False in results  # None stands for a container that is gone: no failure.
         if not has_failed:
-            self._settled.end(generation)
+            self._write_progress.end(generation)
         else:
             # The cause may be a kernel without IPv6 NAT.  If so, retry at once without IPv6.
             has_ipv6 = any(wanted.table.ipv6 for batch in due for wanted in batch.values())
             if has_ipv6 and await self._ipv6_nat.check():
-                self._bell.ring()
+                self._wakeup.ring()
         return all(results)
 
     async def clear(self, containers: Sequence[LocalTask]) -> None:
@@ -310,6 +318,7 @@ class VipLoop:
         if self._ipv6_nat.problem:
             table = msgspec.structs.replace(table, ipv6=None)
         wanted = Written(task.container_id, task.pid, table)
+        # A zone is kept only in the same network namespace, which `is_where` tests.
         if before is None or not (before.zone and before.is_where(wanted)):
             return wanted
         zone = self._zone if wanted.strands_flows_of(before) else before.zone
@@ -402,15 +411,16 @@ class VipLoop:
     ) -> bool | None:
         """Write one container's tables; return whether that succeeded, or None if it is gone.
 
-        A container that is gone sends nothing, so nothing waits for its table.  `flows_from` is the
-        table that the container's flows began with, unless that is the current one.
+        A container that is gone sends no traffic, so `settled` need not wait for its table.  If the
+        container's UDP flows began under an older table than the last written one, pass that older
+        table as `flows_from`.
         """
         try:
             wanted = await self._transact(wanted, self._written.get(task_id))
-            if wanted.table.is_led:
+            if wanted.table.is_led:  # The container's DNS queries are redirected to swarmd.
                 await self._kernel.run(*_route_localnet_command(wanted.pid))
         except ProcessLookupError:
-            return None  # The engine has not reported its end yet, or cannot.
+            return None  # The container has ended, and the engine has not reported that.
         except OSError as error:
             log.warning(
                 "could not write a container's rules for virtual addresses",

@@ -1,13 +1,17 @@
 """Translates virtual addresses of services in the *client container's* network namespace.
 
-Replies always pass through that namespace.  So no source NAT is needed, a task that calls its own
-VIP needs no hairpin, and a VIP exists only as a key of this map.  The engine's own rules there, for
-127.0.0.11, stay.
+A *VIP* is the virtual IP address of a service.  The rules are built from the *plane* (`DataPlane`),
+the network configuration that the leader sends to this node.
+
+Replies always pass through the client's namespace.  So no source NAT is needed, a task that calls
+its own VIP needs no hairpin, and a VIP exists only as a key of the nftables map `vips`.  The
+engine's own rules in that namespace, for 127.0.0.11, stay.
 
 A container has a second table, for IPv6, only while it needs IPv6 rules.
 
 The same table closes a published task's ingress interface to everything but its published ports.
-The ports of routes are open only to the nodes, so that no other task can bypass a route's rules.
+A *routed* port is one to which the nodes' reverse proxy (HAProxy) forwards a route's requests.  It
+is open only to the nodes, so that no other task can bypass a route's rules.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
@@ -72,7 +76,7 @@ class ContainerTable(msgspec.Struct, frozen=True):
     is_led: bool = False
     #: the container's IPv6 rules; None if it needs none
     ipv6: "ContainerTable | None" = None
-    #: whether it is in a network with IPv6, and so may have IPv6 rules left from before
+    #: whether the container is in a network with IPv6, and so may have IPv6 rules left from before
     is_dual_stack: bool = False
 
     @property
@@ -119,7 +123,7 @@ class _TaskRules(msgspec.Struct, frozen=True):
     ipv6: Table
     #: whether the task has an IPv6 ingress address, and so needs IPv6 rules even without a VIP
     is_guarded: bool
-    #: the addresses that may reach the ports of its routes; None without routes
+    #: the nodes' addresses, which may reach the task's routed ports; None if it has no such port
     proxies: Members[str] | None = None
     is_confined: bool = False
 
@@ -196,9 +200,9 @@ class ContainerRules:
         if diff is None or old_rules.task != task or task.service_id in diff.republished:
             return False
         if task.resolver:
-            return False  # its rules contain the names of all backends, which change often
+            return False  # the task's rules contain the names of all backends, which change often
         if task.main_address and task.service_id in diff.services:
-            return False  # it may have become a backend
+            return False  # the task may have become a backend
         # This changes if the earlier plane came from an older leader, which reports no confinement.
         return old_rules.is_confined == self.plane.is_confined(task.task_id)
 
@@ -379,7 +383,7 @@ def _find_moved_ports(plane: DataPlane, task: LocalTask) -> dict[tuple[str, int]
 def _self_vip_rules(plane: DataPlane, task: LocalTask) -> Iterator[str]:
     """Yield rules that send a task's own VIPs to itself while it is not a backend.
 
-    Its health check may use the service's name.
+    The task's health check may use the service's name.
     """
     if not task.main_address:
         return
@@ -400,11 +404,12 @@ def _output_nat_chain(*rules: str) -> Chain:
 
 
 def _forward_rules(task: LocalTask) -> Iterator[str]:
-    """Yield the rules that forward each vacated address to its successor, which may be a VIP.
+    """Yield the rules that forward a service's former address to its current one.
 
-    If the successor is a VIP, the packet must jump to that VIP's chain.  Rewriting its destination
-    before the lookup is not possible, because newer kernels refuse that in a user namespace.  So
-    the rule computes the lookup key instead: `old XOR (old XOR new)` is `new`.
+    The container may have cached the former address.  If the current address is a VIP, the packet
+    must jump to that VIP's chain.  Rewriting its destination before the lookup is not possible,
+    because newer kernels refuse that in a user namespace.  So the rule computes the lookup key
+    instead: `old XOR (old XOR new)` is `new`.
     """
     for old, new in task.forwards:
         difference = IPv4Address(int(IPv4Address(old)) ^ int(IPv4Address(new)))

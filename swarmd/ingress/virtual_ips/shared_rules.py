@@ -1,7 +1,9 @@
-"""The rules for virtual addresses, which all containers in the same networks have in common.
+"""Builds the rules for virtual addresses (VIPs) that containers in the same networks share.
 
-Each address has its own chain, so a change of its backends touches no other (`balance`).  The rules
-are updated from the services that changed.
+Each VIP has its own chain (see `balance`), so a change of its backends touches no other chain.  A
+`Way` is one VIP's backends with that chain.  The input is the *plane* (`DataPlane`), the network
+configuration that the leader sends to this node.  Only the rules of the services that changed since
+the last plane are rebuilt.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -32,7 +34,7 @@ class Way(msgspec.Struct, frozen=True):
     """A VIP's backends, and the rules that balance over them."""
 
     targets: Targets
-    #: its chain, and the map of its slots
+    #: the VIP's chain and, if it has many backends, the numbered map of them (`balance.Slots`)
     parts: tuple[Chain | Set, ...]
     port_map: PortMap
     counts: tuple[Count, ...]
@@ -134,7 +136,7 @@ def _vip_sources(
 
 
 def _build_way(vip: str, source: _Source, before: Way | None) -> Way:
-    """Build a VIP's chain.  Without backends it refuses, or drops if the service can wake."""
+    """Build a VIP's chain.  Without backends it refuses, or drops if the service scales to zero."""
     part, counts = source
     name = _chain_name(vip)
     old_targets = before.targets if before else NO_TARGETS

@@ -1,6 +1,8 @@
-"""Deletes containers' UDP flows that began before a virtual address, or outlast its last backend.
+"""Deletes the conntrack entries of containers' stale UDP flows to virtual addresses (VIPs).
 
-As on the host (`ingress.stale_flows`), a steady sender would keep such a flow for ever.
+A flow is stale if it began before its VIP existed, or continues after the VIP has lost its last
+backend.  A steady sender would keep such a flow for ever.  `ingress.stale_flows` does the same for
+the host's published ports.
 """
 
 import asyncio
@@ -30,7 +32,7 @@ class StaleVipFlows:
         self._find_written = written
         #: the containers to check, each with the virtual addresses that it has lost
         self._due: dict[TaskID, set[str]] = {}
-        self._bell = Bell()
+        self._wakeup = Bell()
 
     def note(self, task_ids: Iterable[TaskID], before: Written | None, now: Written) -> None:
         """Schedule a check of these containers, if the change from `before` to `now` needs one."""
@@ -44,16 +46,17 @@ class StaleVipFlows:
                 needs_check = True
                 lost_vips.update(old_table.shared.vips - table.shared.vips)
             else:
+                # A check is also needed if a VIP got its first backend, or lost its last one.
                 needs_check = needs_check or not has_same_goals(old_table.ways, table.ways)
         if needs_check:
             for task_id in task_ids:
                 self._due.setdefault(task_id, set()).update(lost_vips)
-            self._bell.ring()
+            self._wakeup.ring()
 
     async def run(self) -> None:
         """Delete stale flows until cancelled."""
         while True:
-            await self._bell.wait()
+            await self._wakeup.wait()
             due = self._due
             self._due = {}
             await asyncio.sleep(DELAY_S)
