@@ -1,4 +1,10 @@
-"""Renews this node's leases by separate requests, if heartbeats fail or swarmd is about to stop."""
+"""Renews this node's leases by separate requests, if heartbeats fail or swarmd is about to stop.
+
+A *lease* is how long this node may keep running a replica without hearing from the leader, who may
+move the replica to another node afterwards (see `leases`).  A *fence* enforces a lease in the
+kernel, by cutting the container off from the network (see `fences`).  A *slot* is one replica of a
+service.
+"""
 
 import asyncio
 import contextlib
@@ -49,7 +55,7 @@ class LeaseRenewer:
         self._ask_leader = ask
         self._may_serve = may_serve
         self._wake_agent = wake
-        #: rung when the node's leases have changed
+        #: wakes `run` when the leader has sent different leases
         self.learned = Bell()
         #: whether the leader has renewed the leases since this process started
         self._has_renewed = False

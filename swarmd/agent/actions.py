@@ -1,6 +1,7 @@
 """The actions that the worker gives the executor, and their outcomes.
 
-An action is one call of the engine, or one wait for the node.  A task has at most one action in
+The worker (`worker`) decides what to do for each task, and the executor (`executor`) does it.  An
+action is one call of the engine, or one wait for the node.  A task has at most one action in
 flight.  Every action ends in exactly one outcome, so nothing is assumed about an engine that did
 not answer.  `Lost` means that the call may or may not have been carried out, which only an
 inspection can tell.
@@ -102,9 +103,11 @@ class Start(_Tagged, frozen=True, kw_only=True):
     guarded_labels: Labels | None = None
     #: volume name → the version of a project's folder to merge into that volume before the start
     folders: Labels = {}
-    #: the copies that the task's volumes must be; see `Task.copies`
+    #: the stamp that each of the task's volumes must have; see `Task.copies`.  A stamp is a file
+    #: that identifies a volume's data, so that no task starts on an outdated copy
     copies: tuple[ExpectedCopy, ...] = ()
-    #: the stores of folders (see `folders.store`) of which the task mounts only an empty directory
+    #: the volumes with uploaded versions of folders (see `folders.store`) that the task must not
+    #: read.  It mounts an empty directory in place of each
     hidden_stores: tuple[str, ...] = ()
 
 
@@ -228,7 +231,9 @@ class HookSeen(_Tagged, frozen=True, kw_only=True):
 class Done(_Tagged, frozen=True, kw_only=True):
     """A `Start`, `Signal`, `Kill`, `Remove` or `DrainConnections` has completed."""
 
-    #: set after a drain if `Rules.signal_delay` would help no client, and only prolong an outage
+    #: whether the stop signal may be sent at once after a drain.  That is so if the task has no
+    #: clients and is the last of its service, so that `Rules.signal_delay` would only prolong an
+    #: outage
     skips_signal_delay: bool = False
 
 
@@ -248,7 +253,8 @@ class Lost(_Tagged, frozen=True, kw_only=True):
 class Blocked(_Tagged, frozen=True, kw_only=True):
     """The container was not started, because that could damage its data.
 
-    Either a foreign container writes to the data, or a volume's stamp is not the expected one.
+    Either a container outside the swarm writes to the data, or a volume's stamp shows that the
+    volume is not the current copy of the data.
     """
 
     message: str

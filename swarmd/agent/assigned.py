@@ -1,11 +1,12 @@
 """Tracks this node's assignments, which arrive as complete sets and as differences.
 
-A message with a lower term than the highest one seen comes from a deposed leader, and is ignored.
-The highest term is saved on disk, so this also holds after a restart.
+The *assignments* are the tasks that the leader wants on this node, with their specs.  A message
+with a lower Raft term than the highest one seen comes from a deposed leader, and is ignored.  The
+highest term is saved on disk, so this also holds after a restart.
 
 There is one exception.  A deposed leader steps down within seconds.  So if only a leader of a lower
-term is heard for minutes, it is the real one: the managers have lost the later terms, because their
-disks were rolled back, for example to a snapshot.  The lower term is then accepted.
+term is heard for minutes, it is the real leader: the managers have lost the later terms, because
+their disks were rolled back, for example to a snapshot.  The lower term is then accepted.
 
 A difference applies only on top of the previous message of the same term; otherwise the agent
 requests a complete set.  Tasks share their specs, and a spec is kept while one of its tasks is

@@ -1,7 +1,7 @@
-"""Builds a node's description from the engine's and the daemon's facts.
+"""Builds the node's description, which the agent sends to the leader.
 
-This module is pure.  Until the engine has answered, the node is described with what the daemon
-knows, so that it is listed under its name.
+The facts come from the engine and from the daemon, and this module does no I/O.  Until the engine
+has answered, the node is described with what the daemon knows, so that it is listed under its name.
 """
 
 import msgspec
@@ -48,6 +48,7 @@ class NodeFacts(msgspec.Struct, frozen=True, kw_only=True):
     #: the host's addresses, except the advertised one
     other_addresses: tuple[str, ...] = ()
     swarmd_version: str = ""
+    #: the state of the storage pool, the btrfs file system that keeps mirrored volumes
     pool: PoolState = PoolState.NONE
     #: a duration in nanoseconds: how long it took to detect that the storage pool refuses writes;
     #: 0 if it has not failed

@@ -1,8 +1,9 @@
-"""The agent's side of the leader's dispatcher, as a Protocol.
+"""Defines the calls that the agent makes to the leader's dispatcher, as a Protocol.
 
-The daemon implements it with calls between nodes; tests implement it in memory.  Every method
-raises the leader's SwarmError, or ConnectionError if the connection broke.  Either ends the
-session, and the agent reconnects.
+The dispatcher is the part of the leader that assigns tasks to nodes.  The daemon implements the
+Protocol with calls between nodes; tests implement it in memory.  Every method raises the leader's
+SwarmError, or ConnectionError if the connection broke.  Either error ends the session, and the
+agent reconnects.
 """
 
 from collections.abc import AsyncIterator

@@ -1,8 +1,9 @@
 """Carries out actions as engine calls, and turns the responses into outcomes.
 
-Semaphores, called lanes, limit concurrent calls.  Creates and starts share one lane, because the
-engine gets no faster with more of them at once.  Inspections, signals, kills and removals share
-another lane, so that a stop never queues behind a deployment.
+An *action* is one step for a task, such as creating its container, and an *order* is an action with
+the key of its task.  Semaphores, called *lanes*, limit concurrent calls.  Creates and starts share
+one lane, because the engine gets no faster with more of them at once.  Inspections, signals, kills
+and removals share another lane, so that a stop never queues behind a deployment.
 
 Every call has a deadline; a call that misses it has the outcome `Lost`.
 """
@@ -76,7 +77,8 @@ _HOOK_POLL_INTERVAL_S = 0.25
 
 #: Takes a container's id, and returns the context manager that surrounds its start.
 GuardStart = Callable[[str], AbstractAsyncContextManager[object]]
-#: Checks the stamps of a task's volumes.  Returns why the task must not start, or "" if it may.
+#: Checks the *stamps* of a task's volumes, which are files that tell whether a volume is the
+#: current copy of its data.  Returns why the task must not start, or "" if it may.
 Admit = Callable[[Sequence[ExpectedCopy]], Awaitable[str]]
 
 
@@ -277,7 +279,10 @@ class Executor:
         return Done()
 
     async def _check_writers(self, action: Start) -> Blocked | Lost | None:
-        """Return the outcome if a foreign writer may block the start; otherwise None."""
+        """Check that no container outside the swarm writes to the task's data.
+
+        Return None if the start may go ahead, or else the outcome of the `Start`.
+        """
         if action.guarded_labels is None:
             return None
         if (host := self._get_host()) is None:
@@ -292,7 +297,10 @@ class Executor:
         return Blocked(message=message) if message else None
 
     async def _check_stamps(self, action: Start) -> Blocked | Lost | None:
-        """Return the outcome if a volume may not be the current copy; otherwise None."""
+        """Check that each of the task's volumes is the current copy of its data.
+
+        Return None if the start may go ahead, or else the outcome of the `Start`.
+        """
         if not (action.copies and self._check_copies):
             return None
         try:
@@ -386,6 +394,7 @@ class Executor:
             if operation and operation != action.spec.labels.get(OPERATION_LABEL):
                 raise PreconditionError(describe_incoming_mount(name))
         warnings: list[str] = []
+        # Create the task's node-local networks, and keep them until the container exists.
         async with self._networks.local.standing(request.node_local):
             container_id = await self._create_and_connect(action.task, request, warnings.append)
         return Created(

@@ -1,8 +1,10 @@
 """Cuts a task off from the network when its slot's lease ends, even if swarmd or the engine hangs.
 
-A *fence* is an nftables table in the container's own namespace.  It drops every packet, even of
-open connections, unless an element of a set lets it pass.  Each renewal of the lease rewrites that
-element with a new timeout.  So the kernel closes the fence by itself, and no process has to act.
+A *slot* is one replica of a service.  Its *lease* is how long it may run without word from the
+leader, who may start it on another node afterwards (see `leases`).  A *fence* is an nftables table
+in the container's own namespace.  It drops every packet, even of open connections, unless an
+element of a set lets it pass.  Each renewal of the lease rewrites that element with a new timeout.
+So the kernel closes the fence by itself, and no process has to act.
 """
 
 import logging
@@ -49,7 +51,8 @@ class Fences:
 
     def __init__(self) -> None:
         #: the running containers; None until they have been inspected.  Containers of all services
-        #: are tracked, because a task's spec may date from before its service became sticky
+        #: are tracked, because a task's spec may date from before its service became sticky (tied
+        #: to the node that has its data)
         self.containers: Mapping[TaskID, LocalContainer] | None = None
         #: the tasks that may have a fence
         self._fenced: set[TaskID] = set()
@@ -117,9 +120,9 @@ class FenceKeeper:
         self._kernel = kernel
         self._leases = leases
         self._fences = Fences()
-        self._bell = Bell()
-        leases.on_change = self._bell.ring
-        #: the time of the renewal that the last complete round has written
+        self._wakeup = Bell()
+        leases.on_change = self._wakeup.ring
+        #: the time of the last renewal that `run` has tried to write into all fences
         self._written_renewal: Timestamp = 0
 
     def is_renewed(self, renewed_at: Timestamp) -> bool:
@@ -131,14 +134,14 @@ class FenceKeeper:
     def follow(self, containers: Iterable[LocalContainer]) -> None:
         """Update the tracked containers, and schedule a check of their fences."""
         self._fences.follow(containers)
-        self._bell.ring()
+        self._wakeup.ring()
 
     async def run(
         self, worker: Worker, now: Callable[[], Timestamp], on_change: Callable[[], None]
     ) -> None:
         """Write the fences until cancelled, and call `on_change` when the confirmed leases change."""
         while self._kernel:
-            await self._bell.wait()
+            await self._wakeup.wait()
             if self._fences.containers is None:
                 continue
             confirmed_ids = self._leases.list_saved_fences()

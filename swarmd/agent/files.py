@@ -1,8 +1,8 @@
 """Fetches the secrets and configs of tasks from the leader, and keeps them in memory only.
 
-Each task that uses any has its own folder while its container exists.  The content never changes,
-because a secret's data and a task's references are immutable.  So a restarted daemon reuses the
-folder without asking a manager.
+Each task with secrets or configs has its own folder while its container exists.  The folder's
+content never changes, because a secret's data and a task's references are immutable.  So a
+restarted daemon reuses the folder without asking a manager.
 """
 
 import logging

@@ -1,7 +1,8 @@
 """Remembers the slots whose home is or was this host.
 
-A slot's home is the node that has its data.  The managers may forget that, when they are restored
-from a backup or the host joins again, so the host keeps a file that survives `swarm leave`.
+A *slot* is one replica of a service, such as `db.1`, and its *home* is the node that has its data.
+The managers may forget a home when they are restored from a backup, or when the host joins again.
+So the host keeps a file that survives `swarm leave`.
 """
 
 import asyncio
@@ -27,7 +28,7 @@ class HomeMemory:
         self._disk = disk
         self._cluster_id = cluster_id
         self.changes = NO_CHANGES
-        self._save_bell = Bell()
+        self._save_wakeup = Bell()
 
     def load(self) -> None:
         """Read the file.  Blocks; raises OSError."""
@@ -37,12 +38,12 @@ class HomeMemory:
         """Merge the leader's changes of homes, unless this host knows of later ones."""
         if (changes := merged(self.changes, told)) != self.changes:
             self.changes = changes
-            self._save_bell.ring()
+            self._save_wakeup.ring()
 
     async def run(self) -> None:
         """Keep the file up to date, until cancelled."""
         while True:
-            await self._save_bell.wait()
+            await self._save_wakeup.wait()
             try:
                 await self._disk.run(
                     partial(write_homes, self._disk, self._cluster_id, self.changes)
@@ -53,4 +54,4 @@ class HomeMemory:
                     extra={"reason": str(error)},
                 )
                 await asyncio.sleep(_RETRY_INTERVAL_S)
-                self._save_bell.ring()
+                self._save_wakeup.ring()

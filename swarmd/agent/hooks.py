@@ -1,9 +1,9 @@
 """Decides on the commands that run in a task's container after its start, and before its stop.
 
-A hook runs at most once.  The id of its exec is saved before the exec is started, and the engine
-starts an exec only once.  So after a restart, swarmd asks the engine how the hook has ended.  If a
-hook fails or times out, or the engine has forgotten its result, that is recorded as a problem, and
-no later hook runs.
+These commands are Compose's `post_start` and `pre_stop` *hooks*.  A hook runs at most once.  The id
+of its exec is saved before the exec is started, and the engine starts an exec only once.  So after
+a restart, swarmd asks the engine how the hook has ended.  If a hook fails or times out, or the
+engine has forgotten its result, that is recorded as a problem, and no later hook runs.
 """
 
 import msgspec

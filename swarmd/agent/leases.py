@@ -1,4 +1,9 @@
-"""Stops the tasks of slots that may move elsewhere, once the node has lost the leader for too long.
+"""Stops the tasks that may be moved to another node, once the leader has been silent too long.
+
+A *slot* is one replica of a service, such as `db.1`, and its *home* is the node that has its data.
+A slot's *lease* is how long its home may keep running it without hearing from the leader.  The
+leader moves the slot only after that time, so two copies never run at once.  Leases are keyed by
+the slot's *home label*, a string made of the service's name and the slot's number.
 
 Each heartbeat that the leader answers renews all leases, counted from when the heartbeat was sent.
 The leases and that time are saved on disk, so a restart of swarmd extends no lease.  Before a
@@ -45,7 +50,7 @@ class LeaseKeeper:
         #: when every earlier lease that a restart could load from disk has expired
         self._former_leases_end: Timestamp = 0
         self._origin: ClockOrigin | None = None
-        self._save_bell = Bell()
+        self._save_wakeup = Bell()
         #: the home labels of fenced leases that expired unnoticed, for example while this process
         #: hung
         self._expired_unnoticed: set[str] = set()
@@ -77,7 +82,7 @@ class LeaseKeeper:
             earlier_leases = (*former.values(), *self._saved_leases.values())
             longest = max((lease.kill_after for lease in earlier_leases), default=0)
             self._former_leases_end = max(self._former_leases_end, self.renewed_at + longest)
-            self._save_bell.ring()
+            self._save_wakeup.ring()
             self.on_change()
         return is_new
 
@@ -86,7 +91,7 @@ class LeaseKeeper:
         is_new = fence_ids != self.fence_ids
         self.fence_ids = fence_ids
         if is_new:
-            self._save_bell.ring()
+            self._save_wakeup.ring()
         return is_new
 
     @property
@@ -95,7 +100,7 @@ class LeaseKeeper:
         return any(lease.fence_id for lease in self._leases.values())
 
     def find(self, spec: ServiceSpec, slot: int) -> Lease | None:
-        """Return the lease of a slot, or of the home that it shares."""
+        """Return a slot's lease, or None.  Services that share a home share one lease."""
         return self._leases.get(_get_home_label(spec, slot)) if self._leases else None
 
     def list_saved_fences(self) -> set[str]:
@@ -133,7 +138,7 @@ class LeaseKeeper:
 
     def save(self) -> None:
         """Schedule writing the last renewal to disk."""
-        self._save_bell.ring()
+        self._save_wakeup.ring()
 
     @property
     def labels(self) -> tuple[str, ...]:
@@ -157,6 +162,7 @@ class LeaseKeeper:
         kill_times = dict.fromkeys(self._expired_unnoticed, now)
         for label, lease in self._leases.items():
             if age >= lease.stop_after or lease.is_revoked:
+                # `find_end` is 0 for a revoked lease, whose tasks are killed at once.
                 kill_times[label] = self.find_end(lease) or now
         self._expired_unnoticed.clear()
         if kill_times:
@@ -175,7 +181,7 @@ class LeaseKeeper:
     async def run(self) -> None:
         """Keep the file up to date, until cancelled.  An outdated file only ends a lease sooner."""
         while True:
-            await self._save_bell.wait()
+            await self._save_wakeup.wait()
             leases = self._leases
             renewed_at = self.renewed_at
             write = partial(

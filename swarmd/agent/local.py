@@ -1,4 +1,8 @@
-"""A node's state for one task: desired, observed in the engine, and saved on disk."""
+"""Defines a node's state for one task: desired, observed in the engine, and saved on disk.
+
+`Local` has all three.  Its `task` and `spec` are what the leader wants, its `sighting` is the last
+inspection of the container, and its `memory` is the part that survives a restart of swarmd.
+"""
 
 from enum import Enum
 
@@ -32,7 +36,8 @@ class Stopping(Record, frozen=True, kw_only=True):
     is_interrupted: bool = False
     #: whether somebody else sent the stop signal, perhaps with a longer grace period
     is_foreign: bool = False
-    #: whether the lease of the task's slot has expired
+    #: whether the task is stopped because its lease has expired: the leader was silent for so long
+    #: that it may start this replica on another node (see `leases`)
     is_fenced: bool = False
     #: the output of the failed health check; checks during the stop only reflect the stop
     health_output: str = ""
@@ -163,7 +168,7 @@ class Local(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def awaits_readiness(self) -> bool:
-        """Whether it has a readiness probe that has not passed yet."""
+        """Whether the task has a readiness probe that has not passed yet."""
         is_pending = self.state is TaskState.STARTING and self.memory.readiness != ""
         return is_pending and options_of(self.spec).ready is not None
 

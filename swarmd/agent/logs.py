@@ -1,4 +1,4 @@
-"""Logs of this node's tasks, for readers at the managers.
+"""Streams the logs of this node's tasks to the managers, for `docker service logs`.
 
 One loop per subscription and task reads from the engine into a bounded queue.  One publisher sends
 the lines in batches.  A slow reader causes back-pressure up to the engine, so buffers stay bounded.
@@ -160,7 +160,7 @@ class LogServer:
     ) -> bool:
         """Send a batch, and return whether the reader wants more.
 
-        A failure is sent to the reader.
+        If the batch cannot be sent, try to send the reader an error message, and return False.
         """
         try:
             return await client.publish_logs(batch)

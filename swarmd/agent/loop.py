@@ -1,9 +1,15 @@
 """The agent, which runs this node's tasks: it connects the worker to the engine and the leader.
 
-One loop asks the worker (the core) what to do next.  It passes actions to the executor, and changes
-to the disk and to watchers of the node's containers.  `observe`, the session with the leader and
-the state writer run beside it.  They all call the worker without a lock: there is one thread, and
-none of the worker's methods awaits.
+The *worker* makes all decisions and does no I/O, and the *executor* carries out the worker's
+actions as calls to the engine.  The main loop asks the worker what to do next, and passes the
+actions to the executor.  It also has the worker's changes saved, and tells other components about
+the node's containers.  The watch of the engine (`observe`), the session with the leader and the
+state writer run beside the main loop.  They all call the worker without a lock: there is one
+thread, and none of the worker's methods awaits.
+
+To *vacate* the node is to stop its tasks in order, before its engine or host stops.  A *lease*
+limits how long a replica (a *slot*) may run here without word from the leader, and a *fence*
+enforces that limit in the kernel.  A slot's *home* is the node that has its data.
 """
 
 import asyncio
@@ -110,14 +116,14 @@ class Agent:
         self._homes = HomeMemory(ports.disk, cluster_id)
         self._leases = LeaseKeeper(ports.disk, cluster_id)
         self._fences = FenceKeeper(ports.kernel, self._leases)
-        #: rung when the worker has new input
-        self._bell = Bell()
-        wake = self._bell.ring
+        #: wakes the main loop when the worker has new input
+        self._wakeup = Bell()
+        wake = self._wakeup.ring
         self._renewer = LeaseRenewer(self._leases, hooks.renew_leases, self._accepts_tasks, wake)
-        #: rung when there is state to save
-        self._save_bell = Bell()
-        #: rung when tasks may have left files
-        self._sweep_bell = Bell()
+        #: wakes `_save_loop` when there is state to save
+        self._save_wakeup = Bell()
+        #: wakes `_sweep_loop` when ended tasks may have left secrets or configs behind
+        self._sweep_wakeup = Bell()
         #: notified when containers may have been created or started, or tasks ended without one
         self._tasks_changed = Broadcast()
         self._session: SessionLoop | None = None
@@ -225,7 +231,7 @@ class Agent:
         return self._renewer.has_short_lease
 
     async def extend_leases(self) -> None:
-        """Obtain time for a restart of swarmd, if the leader grants it."""
+        """Ask the leader to extend the leases, so that they outlast a restart of swarmd."""
         if self._running:
             await self._renewer.extend(self._running.clock, self._fences)
 
@@ -250,12 +256,12 @@ class Agent:
             self._stop_deadline = clock.now() + max(map(_longest_stop, specs), default=0)
         self._engine_connects_at_vacate = self._watch.finds
         self._vacated_until = clock.now() + int(_VACANCY_TIMEOUT_S * _NS_PER_SECOND)
-        self._session.health.ring()
+        self._session.health.ring()  # Tell the leader at once, with a heartbeat.
         stopping = set(worker.working())
         now = clock.now()
         for task_id in sorted(stopping):
             worker.change(task_id, partial(vacated, now=now, rules=rules), now)
-        self._bell.ring()
+        self._wakeup.ring()
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(_VACATE_TIMEOUT_S):
                 while stopping.intersection(worker.working()):
@@ -290,7 +296,7 @@ class Agent:
 
         def update_task(task_id: TaskID, transform: Callable[[Local], Local]) -> None:
             worker.change(task_id, transform, clock.now())
-            self._bell.ring()
+            self._wakeup.ring()
 
         prober = Prober(self._ports.task_probes, clock.now, update_task, group)
         while True:
@@ -309,11 +315,11 @@ class Agent:
             if work.reached:
                 self._tasks_changed.notify()
             if work.has_leftovers:
-                self._sweep_bell.ring()
+                self._sweep_wakeup.ring()
             self._publish_changes(worker, prober)
             deadlines = [deadline for deadline in (work.wake_at, lease_expires_at) if deadline]
             wake_at = min(deadlines, default=None)
-            await self._bell.wait(clock.until(wake_at))
+            await self._wakeup.wait(clock.until(wake_at))
 
     async def _run_session(self, session: SessionLoop, clock: SteadyClock) -> None:
         # Wait for the engine's info, so that the node need not send its description twice.
@@ -322,7 +328,7 @@ class Agent:
             self._ports.random,
             clock,
             on_session=self._on_session,
-            on_assigned=self._bell.ring,
+            on_assigned=self._wakeup.ring,
         )
 
     async def _execute(
@@ -336,13 +342,13 @@ class Agent:
                 log.exception("internal error before a removal", extra={"key": order.key})
         outcome = await executor.carry_out(order)
         if isinstance(outcome, Lost):
-            self._watch.suspect()
+            self._watch.suspect()  # Check whether the engine still answers.
         worker.finished(order.key, outcome, clock.now())
-        self._bell.ring()
+        self._wakeup.ring()
         if isinstance(order.action, Start):
             await asyncio.sleep(_REINSPECT_DELAY_S)
-            worker.look(TaskID(order.key))
-            self._bell.ring()
+            worker.look(TaskID(order.key))  # Inspect the container again.
+            self._wakeup.ring()
 
     def _publish_changes(self, worker: Worker, prober: Prober) -> None:
         """Notify the watchers of containers, the session and the save loop of changes."""
@@ -353,19 +359,19 @@ class Agent:
             self._fences.follow(containers)
             self._tasks_changed.notify()
         if self._session is not None and worker.outbox.due_at is not None:
-            self._session.reports.ring()
+            self._session.reports.ring()  # Have the session report the queued statuses.
         if worker.is_dirty:
-            self._save_bell.ring()
+            self._save_wakeup.ring()
 
     async def _save_loop(self, worker: Worker, clock: SteadyClock) -> None:
         """Save the worker's state: at once if an action waits for it, otherwise after a delay."""
         writer = Writer(self._ports.disk)
         is_failing = False
         while True:
-            await self._save_bell.wait()
+            await self._save_wakeup.wait()
             due_at = clock.now() + int(self._config.save_s * _NS_PER_SECOND)
             while not worker.is_save_urgent and clock.now() < due_at:
-                await self._save_bell.wait(clock.until(due_at))
+                await self._save_wakeup.wait(clock.until(due_at))
             revision, saved = worker.snapshot()
             try:
                 await self._ports.disk.run(partial(writer.write, saved))
@@ -378,18 +384,18 @@ class Agent:
                     )
                 is_failing = True
                 worker.not_saved()
-                self._bell.ring()
+                self._wakeup.ring()
                 await asyncio.sleep(_SAVE_RETRY_INTERVAL_S)
-                self._save_bell.ring()
+                self._save_wakeup.ring()
                 continue
             is_failing = False
             worker.saved(revision)
-            self._bell.ring()
+            self._wakeup.ring()
 
     async def _sweep_loop(self, worker: Worker, files: TaskFiles) -> None:
         """Remove unused secrets and configs, including those of an earlier process."""
         while True:
-            await self._sweep_bell.wait()
+            await self._sweep_wakeup.wait()
             try:
                 await files.sweep(worker.needs_files)
             except OSError as error:
@@ -398,7 +404,7 @@ class Agent:
                     extra={"reason": str(error)},
                 )
                 await asyncio.sleep(_SWEEP_RETRY_INTERVAL_S)
-                self._sweep_bell.ring()
+                self._sweep_wakeup.ring()
 
     # -- callbacks
 
@@ -425,6 +431,7 @@ class Agent:
         return SessionLoop(worker, self._hooks.connect, node, logs, self._config)
 
     def _is_stopping_fenced_task(self) -> bool:
+        """Return whether `vacate` is still stopping a task whose slot may fail over."""
         if not (self.is_stop_pending() and self._watch.is_reachable):
             return False
         stopping = (local for local in self.tasks() if local.memory.stopping and is_working(local))
@@ -447,18 +454,18 @@ class Agent:
             self._homes.learn(message.homes)
             if self._leases.learn(message.leases):
                 self._renewer.learned.ring()
-                self._bell.ring()
+                self._wakeup.ring()
 
     def _on_engine_change(self) -> None:
         """Wake the main loop, and propagate changes of the engine's reachability."""
-        self._bell.ring()
+        self._wakeup.ring()
         if self._watch.finds != self._engine_connects:
             self._engine_connects = self._watch.finds
             self._hooks.on_engine()
         if self._session is not None and self._was_reachable != self._watch.is_reachable:
             self._was_reachable = self._watch.is_reachable
-            self._session.health.ring()
-            self._session.facts.ring()
+            self._session.health.ring()  # Send a heartbeat at once.
+            self._session.facts.ring()  # Send the node's description if it has changed.
 
     def describe_anew(self) -> None:
         """Schedule sending the node's changed description to the leader."""

@@ -1,7 +1,8 @@
-"""Masks the secrets that a node has filled in, where the engine or a health check quotes them.
+"""Masks secrets in the texts that the engine or a health check returns.
 
-Such texts end up in task statuses, which reach viewers, notification receivers, logs and the
-history.  This module is pure.
+A node can fill secrets into a container's variables and commands, which an error message may then
+quote.  Such texts end up in task statuses, which reach viewers, notification receivers, logs and
+the history.  This module is pure.
 """
 
 import json

@@ -1,4 +1,8 @@
-"""Creates node-local networks, and keeps them while a container may need them."""
+"""Creates node-local networks, and keeps them while a container may need them.
+
+A *node-local* network is defined once for the swarm, but has a driver such as macvlan or ipvlan, so
+each node creates its own copy in its engine.
+"""
 
 import asyncio
 import logging
@@ -36,13 +40,13 @@ class LocalNetworks:
         self.networks: tuple[PlaneNetwork, ...] = ()
         #: serialises the creation and removal of networks
         self._lock = asyncio.Lock()
-        #: the number of containers being created, by the engine's name of their network
+        #: the engine's name of a network → how many containers are being created in it
         self._held: Counter[str] = Counter()
-        self._bell = Bell()
+        self._wakeup = Bell()
 
     def resync(self) -> None:
         """Schedule a check, because the engine's networks may have changed."""
-        self._bell.ring()
+        self._wakeup.ring()
 
     def container_gone(self) -> None:
         """Schedule a check, because a removed container may have left a network unused."""
@@ -54,7 +58,7 @@ class LocalNetworks:
         """Remove unused networks, at once and then whenever a check is scheduled, until cancelled."""
         pause_s: Seconds | None = 0.0
         while True:
-            await self._bell.wait(pause_s)
+            await self._wakeup.wait(pause_s)
             has_succeeded = await self.tidy()
             pause_s = None if has_succeeded else AGAIN_S
 

@@ -1,9 +1,10 @@
 """Watches whether the engine answers, and which containers must be inspected.
 
-The watch is level-triggered.  All containers are inspected when the engine is found, when its event
-stream breaks, and every 30 s.  Events only speed that up, because the engine silently drops them
-for a slow reader.  A second scan follows soon after the first, to catch changes that were made
-before the event stream really started.
+The results go to the *worker*, which decides the next step for each task.  All containers are
+inspected when the engine becomes reachable, when its event stream breaks, and every 30 s.  Events
+only trigger an earlier inspection.  They cannot be relied on, because the engine silently drops
+events for a slow reader.  A second scan follows soon after the first, to catch changes that were
+made before the event stream really started.
 """
 
 import asyncio
@@ -72,12 +73,12 @@ class EngineWatch:
         self.finds = 0
         #: set after the first call to the engine, successful or not
         self.was_asked = asyncio.Event()
-        self._health_check_bell = Bell()
+        self._health_check_wakeup = Bell()
         self.oom_kills = OomKills()
 
     def suspect(self) -> None:
         """Schedule a health check of the engine, because a call got no response."""
-        self._health_check_bell.ring()
+        self._health_check_wakeup.ring()
 
     async def run(self, worker: Worker, changed: Callable[[], None], clock: SteadyClock) -> None:
         """Watch the engine until cancelled.  Calls `changed` after notifying the worker.
@@ -157,7 +158,7 @@ class EngineWatch:
     async def _await_outage(self) -> None:
         """Ping the engine periodically, and return when it does not answer."""
         while True:
-            await self._health_check_bell.wait(self._config.describe_s)
+            await self._health_check_wakeup.wait(self._config.describe_s)
             if not await self._ping():
                 return
 

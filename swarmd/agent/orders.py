@@ -1,4 +1,4 @@
-"""What the worker asks the agent's loop to do after each tick."""
+"""Defines what the worker, which does no I/O, asks the agent's loop to do for the tasks."""
 
 import msgspec
 

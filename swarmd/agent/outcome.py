@@ -1,8 +1,11 @@
 """Applies an action's outcome to the observed and stored state of its task.
 
-This is the counterpart of `task.next_step`, and is pure too.  An engine error ends a task only if
-it concerns the task itself: its image, its mounts or its start.  A failed inspection, kill or
-removal is retried with backoff.
+An *action* is one step for a task, such as creating its container, and `task.next_step` chooses it.
+The *outcome* is how that step has ended.  This module does no I/O.  A task's state is a `Local`:
+its `sighting` is the last inspection of the container, and its `memory` is what is saved on disk.
+Setting `sighting` to None makes the agent inspect the container again.  An engine error ends a task
+only if it concerns the task itself: its image, its mounts or its start.  A failed inspection, kill
+or removal is retried with backoff.
 """
 
 import re
@@ -150,7 +153,7 @@ def _changes_after_inspect(
             "is_name_foreign": container is not None,
         }
         if local.state.rank < TaskState.STARTING.rank or local.is_unstarted:
-            # It never ran, so another may be made in its place, under a new id.
+            # The container never ran, so another may be created in its place, under a new id.
             changes["memory"] = _update_memory(local, container_id="")
         return changes
     has_ended = not is_alive(container) and container.status != "created"
@@ -183,7 +186,8 @@ def is_in_vain(local: Local, action: Action) -> bool:
     """Return whether to cancel a running action because its task is no longer wanted."""
     if isinstance(action, Pull | AwaitNetworks | BringFiles):
         return not local.is_wanted
-    # Neither a forced removal nor an expired lease waits for traffic.
+    # Draining is pointless if the task is unassigned (condemned), so that its container is removed
+    # by force, or if its lease has expired (fenced), so that it must stop at once.
     is_fenced = bool(local.memory.stopping and local.memory.stopping.is_fenced)
     return isinstance(action, DrainConnections) and (local.is_condemned or is_fenced)
 

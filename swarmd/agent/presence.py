@@ -38,7 +38,7 @@ class LocalContainer(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Presence:
-    """The task containers on this node, and whether they changed since the last `taken`."""
+    """The task containers on this node, and whether they changed since `taken` returned them."""
 
     def __init__(self) -> None:
         self._containers: dict[TaskID, LocalContainer] = {}
@@ -46,6 +46,7 @@ class Presence:
 
     def show(self, local: Local) -> None:
         """Update the entry for a task's container from the task's current state."""
+        # While an inspection is pending, the entry stays, but the task may stop getting traffic.
         if local.sighting is None:
             previous = self._containers.get(local.task.id)
             if previous is not None and previous.is_serving and not _is_serving(local):

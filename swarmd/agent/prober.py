@@ -1,4 +1,9 @@
-"""Runs the probes of this node's containers, and hands their verdicts to the worker."""
+"""Runs the probes of this node's containers, and hands their verdicts to the worker.
+
+The probes are a service's readiness and liveness probes, and the wait for its ports.  A *verdict*
+is the conclusion from several results of a probe (see `probes`).  The *worker* decides the next
+step for each task.
+"""
 
 import asyncio
 import contextlib

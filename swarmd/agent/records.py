@@ -1,8 +1,9 @@
-"""What the agent keeps on disk, as structs.
+"""Defines the records that the agent keeps on disk.
 
-The assignments (what is wanted) and the memories (what was observed and decided) are in two files,
-because they change at different times.  Both name their cluster, so that a node which has moved to
-another cluster does not act on what the first one wanted.
+The *assignments* (the tasks that the leader wants on this node) and the *memories* (what the agent
+has observed and decided about each task) are in two files, because they change at different times.
+Both name their cluster, so that a node which has moved to another cluster does not act on what the
+first cluster wanted.
 
 Unassigned tasks need no record: any container of this cluster that is not assigned is found by its
 label and removed.  Registry credentials are never saved, only which services need them.
@@ -45,7 +46,7 @@ class SavedMemories(Record, frozen=True, kw_only=True):
 
 
 class SavedHomes(Record, frozen=True, kw_only=True):
-    """What the host remembers of its slots' homes."""
+    """For which replicas this host has, or had, the data; see `homes`."""
 
     format: int
     cluster_id: ClusterID
@@ -61,7 +62,7 @@ class ClockOrigin(Record, frozen=True, kw_only=True):
 
 
 class SavedLeases(Record, frozen=True, kw_only=True):
-    """The leases of this node's slots."""
+    """How long this node's replicas may run without word from the leader; see `leases`."""
 
     format: int
     cluster_id: ClusterID

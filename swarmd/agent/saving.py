@@ -1,4 +1,8 @@
-"""Converts the worker's tasks to the records that are saved on disk, and back."""
+"""Converts the worker's tasks to the records that are saved on disk, and back.
+
+The *worker* decides the next step for each task.  Two things are saved for it: the leader's
+assignments, and each task's `Memory`, which is what the agent has observed and decided.
+"""
 
 from collections.abc import Iterable, Iterator
 
@@ -58,6 +62,7 @@ def restored(
     saved_boot = saved.boot if saved else ""
     for task in assigned.tasks.values():
         stored = assigned.spec_of(task)
+        # Take the saved state, or the manager's status if that is further along.
         memory = not_behind(memories.get(task.id), task)
         if memory.status.state is TaskState.RUNNING and memory.readiness == "":
             # The saved state says "ready", but a later failure of the probe may have been reported

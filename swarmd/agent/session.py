@@ -1,8 +1,9 @@
 """Opens the agent's session with the leader, keeps it alive and reopens it.
 
 Any failure ends the whole session: a change of leader, a broken connection, a refused call.  After
-a pause the agent opens a new session with the manager that `connect` finds.  Meanwhile the worker
-continues with its current assignments; containers keep running without a session.
+a pause the agent opens a new session with the manager that `connect` finds.  Meanwhile the worker,
+which decides the next step for each task, continues with its current assignments; containers keep
+running without a session.
 """
 
 import asyncio
@@ -96,16 +97,16 @@ class SessionLoop:
         self._node = node
         self._logs = logs
         self._config = config
-        #: rung when statuses are to be reported
+        #: ring this to have the queued task statuses reported
         self.reports = Bell()
-        #: rung when the engine's health changed
+        #: ring this to have a heartbeat sent at once, as when the engine's health has changed
         self.health = Bell()
-        #: rung when the node's description may have changed
+        #: ring this when the node's description may have changed, to have it sent again
         self.facts = Bell()
         #: whether a manager said recently that this node was removed from the swarm
         self.is_removed = False
         self._current: _Session | None = None
-        self._retry_bell = Bell()
+        self._retry_wakeup = Bell()
         #: set while the agent waits for a manager's first response
         self._handshake_timeout: asyncio.Timeout | None = None
 
@@ -114,7 +115,7 @@ class SessionLoop:
 
         Otherwise both TCP retransmissions and the agent's own retries would wait for their backoff.
         """
-        self._retry_bell.ring()
+        self._retry_wakeup.ring()
         expire(self._handshake_timeout)
 
     async def run(
@@ -130,7 +131,7 @@ class SessionLoop:
         removed_at = 0
         while True:
             started_at = clock.now()
-            self._retry_bell = Bell()
+            self._retry_wakeup = Bell()
             try:
                 failure = await self._run_session(random, clock, on_session, on_assigned)
             except SESSION_ENDS as error:
@@ -150,7 +151,7 @@ class SessionLoop:
                     "pause_s": pause_s,
                 },
             )
-            if await self._retry_bell.wait(pause_s):
+            if await self._retry_wakeup.wait(pause_s):
                 backoff.reset()
 
     async def goodbye(self) -> None:

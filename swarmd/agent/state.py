@@ -1,10 +1,14 @@
-"""The agent's state files: written atomically, validated when read.
+"""Reads and writes the agent's state files, which are written atomically and validated when read.
 
-The files in `agent/` and `homes/` are msgpack.  An unreadable one gets the suffix
+The files hold the leader's assignments, the agent's progress with each task (its *memories*), the
+replicas whose data is on this host (`homes`), and how long replicas may run without a leader
+(`leases`).
+
+The files in `agent/` and `homes/` are msgpack.  An unreadable file gets the suffix
 `.unreadable`, and the agent continues without it: a manager sends the assignments again, containers
-are found by their labels, and nothing is removed until a complete set arrives.  A file of another
-cluster or a later format is treated the same way, with another message.  Disk errors reach the
-caller as OSError.
+are found by their labels, and nothing is removed until a complete set of assignments arrives.  A
+file of another cluster or a later format is treated the same way, with another message.  Disk
+errors reach the caller as OSError.
 """
 
 import logging

@@ -1,4 +1,8 @@
-"""Changes a task's status.  The state only ever advances."""
+"""Changes a task's status.  The state only ever advances.
+
+Each function takes a `Local`, which is this node's state for one task, and changes nothing in
+place.  The status is in `Local.memory`, the part of that state which is saved on disk.
+"""
 
 import re
 

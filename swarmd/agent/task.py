@@ -1,9 +1,10 @@
-"""Decides one task's next action from its desired, observed and saved state.  Level-triggered.
+"""Decides one task's next action from its desired, observed and saved state.
 
-`next_step` is a pure function.  From the task and its spec, the last inspection of its container,
-its saved state and the time, it derives the status to report and at most one action.  Its
-counterpart `outcome.after` applies an action's outcome.
-Neither waits or assumes anything that the engine did not report: after a lost call the container is
+A task's state is a `Local`: its `sighting` is the last inspection of its container, and its
+`memory` is what is saved on disk.  `next_step` is a pure function.  From the task and its spec, the
+last inspection of its container, its saved state and the time, it derives the status to report and
+at most one action.  Its counterpart `outcome.after` applies an action's outcome.  Neither function
+waits, or assumes anything that the engine did not report: after an unanswered call the container is
 inspected again.  So the same rules cover a new assignment, a restart of swarmd and an outage of the
 engine.
 
@@ -122,7 +123,7 @@ class Step(msgspec.Struct, frozen=True, kw_only=True):
 
 def next_step(local: Local, now: Timestamp, rules: Rules) -> Step:
     """Decide the task's current status, and at most one action to take next."""
-    if local.is_condemned:
+    if local.is_condemned:  # The task is no longer assigned to this node.
         return _remove(local)
     local = at_least(local, TaskState.ACCEPTED, "accepted")
     if local.state.is_terminal:
@@ -142,6 +143,7 @@ def _prepare(local: Local, now: Timestamp, rules: Rules) -> Step:
     if local.sighting is None:
         return _step(local, Inspect(reference=local.reference))
     container = local.container
+    # Create a container if there is none, if it may lack networks, or if it is being removed.
     if container is None or local.is_doubtful or is_going(container):
         return _recreate(local)
     local = at_least(local, TaskState.READY, "prepared")
@@ -313,6 +315,7 @@ def _start(local: Local, container: Container) -> Step:
     if local.lacks_files:
         # The machine or swarmd has restarted since the container was created.
         return _step(local, BringFiles(task=local.task, spec=local.spec))
+    # With labels, the executor first checks that no container outside the swarm writes the data.
     labels = local.spec.labels if needs_guard(local.spec) else None
     folders = list_folder_versions(local.spec)
     start = Start(
@@ -347,7 +350,7 @@ def _explain_missing_subpath(local: Local, error: str) -> str:
 
 def _mark_removed(local: Local) -> Local:
     """End a task whose container is gone, with its exit code if that is known."""
-    if local.is_cut_off:
+    if local.is_cut_off:  # The engine has stopped, and the container with it.
         return _mark_interrupted(local, STOPPED)
     if local.exit_code is None:
         return ended(local, TaskState.FAILED, DESTROYED)
@@ -457,7 +460,7 @@ def _stop(local: Local, container: Container, now: Timestamp, rules: Rules) -> S
     )
     if now >= stopping.kill_at + request_wait and not has_hooks:
         return _step(local, Kill(container_id=container.id))
-    if not stopping.is_led_away:
+    if not stopping.is_led_away:  # Some node may still send the task new connections.
         return _step(local, DrainConnections(task=local.task, request_limit=request_wait))
     if now < stopping.signal_at:
         return Step(memory=local.memory, wake_at=stopping.signal_at)
@@ -476,8 +479,10 @@ def _stop(local: Local, container: Container, now: Timestamp, rules: Rules) -> S
 def _grace_period(local: Local) -> int:
     grace = container_spec(local.spec).stop_grace_period
     grace = STOP_GRACE if grace is None else grace
-    is_foreign = local.memory.stopping and local.memory.stopping.is_foreign and local.is_wanted
-    return max(grace, FOREIGN_GRACE) if is_foreign else grace
+    is_stopped_externally = (
+        local.memory.stopping and local.memory.stopping.is_foreign and local.is_wanted
+    )
+    return max(grace, FOREIGN_GRACE) if is_stopped_externally else grace
 
 
 def _plan_stop(
@@ -508,7 +513,10 @@ def vacated(local: Local, now: Timestamp, rules: Rules) -> Local:
 
 
 def fenced(local: Local, now: Timestamp, kill_at: Timestamp) -> Local:
-    """Stop a task whose slot's lease has expired: it never starts, and is dead by `kill_at`."""
+    """Stop a task whose slot's lease has expired: it never starts, and is dead by `kill_at`.
+
+    A lease is how long a replica (a slot) may run without word from the leader; see `leases`.
+    """
     stopping = local.memory.stopping
     if local.state.is_terminal or (stopping and stopping.is_fenced):
         return local
@@ -528,8 +536,8 @@ def fenced(local: Local, now: Timestamp, kill_at: Timestamp) -> Local:
 def signalled(local: Local, number: str, now: Timestamp) -> Local:
     """Record an external signal to the task's container, as from an engine that shuts down.
 
-    A task that got its stop signal gets no more traffic.  That cannot be undone, so the container
-    is killed if it keeps running.
+    A task that got its stop signal gets no more traffic.  Its traffic cannot be restored, so the
+    container is killed if it keeps running.
     """
     stop_signal = (local.container or container_spec(local.spec)).stop_signal or "TERM"
     # The stop signal may be given as "SIGTERM", "TERM" or "15".

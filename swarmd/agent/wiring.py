@@ -1,4 +1,8 @@
-"""The ports and hooks that the daemon passes to its agent."""
+"""The ports and hooks that the daemon passes to its agent.
+
+A *port* is an interface for I/O, such as the engine or the disk.  A *hook* is a callback into the
+rest of the daemon.
+"""
 
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import nullcontext
@@ -63,7 +67,11 @@ class AgentHooks(msgspec.Struct, frozen=True, kw_only=True):
     before_removal: Callable[[str], Awaitable[None]]
     #: what is wrong with the daemon's other parts; asked before each heartbeat
     list_faults: Callable[[], Iterable[Fault]] = tuple
+    #: takes a container's id, and returns the context manager that surrounds its start
     guard_start: GuardStart = nullcontext
+    #: downloads a missing version of a project's folder from the backups
     restore_folder: RestoreFolder | None = None
+    #: checks before a start that a task's volumes are the current copies of their data
     admit: Admit | None = None
+    #: asks the leader to renew this node's leases, outside the session
     renew_leases: AskRenewal | None = None

@@ -1,16 +1,18 @@
-"""The agent's core: decides for all tasks of this node, without I/O.
+"""Decides the next actions for all tasks of this node.  It does no I/O; `loop` does that.
 
-Its inputs are assignments, outcomes, observed containers, events and the engine's availability.
-`tick` returns the actions to start, the actions to cancel, and when to call it again.  Each task
-has at most one action in flight; an event during that action causes another inspection afterwards.
+The worker's inputs are the leader's assignments, the outcomes of actions, inspected containers, and
+the engine's events and availability.  An *action* is one step for a task, such as creating its
+container.  `tick` returns the actions to start, the actions to cancel, and when to call it again.
+Each task has at most one action in flight; an event during that action causes another inspection
+afterwards.
 
 The worker keeps four invariants.  First, a container is removed only if it carries this cluster's
 label and a complete set of assignments, received or loaded from disk, does not name its task.
 Second, a container is created or started only after its task and that decision are saved, so the
 set on disk is never older than the containers that it is compared with.  Third, a task's state
 never goes back.  Fourth, the end of a task that has not run is reported only after it is saved,
-since a restart could otherwise still run the task.  The exception to that is a disk that refuses
-the write (`Worker.not_saved`).
+since a restart could otherwise still run the task.  If the disk refuses the write, the end is
+reported anyway (see `Worker.not_saved`).
 """
 
 import heapq
@@ -82,7 +84,9 @@ class Worker:
         self._presence = Presence()
         #: tasks whose containers have not been inspected since this process started
         self._uninspected: dict[TaskID, None] = {}
+        #: the statuses that tasks have reached since the last tick
         self._reached: list[StatusUpdate] = []
+        #: whether there may be secrets or configs that no task needs any more
         self._has_leftovers = False
         if saved is not None:
             self._restore(saved)
@@ -110,6 +114,7 @@ class Worker:
         return Taken.APPLIED
 
     def _upsert(self, task: Task) -> None:
+        """Add a newly assigned task, or update a known one from the leader's message."""
         stored = self._assigned.spec_of(task)
         local = self._tasks.get(task.id)
         if local is None:
@@ -126,6 +131,7 @@ class Worker:
                 sighting=Sighting(container=None) if is_fresh else None,
             )
             self._track_uninspected(local)
+        # Keep the local status, unless the manager's status is further along.
         memory = not_behind(local.memory, task)
         self._tasks[task.id] = msgspec.structs.replace(
             local, task=task, spec=stored.spec, memory=memory, is_condemned=False
@@ -233,8 +239,8 @@ class Worker:
     def started(self, task_id: TaskID) -> None:
         """Note that a task's container started.
 
-        Called for the agent's own starts too.  Those are inspected anyway, and need no second
-        inspection.
+        Called for the agent's own starts too.  The agent inspects a container after starting it
+        anyway, so its own starts need no second inspection.
         """
         local = self._tasks.get(task_id)
         action = self._in_flight.get(task_id)

@@ -1,4 +1,8 @@
-"""Gets versions that a folder's store lacks from the swarm's backups."""
+"""Downloads missing versions of a project's folder from the swarm's backups.
+
+A *folder* is a directory of a Compose project that services mount.  Its *store* is the volume that
+keeps the versions which `swarmd up` has uploaded.
+"""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -6,7 +10,8 @@ from collections.abc import Awaitable, Callable
 from swarmd.errors import SwarmError
 from swarmd.lib.tasks import convert_bugs
 
-#: Adds a version to the store of a folder's volume, if the backups have it.  Raises SwarmError.
+#: Takes the name of a folder's volume and a version's id, and adds that version to the folder's
+#: store, if the backups have it.  Raises SwarmError.
 RestoreFolder = Callable[[str, str], Awaitable[None]]
 
 

@@ -1,4 +1,9 @@
-"""Finds the volumes of a project's folder on this node, and has `store` work on them."""
+"""Finds the volumes of a project's folder on this node, and decides which version they get.
+
+A *folder* is a directory of a Compose project that services mount, and `swarmd up` uploads each
+state of it as a *version*.  A folder has two volumes: one that tasks mount, and the *store*, which
+keeps the versions.  The module `store` merges a version into the first volume.
+"""
 
 import asyncio
 import functools
@@ -57,9 +62,10 @@ def list_folder_versions(spec: ServiceSpec) -> dict[str, str]:
 def _choose_version(tasks: Sequence[Local], name: str, applied: str) -> str | None:
     """Return the version of the files that the volume `name` should have.
 
-    `applied` is the version that it has now.  Tasks of another version may still be running, as
-    during a start-first update.  If all tasks of `applied` have failed or were stopped, the volume
-    returns to that other version.  Returns None if no task of another version is running.
+    `applied` is the version that the volume has now.  Tasks of another version may still be
+    running, as during a start-first update.  If all tasks of `applied` have failed or were stopped,
+    the volume returns to that other version.  Returns None if no task of another version is
+    running.
     """
     states = [(list_folder_versions(local.spec).get(name), local.state) for local in tasks]
     running_versions = {version for version, state in states if state is TaskState.RUNNING}
@@ -96,14 +102,14 @@ class LocalFolders:
         #: volume → the version applied last, while tasks of another version may still run
         self._applied: dict[str, str] = {}
         self._locks = defaultdict[str, asyncio.Lock](asyncio.Lock)
-        self._bell = Bell()
+        self._wakeup = Bell()
 
     async def apply(self, versions: Mapping[str, str]) -> None:
         """Give each volume its version of the project's files."""
         for name, version in versions.items():
             async with self._locks[name]:
                 self._applied[name] = version
-                self._bell.ring()
+                self._wakeup.ring()
                 await self._merge(name, version)
 
     async def prepare_hidden(self, stores: Sequence[str]) -> None:
@@ -120,7 +126,7 @@ class LocalFolders:
     async def run(self, list_tasks: Callable[[], Sequence[Local]]) -> None:
         """Roll back a failed version's files where old tasks still run, as with start-first."""
         while True:
-            await self._bell.wait(_POLL_INTERVAL_S if self._applied else None)
+            await self._wakeup.wait(_POLL_INTERVAL_S if self._applied else None)
             for name in list(self._applied):
                 async with self._locks[name]:
                     version = _choose_version(list_tasks(), name, self._applied[name])

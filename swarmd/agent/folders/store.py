@@ -1,16 +1,20 @@
-"""Applies a version from a folder's store to its volume.  It blocks, and uses only the Tree port.
+"""Merges an uploaded version of a project's directory into the volume that tasks mount.
 
-The store is a second volume with these files:
+A *folder* is a directory of a Compose project that services mount.  `swarmd up` uploads each state
+of it as a *version*.  The versions are kept in the folder's *store*, a second volume with these
+files:
 
     record         the version that the volume has, and the journal of a merge under way
     versions       the ids of the versions, oldest first
     version-ID     a `FolderVersion`
     SHA256         a file's content, named by its hash, that a client sent or a merge replaced
     replaced/ID/…  the application's files that a user chose to overwrite; never deleted
-    empty          what a task sees of the store if it mounts only parts of the folder
+    empty          an empty directory, mounted in place of the store to hide it from a task
 
 A merge changes the volume only when all new files and its journal are on the disk.  A service could
 mount the store writable, so nothing in it is trusted.
+
+All functions here block, and access files only through the `Tree` interface.
 """
 
 import functools
@@ -66,7 +70,7 @@ class _Record(Record, frozen=True, kw_only=True):
     journal: Changes = {}
     #: the version that the volume had before the last merge
     previous: str = ""
-    #: what the application had at the paths that this merge overwrote by force
+    #: what the application had at the paths that the last merge overwrote by force
     displaced: Changes = {}
 
 
@@ -104,6 +108,7 @@ def _load_record(volume: Tree | None, store: Tree | None) -> _Record:
         return _Record()
     record = _load(store, _RECORD, _Record)
     if record is None:
+        # The volume has files from before any version: note when it was created or imported.
         adopted_at = volume.get_arrival_time() if volume.list_names() else 0
         return _Record(state=FolderState(adopted_at=adopted_at))
     written: dict[str, Entry | None] = {}
@@ -149,7 +154,7 @@ def forget_record(store: Tree) -> None:
 
 
 def make_empty_directory(store: Tree) -> None:
-    """Make the directory that a task sees in place of the store."""
+    """Create the empty directory that a task mounts to hide the store's files."""
     if store.inspect(EMPTY) is None:
         store.put(EMPTY, _make_private_entry(store, EntryKind.DIRECTORY))
 
@@ -221,7 +226,7 @@ def _prune(store: Tree, record: _Record, versions: Collection[str]) -> None:
 
 
 def apply_version(version_id: str, volume: Tree, store: Tree) -> str:
-    """Merge that version into the volume, and return a warning or "".
+    """Merge the version `version_id` into the volume, and return a warning, or "" if there is none.
 
     Raises PreconditionError or OSError.
     """
@@ -268,7 +273,10 @@ def _merge_into(
     """
     state = record.state
     is_at_parent = record.state.version == version.parent
-    # The user's choices of what to keep, force or decline were made against the version's parent.
+    # The user's choices were made against the version's parent, and apply only on top of it.  At a
+    # *kept* path the volume stays as it is.  A *forced* path is overwritten, whatever the
+    # application wrote there.  A *declined* path is a kept path at which the user has dropped the
+    # project's change.  Only that last choice is remembered for later merges.
     kept = version.kept if is_at_parent else ()
     forced = version.forced if is_at_parent else ()
     declined = state.find_declined(version.entries).difference(forced)
