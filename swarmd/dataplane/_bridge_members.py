@@ -1,4 +1,4 @@
-"""Pure decisions about the containers in this host's extended bridges and in their overlays.
+"""Decides which networks and addresses the containers of an extended bridge need.  It does no I/O.
 
 Several Compose projects on a host may share a bridge network.  When one of them moves into the
 swarm, its tasks must still reach the others' containers.  So swarmd creates an overlay that
@@ -7,10 +7,13 @@ overlay's tasks also join the bridge.  That overlay is called an *extension*.  `
 
 A container such as nginx may resolve a name once, and keep the address.  So this module also tracks
 which service *owns* each address.  An address that its owner has given up is *vacant*.  In the
-containers that may remember it, it is *forwarded* to the owner's current address.
+containers that may have cached a vacant address, connections to it are *forwarded* to the owner's
+current address.
 
 `Container.ends` has a container's endpoints by network name, so its keys are the networks that the
 container is in.
+
+The `plane` arguments are the network configuration that the leader sends to this node.
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence

@@ -1,7 +1,9 @@
 """Keeps the same containers in each extended bridge of this host and in its overlay.
 
-The work is level-triggered, because Compose creates containers through the engine's own socket, and
-the bridge may come and go.
+An *extended bridge* is a Docker bridge network of this host for which swarmd has created an
+overlay, so that the bridge's containers and the swarm's tasks can reach each other (see
+`_bridge_members`).  Each check lists the containers anew instead of relying on events, because
+Compose creates containers through the engine's own socket, and the bridge may come and go.
 """
 
 import logging
@@ -48,16 +50,17 @@ class ExtendedBridges:
         self._inspected: dict[str, _Inspection] = {}
         #: The containers in the bridges and overlays, and their neighbours in other networks.
         self._containers: Sequence[Container] = ()
+        #: The containers that have yet to join an overlay, each with that overlay.
         self._missing: Sequence[tuple[PlaneNetwork, Container]] = ()
         #: The owner of each address, or None until the owners are read from the disk.
         self._owners: dict[str, members.Owner] | None = None
         self._last_inputs: object = None
-        self._bell = Bell()
+        self._wakeup = Bell()
         #: Warnings about the containers that have failed to join twice in a row.
         self.warnings: tuple[str, ...] = ()
 
     def follow(self, plane: DataPlane, tasks: Sequence[LocalTask]) -> bool:
-        """Switch to the newest data plane, and return whether `refresh` is due."""
+        """Note the leader's newest network configuration, and return whether `refresh` is due."""
         self._plane = plane
         previous_inputs = self._last_inputs
         extensions = members.list_extensions(plane)
@@ -102,7 +105,7 @@ class ExtendedBridges:
         self._owners = members.track_owners(self._plane, self._containers, previous_owners, now)
         self._on_change()
         if self._missing and not self.warnings:
-            self._bell.ring()
+            self._wakeup.ring()
         if self._owners != previous_owners:
             await self._save()
 
@@ -138,7 +141,7 @@ class ExtendedBridges:
         """Connect the containers that `refresh` finds to their overlays, until cancelled."""
         failures: dict[str, str] = {}
         while True:
-            await self._bell.wait(_RETRY_INTERVAL_S if failures else None)
+            await self._wakeup.wait(_RETRY_INTERVAL_S if failures else None)
             previous_failures = failures
             failures = {}
             for network, container in self._missing:

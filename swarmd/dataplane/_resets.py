@@ -1,8 +1,9 @@
 """Resets this node's TCP connections to tasks that have ended, or that the leader has abandoned.
 
-A task whose host dies, or that is fenced, does not close its connections.  Its peers would wait for
-a quarter of an hour, or for ever if they only read.  A task that shuts down cleanly leaves nothing
-to reset.
+A task does not close its connections if its host dies, or if its node cuts it off from the network.
+The task's peers would then wait for a quarter of an hour, or for ever if they only read.  The
+leader marks such a task as *abandoned* in the *plane*, the network configuration that it sends to
+this node.  A task that shuts down cleanly leaves nothing to reset.
 """
 
 import asyncio
@@ -33,7 +34,7 @@ _COMPONENT = "connections to lost tasks"
 
 
 class DeadPeers:
-    """A core that collects the addresses whose connections must be reset."""
+    """Collects the addresses whose connections must be reset.  It does no I/O."""
 
     def __init__(self) -> None:
         self.plane = DataPlane()
@@ -41,7 +42,7 @@ class DeadPeers:
         self.due: dict[str, NetworkID] = {}
 
     def take(self, plane: DataPlane) -> None:
-        """Note the leader's newest plane.  An address that has a new holder is left alone."""
+        """Note the leader's newest plane.  An address that a new task has taken is not reset."""
         old_endpoints = {network.id: network.endpoints for network in self.plane.networks}
         self.plane = plane
         for network in plane.networks:
@@ -70,7 +71,7 @@ class ResetLoop:
         self._repairs = repairs
         self._wait_until_settled = settled
         self._peers = DeadPeers()
-        self._bell = Bell()
+        self._wakeup = Bell()
         #: This node's containers, or None until the agent has listed them.
         self._tasks: Sequence[LocalTask] | None = None
         self._failure = ""
@@ -79,19 +80,19 @@ class ResetLoop:
         """Switch to the leader's newest plane."""
         self._peers.take(plane)
         if self._peers.due:
-            self._bell.ring()
+            self._wakeup.ring()
 
     def follow_tasks(self, tasks: Sequence[LocalTask]) -> None:
         """Switch to this node's current containers."""
         if self._tasks is None:
-            self._bell.ring()
+            self._wakeup.ring()
         self._tasks = tasks
 
     async def run(self) -> None:
         """Run until cancelled."""
         clock = asyncio.get_running_loop().time
         while True:
-            await self._bell.wait(_RETRY_INTERVAL_S if self._failure else None)
+            await self._wakeup.wait(_RETRY_INTERVAL_S if self._failure else None)
             if self._tasks is None or not (self._peers.due or self._failure):
                 continue
             with contextlib.suppress(TimeoutError):

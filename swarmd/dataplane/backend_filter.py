@@ -1,13 +1,15 @@
-"""A core that removes dead backends from the data plane that the leader sent.
+"""Removes dead backends from the network configuration that the leader sent.  It does no I/O.
 
-Two sources can remove backends: a node withdraws its own tasks, or the local agent sees a container
-exit.  Only the leader adds backends.  So if a message is late or lost, the leader's next plane
-corrects the result.
+That configuration is called the *plane* (`DataPlane`).  Two sources can remove backends: another
+node *withdraws* its own tasks, by announcing that they no longer serve, or the local agent sees a
+container exit.  Only the leader adds backends.  So if a message is late or lost, the leader's next
+plane corrects the result.
 
-Backends on nodes that are unreachable over the overlay are skipped only if others exist.  A service
-never loses all its backends that way, because a probe may be wrong.  The same rule applies to the
-leader's fallback backends, and to the backends on a node whose daemon has announced its stop.  Such
-a node's containers keep running, but it cannot withdraw a container that exits.
+Backends on nodes that are unreachable over the overlay are skipped only if the service has other
+backends.  A service never loses all its backends that way, because a probe may be wrong.  The same
+rule applies to the backends that the leader marks as a fallback, and to the backends on a node
+whose daemon has announced its stop.  Such a node's containers keep running, but it cannot withdraw
+a container that exits.
 
 Backends on a node that gossip reports dead are used only as a last resort.  They are not removed
 altogether, because only the leader checks whether the host has died together with its daemon.
@@ -110,7 +112,7 @@ class BackendFilter:
         """Record gossip's report that a node is alive or dead."""
         was_alive = node_id not in self._dead
         if is_alive != was_alive:
-            self._dead ^= {node_id}
+            self._dead ^= {node_id}  # Add the node if it is missing, or else remove it.
             self._filtered_plane.judge_nodes([node_id])
 
     def leave(self, node_id: NodeID, *, has_left: bool) -> None:
@@ -154,6 +156,7 @@ class BackendFilter:
                 self._endpoints.setdefault(key, {})[network_id] = endpoint
 
     def _find_fault(self, network_id: NetworkID, backend: Backend) -> Fault | None:
+        """Return why the backend should get no connections, or None if it should get them."""
         if self._is_gone(backend):
             return Fault.GONE
         has_left = backend.node_id in self._stopped_nodes
@@ -164,6 +167,9 @@ class BackendFilter:
         return Fault.UNREACHED if is_unreached or has_left or backend.is_fallback else None
 
     def _is_gone(self, backend: Backend) -> bool:
+        """Return whether the backend's task has stopped, is not ready, or was withdrawn."""
+        # A plain backend, such as a standalone container, has DNS names but gets no service's
+        # traffic.
         if backend.node_id == self._node_id and not backend.is_plain:
             has_stopped = (
                 self._serving_here is not None and backend.task_id not in self._serving_here

@@ -1,7 +1,8 @@
-"""A core that leaves backends out of the leader's data plane.
+"""Keeps a copy of the leader's network configuration without its faulty backends.
 
-Its cost is proportional to the changes, and not to the size of the plane.  The endpoints of the
-omitted backends stay, so a node that turns out to be alive is reachable at once.
+That configuration is called the *plane* (`DataPlane`).  This module does no I/O, and the cost of an
+update is proportional to the change, not to the size of the plane.  The endpoints of the omitted
+backends stay, so a node that turns out to be alive is reachable at once.
 """
 
 import enum
@@ -19,7 +20,7 @@ _ID = attrgetter("id")
 _TASK_ID = attrgetter("task_id")
 #: A search for one backend takes about as long as reading this many backends in a row.
 _SEARCH_COST = 50
-#: A service in one of its networks.
+#: Identifies a service in one of its networks.
 _MembershipKey = tuple[ServiceID, NetworkID]
 
 
@@ -31,7 +32,7 @@ class Fault(enum.Enum):
     #: Gossip reports its node dead, though only the daemon may have died.  The backend stays if all
     #: the others are silent too.
     SILENT = enum.auto()
-    #: It may be unreachable.  The backend stays if the service has no better one in that network.
+    #: The backend may be unreachable.  It stays if the service has no better one in that network.
     UNREACHED = enum.auto()
 
 
@@ -134,10 +135,11 @@ class FilteredPlane:
 
 
 def _keep_best_backends(part: ServiceNetwork, faults: Mapping[Backend, Fault]) -> ServiceNetwork:
-    """Return `part` with only its best backends.
+    """Return `part`, a service in one of its networks, with only its least faulty backends.
 
     Omitted backends that may still run are listed as `avoided`, so their own names still resolve.
     """
+    # With `has_lease`, the task on a silent node may already have been replaced on another node.
     tolerable = (Fault.UNREACHED,) if part.has_lease else (Fault.UNREACHED, Fault.SILENT)
     kept_fault = None
     # If every backend is faulty, those with the mildest tolerable fault stay.

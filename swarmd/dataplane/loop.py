@@ -1,7 +1,13 @@
-"""Receives this node's data plane, removes dead backends, and passes it to the network loops.
+"""Receives this node's network configuration, and passes it to the loops that apply it.
 
-The store and the sessions decide which endpoints exist; gossip can only remove backends.  While no
-leader answers, the node keeps its last data plane.
+That configuration is called the *plane* (`DataPlane`): the node's networks, their services, and the
+services' backends.  Dead backends are removed from it first.  Only the leader decides which
+endpoints exist; gossip can only remove backends.  While no leader answers, the node keeps its last
+plane.
+
+A node *withdraws* a stopping task by telling the other nodes to send it no new connections.  A
+*standalone* container is one that is in a cluster network, but belongs to no service.
+`BackendFilter.told` is the plane as the leader sent it, with the dead backends still in it.
 """
 
 import asyncio
@@ -163,6 +169,7 @@ class DataPlanes:
     async def run(self) -> None:
         """Run the data plane's loops until cancelled.  Interfaces and rules stay in place."""
         async with asyncio.TaskGroup() as group:
+            # These loops start later, and only if the node needs them.
             self._group_for_standalone = self._group_for_mailbox = self._group_for_proxy = group
             self._run_proxy()
             for name, run in (
@@ -198,6 +205,7 @@ class DataPlanes:
             group.create_task(self._ports.supervise("extended bridges", join))
 
     def _run_proxy(self) -> None:
+        """Start the reverse proxy's loops if they are needed, unless they run already."""
         group = self._group_for_proxy
         if group is not None and self.proxy.is_needed:
             self._group_for_proxy = None
@@ -205,6 +213,7 @@ class DataPlanes:
             group.create_task(self._ports.supervise("table of routes", self.proxy.poll))
 
     def _poll_if_behind_nat(self, node_id: NodeID) -> None:
+        """Start polling the leader for withdrawals, if other nodes cannot connect to this one."""
         group = self._group_for_mailbox
         if group is not None and self._delivery.is_behind_nat(self.node(node_id)):
             self._group_for_mailbox = None
@@ -215,7 +224,7 @@ class DataPlanes:
         """Handle the leader's newest plane."""
         self._backends.take(plane)
         self._poll_if_behind_nat(plane.node_id)
-        segmented = split(plane)
+        segmented = split(plane)  # Each subnet of an overlay becomes a network of its own.
         self._prober.follow(segmented)
         self._tunnel_prober.follow(segmented)
         self._waker.follow(plane)
@@ -238,6 +247,7 @@ class DataPlanes:
                     self._mesh.resync()
 
     def _distribute_plane(self) -> None:
+        """Pass the plane, without its dead backends, to all network loops."""
         plane = self._backends.plane()
         if plane is None:
             return
@@ -290,6 +300,7 @@ class DataPlanes:
         return await self.open_requests.answer(peer, payload)
 
     async def _withdraw(self, node_id: NodeID, withdrawn: Withdrawn) -> None:
+        """Stop sending traffic to a peer's tasks.  Raises UnavailableError after a timeout."""
         task_ids = dict.fromkeys(withdrawn.task_ids)
         self._backends.withdraw(node_id, task_ids)
         self._distribute_plane()
@@ -315,7 +326,7 @@ class DataPlanes:
         await self._mesh.forget_closed(addresses)
 
     def _are_unserved(self, service_ids: Set[ServiceID]) -> bool:
-        """Whether this node knows that it refuses the clients of all these services."""
+        """Whether this node knows that none of these services accepts new connections."""
         plane = self._backends.plane()
         return bool(service_ids and plane and not plane.takes_clients(service_ids))
 

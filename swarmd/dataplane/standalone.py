@@ -1,11 +1,13 @@
 """Reports this node's standalone containers in cluster networks to the leader.
 
-The loop is level-triggered.  The node lists the engine's containers when one is added or removed,
-and every half minute.  It sends the leader the full list after a change and in each new session.
-An outage of swarmd, the engine, the host or a manager therefore loses nothing: containers keep
-their addresses, and the addresses of removed containers are freed.
+A *standalone* container belongs to no service, as one from `docker run --network`.  The node lists
+the engine's containers when one is added or removed, and every half minute.  It sends the leader
+the full list after a change and in each new session.  An outage of swarmd, the engine, the host or
+a manager therefore loses nothing: containers keep their addresses, and the addresses of removed
+containers are freed.
 
 A new endpoint is the exception, because its address must be reserved before the engine creates it.
+The *plane* (`DataPlane`) is the network configuration that the leader sends to this node.
 """
 
 import asyncio
@@ -69,7 +71,7 @@ ATTACH_S: Seconds = 20.0
 #: The pause between two attempts to reach a leader.
 RETRY_S: Seconds = 0.2
 
-#: Docker's error has the same text.
+#: The start of the error for a failed attachment.  Docker's error has the same text.
 _FAILED = "attaching to network failed"
 _NEEDS_LEADER = "Only the swarm's leader can assign an address: run `swarmd doctor`"
 
@@ -119,12 +121,13 @@ class StandaloneLoop:
         self._reserved: dict[Reserved, None] = {}
         #: The node-local networks of each container that is being created.
         self._local_networks: dict[TaskID, list[NodeLocal]] = {}
-        #: A new container may ask for the address of an existing one, its holder.  This has the
-        #: holders for each container that is being created, by network.
+        #: A new container may ask for the address of an existing container, which is called the
+        #: *holder* of that address.  This maps each container that is being created to its holders,
+        #: by network.
         self._address_holders: dict[TaskID, dict[NetworkID, TaskID]] = {}
         #: Held during each call to the leader, so that no report is older than a reservation.
         self._report_lock = asyncio.Lock()
-        self._bell = Bell()
+        self._wakeup = Bell()
 
     # -- events
 
@@ -137,18 +140,18 @@ class StandaloneLoop:
         if plane.networks == before.networks:
             return
         if attachable(before) != attachable(plane):
-            self._bell.ring()
+            self._wakeup.ring()
         self._update_tasks()
 
     def on_session(self, session: tuple[str, str]) -> None:
         """Report through this session, a pair of the leader's address and an id, from now on."""
         self._session = session
-        self._bell.ring()
+        self._wakeup.ring()
 
     def resync(self) -> None:
         """Schedule a check, because a container was created, removed, started or stopped."""
         if attachable(self._plane):
-            self._bell.ring()
+            self._wakeup.ring()
 
     def resync_all(self) -> None:
         """Report all containers again: managers may have dropped them in an engine outage."""
@@ -161,7 +164,8 @@ class StandaloneLoop:
         """Check and report the containers until cancelled."""
         pause_s: Seconds | None = None
         while True:
-            if not await self._bell.wait(pause_s):
+            was_woken = await self._wakeup.wait(pause_s)
+            if not was_woken:
                 # An event may have been missed, or another program may have removed the rules.
                 self._inspected = {}
                 self._writer.forget()
@@ -230,7 +234,7 @@ class StandaloneLoop:
             self._reported = report
             self._misplaced = unpack(answer, Misplaced).places
             if self._misplaced:
-                self._bell.ring()
+                self._wakeup.ring()
 
     async def _list_containers(self, plane: DataPlane) -> Sequence[Container]:
         names = [
@@ -403,12 +407,12 @@ class StandaloneLoop:
         )
 
     def release(self, identity: TaskID) -> None:
-        """End the reservation from `attach`.  From now on the engine's endpoints count."""
+        """End the reservation from `attach`.  An address now stays only if a container has it."""
         for reserved in [entry for entry in self._reserved if entry.id == identity]:
             del self._reserved[reserved]
         self._address_holders.pop(identity, None)
         self._ports.local.release(self._local_networks.pop(identity, []))
-        self._bell.ring()
+        self._wakeup.ring()
 
     @property
     def networks(self) -> Sequence[PlaneNetwork]:

@@ -1,8 +1,11 @@
-"""Receives this node's data plane from the leader, one session's stream at a time.
+"""Receives this node's network configuration from the leader, as a stream of changes.
 
-The node keeps its plane when a stream ends, and the next stream brings only what it lacks.
-Every few seconds the leader sends the expected digest.  If the local digest differs, a change was
-missed, and the node requests the whole plane again.
+That configuration is called the *plane* (`DataPlane`).  It is sent in *parts*, one for each node,
+network, endpoint, service and backend, and the *mirror* is this node's copy of the parts.  The node
+keeps its mirror when a stream ends.  To resume, it groups the parts into *shards* and sends the
+checksum of each shard, so that the leader sends only the shards that differ.  Every few seconds the
+leader sends the expected digest of all parts.  If the local digest differs, a change was missed,
+and the node requests the whole plane again.
 """
 
 import asyncio
@@ -64,12 +67,14 @@ class PlaneStream:
         self._session: tuple[str, str] | None = None
         self._new_session = asyncio.Event()
         #: Whether the session's leader accepts a `PlaneRequest`.
-        self._resumes = False
+        self._can_resume = False
         self._mirror = PlaneMirror()
-        #: The mirror's shards, or None if they have not been computed since it changed.
+        #: The parts of each shard, by the shard's checksum.  It is None if the shards have not been
+        #: computed since the mirror changed.
         self._shards: Mapping[int, Sequence[Part]] | None = None
         #: The earliest time, on the loop's clock, at which the whole plane is requested again.
         self._next_reload_at = 0.0
+        #: The growing pause between two requests for the whole plane.
         self._reload_backoff = Backoff(uniform, first_s=ANEW_S, most_s=ANEW_MOST_S)
 
     def on_session(self, session: tuple[str, str], *, resumes: bool = False) -> bool:
@@ -77,7 +82,7 @@ class PlaneStream:
         if session == self._session:
             return False
         self._session = session
-        self._resumes = resumes
+        self._can_resume = resumes
         self._new_session.set()
         return True
 
@@ -109,12 +114,11 @@ class PlaneStream:
                     "lost the leader's network updates, subscribing again",
                     extra={"reason": str(error)},
                 )
-            await asyncio.sleep(AGAIN_S)
+            await asyncio.sleep(AGAIN_S)  # Pause before subscribing again.
 
     async def _build_request(self, session_id: str) -> tuple[str, bytes]:
         """Return the method and payload that subscribe.  Reset the mirror unless it is resumed."""
-        # `is_right` is None until a digest has been compared.
-        if self._resumes and self._mirror.is_right is not False:
+        if self._can_resume and not _has_wrong_digest(self._mirror):
             if self._shards is None:
                 self._shards = await _compute_shards(self._mirror)
             if 0 < len(self._shards) <= MOST_SHARDS:
@@ -125,7 +129,10 @@ class PlaneStream:
         return methods.DATA_PLANE, session_id.encode()
 
     def _apply(self, change: PlaneChange) -> DataPlane | None:
-        if change.node_id:  # This is the first message of the stream that changes the mirror.
+        """Apply a message to the mirror, and return the new plane if there is one to pass on."""
+        # Only the first message of the leader's answer to a subscription carries `node_id`.  That
+        # message also names the outdated shards, whose parts must be removed.
+        if change.node_id:
             shards = self._shards or {}
             self._shards = None
             change = with_removals(change, shards)
@@ -139,17 +146,25 @@ class PlaneStream:
         now = asyncio.get_running_loop().time()
         if mirror.is_right:
             self._reload_backoff.reset()
-        if mirror.is_right is not False or now < self._next_reload_at:
+        if not _has_wrong_digest(mirror) or now < self._next_reload_at:
             return False
         self._next_reload_at = now + self._reload_backoff.next_s()
         self._repairs.repaired(["this node's view of the swarm's networks"], now)
         return True
 
 
+def _has_wrong_digest(mirror: PlaneMirror) -> bool:
+    """Return whether the leader's last digest differed from the mirror's."""
+    # `is_right` is None until the leader has sent a digest.
+    return mirror.is_right is False
+
+
 async def _compute_shards(mirror: PlaneMirror) -> Mapping[int, Sequence[Part]]:
+    """Group the mirror's parts into shards, and return each shard's parts by its checksum."""
     shards: Shards[Part] = Shards()
     for number, part in enumerate(mirror.parts(), 1):
-        shards.add(place_of(part), digest_of(part), part)
+        network_id = place_of(part)
+        shards.add(network_id, digest_of(part), part)
         if number % _PARTS_PER_BATCH == 0:
             await asyncio.sleep(0)
     return dict(shards)

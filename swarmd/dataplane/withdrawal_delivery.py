@@ -1,7 +1,8 @@
 """Delivers withdrawals to other nodes: directly, or through the leader if they are behind NAT.
 
-Nobody can connect to a node behind NAT, so it long-polls a mailbox in the leader's memory.  Its next
-poll confirms what it has applied, and the leader then answers the sender.
+A *withdrawal* tells a node to send no new connections to some stopping tasks.  Nobody can connect
+to a node behind NAT, so it long-polls a mailbox in the leader's memory.  That node's next poll
+confirms the withdrawals that it has applied, and the leader then answers the sender.
 """
 
 import asyncio
@@ -52,8 +53,8 @@ class Mailboxes:
     """The leader's mailboxes.  A notice is kept only while its sender waits."""
 
     def __init__(self) -> None:
-        #: The bell that wakes the poll of each node that polls.
-        self._bells: dict[str, Bell] = {}
+        #: For each node that polls, the signal that wakes its waiting poll.
+        self._poll_wakeups: dict[str, Bell] = {}
         #: The receiver and the notice of each post, keyed by the event that confirms it.
         self._waiting: dict[asyncio.Event, tuple[NodeID, Notice]] = {}
 
@@ -63,11 +64,11 @@ class Mailboxes:
             raise UnavailableError("the withdrawal is too large for a mailbox")
         posted = unpack(payload, Notice)
         confirmed = asyncio.Event()
-        if posted.node_id not in self._bells:
+        if posted.node_id not in self._poll_wakeups:
             raise UnavailableError(f"node {posted.node_id} does not poll this manager")
         notice = Notice(node_id=NodeID(peer.node_id), withdrawn=posted.withdrawn)
         self._waiting[confirmed] = posted.node_id, notice
-        self._bells[posted.node_id].ring()
+        self._poll_wakeups[posted.node_id].ring()
         try:
             await confirmed.wait()
         finally:
@@ -81,13 +82,13 @@ class Mailboxes:
             if notice in applied:
                 confirmed.set()
         bell = Bell()
-        self._bells[peer.node_id] = bell
+        self._poll_wakeups[peer.node_id] = bell
         try:
             if not self._unconfirmed(peer):
                 await bell.wait(POLL_S)
         except asyncio.CancelledError:
-            if self._bells.get(peer.node_id) is bell:
-                del self._bells[peer.node_id]
+            if self._poll_wakeups.get(peer.node_id) is bell:
+                del self._poll_wakeups[peer.node_id]
             raise
         return pack(_round_robin(self._unconfirmed(peer).values()))
 

@@ -1,8 +1,10 @@
 """Announces tasks that no longer serve to all nodes that may send them traffic, and waits.
 
-The leader's data plane carries the same information, but later.  This node knows of a stop or crash
-first, and must not send the stop signal before the others have updated their tables.  So it
-notifies its peers directly.  A withdrawal can only remove backends, and only the sender's own.
+Such an announcement is called a *withdrawal*.  The *plane*, which is the network configuration that
+the leader sends to each node, carries the same information, but later.  This node knows of a stop
+or crash first, and must not send the stop signal before the other nodes have updated their load
+balancing rules.  So it notifies its peers directly.  A withdrawal can only remove backends, and
+only the sender's own.
 
 The node waits for live peers.  It also waits for a peer whose daemon is restarting, because its
 kernel still sends to the task.  It skips hosts that are down.
@@ -40,8 +42,8 @@ class Withdrawn(Record, frozen=True, kw_only=True):
     """Tasks of the sending node that must get no new connections."""
 
     task_ids: tuple[TaskID, ...]
-    #: The tasks' services.  This is empty if any of them is unknown, in a mailbox's notice, and in
-    #: a message from a node older than 0.4.
+    #: The tasks' services.  This is empty if any of them is unknown, in a message that goes through
+    #: the leader to a node behind NAT, and in a message from a node older than 0.4.
     service_ids: tuple[ServiceID, ...] = ()
 
 
@@ -57,7 +59,7 @@ class Withdrawals:
         self._next_batch: dict[TaskID, tuple[PlaneNode, ...]] = {}
         #: The tasks being announced, each with an event that is set once all peers are done.
         self._pending: dict[TaskID, asyncio.Event] = {}
-        self._bell = Bell()
+        self._wakeup = Bell()
         #: When gossip reported each dead node, on the loop's clock.
         self._dead_since: dict[NodeID, Seconds] = {}
         #: The timeouts of the announcements in progress to each node, oldest first.
@@ -81,7 +83,7 @@ class Withdrawals:
             if peers and task_id not in self._pending:
                 self._next_batch[task_id] = peers
                 self._pending[task_id] = asyncio.Event()
-                self._bell.ring()
+                self._wakeup.ring()
 
     async def heard(self, task_id: TaskID) -> None:
         """Wait until every peer has acknowledged the task's withdrawal or timed out."""
@@ -92,7 +94,7 @@ class Withdrawals:
         """Send the announcements in batches until cancelled."""
         async with asyncio.TaskGroup() as group:
             while True:
-                await self._bell.wait()
+                await self._wakeup.wait()
                 gathered = self._next_batch
                 self._next_batch = {}
                 group.create_task(self._announce_batch(gathered))
@@ -126,6 +128,7 @@ class Withdrawals:
                 DEAD_S if peer.id in self._dead_since else TOLD_S
             ) as peer_timeout:
                 timeouts[peer_timeout] = None
+                # An empty reason means that the peer has confirmed.
                 while reason:
                     reason = await self._try_to_notify(peer, withdrawn, peer_timeout, started_at)
         except TimeoutError:

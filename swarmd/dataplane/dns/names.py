@@ -1,8 +1,9 @@
-"""The names in one network, indexed so that a change costs no more than its own records.
+"""Indexes the DNS names of one network, so that a change touches only its own records.
 
-A service's name resolves to its VIP, or to its tasks if it has no VIP (dnsrr).  `tasks.NAME` always
-resolves to the tasks, except for canaries with a share of 0%. A name that several services share
-resolves to all of them.  A task's name counts only if no service has that name.
+A service's name resolves to its virtual IP (VIP), or to its tasks if it has no VIP (dnsrr).
+`tasks.NAME` always resolves to the tasks, except for canaries (tasks of a new version) whose share
+of the traffic is 0%.  A name that several services share resolves to all of them.  A task's name
+counts only if no service has that name.
 
 Source: moby libnetwork/network.go, agent.go (which names an endpoint has).
 """
@@ -52,6 +53,7 @@ class NetworkNames:
         #: The names of services.  An entry without addresses resolves to the service's tasks.
         self._service_names = _Index()
         self._task_names = _Index()
+        #: The owners of each address, for reverse lookups (PTR records).
         self._pointers = _Index()
         #: Cached answers by name and stack.  Only names that exist are cached, until they change.
         self._answers: dict[str, dict[str, tuple[str, ...]]] = {}
@@ -139,6 +141,7 @@ class NetworkNames:
         return f"{name}.{self.network.name}"
 
     def _collect(self, name: str, stack: str) -> tuple[str, ...] | None:
+        """Look up a name without the cache: first among the services, then among the tasks."""
         for index in (self._service_names, self._task_names):
             groups: list[Iterable[str]] = []
             for (service_id, task_id), (addresses, _) in sorted(index.get(name, {}).items()):
@@ -161,6 +164,7 @@ class NetworkNames:
         )
 
     def _note_service(self, membership: Membership, *, is_there: bool) -> None:
+        """Add the records of a service itself, or remove them if `is_there` is False."""
         service, part = membership
         owner = (service.id, NO_TASK)
         vips = self.network.virtual_ips(part)
@@ -175,6 +179,7 @@ class NetworkNames:
     def _note_tasks(
         self, service_id: ServiceID, backends: Iterable[Backend], *, is_there: bool
     ) -> None:
+        """Add the records of these tasks, or remove them if `is_there` is False."""
         for backend in backends:
             if names := [name.lower() for name in backend.names]:
                 owners = {(service_id, backend.task_id): (backend.addresses, backend.names[0])}

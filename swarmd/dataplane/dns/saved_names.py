@@ -1,4 +1,8 @@
-"""Passes what the resolver knows on to the standby and to the next daemon."""
+"""Saves the resolver's names, so that they still resolve while the daemon restarts.
+
+The saved names are read by the *standby*, a process that answers DNS queries while the daemon is
+stopped, and by the next daemon.
+"""
 
 import asyncio
 import contextlib
@@ -25,8 +29,8 @@ class SavedNames:
     ) -> None:
         self._resolver = resolver
         self._standby = standby
-        self._bell = Bell()
-        self.note_change = self._bell.ring
+        self._wakeup = Bell()
+        self.note_change = self._wakeup.ring
         saved = standby.take() if standby else b""
         with contextlib.suppress(SwarmError):
             if saved:
@@ -39,7 +43,7 @@ class SavedNames:
         while True:
             self._save(self._resolver.known)
             await asyncio.sleep(_MIN_SAVE_INTERVAL_S)
-            await self._bell.wait()
+            await self._wakeup.wait()
 
     def forget(self) -> None:
         """Delete the saved names, because the node has left."""

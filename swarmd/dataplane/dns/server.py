@@ -1,8 +1,12 @@
-"""The node's resolver, on the node's own address in each of its networks.
+"""Runs the node's DNS resolver, on the node's own address in each of its networks.
 
-The first answer to a task is held for up to a second, until the task's VIP table is written.  That
-way a name that resolves has a working VIP behind it.  The resolver answers every query, because a
-container whose server does not answer waits four seconds before it asks the next one.
+The first answer to a task is held for up to a second, until the rules for services' virtual IPs
+(VIPs) are written in the task's container.  That way a name that resolves has a working VIP behind
+it.  The resolver answers every query, because a container whose server does not answer waits four
+seconds before it asks the next one.
+
+The names come from the *plane* (`DataPlane`), the network configuration that the leader sends to
+this node.  An *asker* is a local task in its role as a DNS client.
 """
 
 import asyncio
@@ -65,7 +69,7 @@ class _Question(msgspec.Struct, frozen=True):
 
 
 class Known(Record, frozen=True, kw_only=True):
-    """All that a resolver's answers depend on."""
+    """The state that a resolver's answers depend on, which is saved for its successor."""
 
     plane: DataPlane
     servers: tuple[str, ...] = ()
@@ -109,7 +113,7 @@ class Resolver:
         self._addresses: tuple[str, ...] = ()
         #: The addresses that could not be bound, each with the reason.
         self._unbound: dict[str, str] = {}
-        self._bell = Bell()
+        self._wakeup = Bell()
         self._group: asyncio.TaskGroup | None = None
         #: The tasks that have had their first answer.
         self._answered_tasks: set[TaskID] = set()
@@ -127,7 +131,7 @@ class Resolver:
         self._zone = self._zones.of(plane)
         self._answered_tasks &= {asker.task_id for asker in self._zone.askers.values()}
         self._addresses = own_addresses(plane)
-        self._bell.ring()
+        self._wakeup.ring()
 
     @property
     def known(self) -> Known | None:
@@ -163,7 +167,7 @@ class Resolver:
                 self._group = group
                 while True:
                     is_all_bound = await self._bind(bound)
-                    await self._bell.wait(None if is_all_bound else _BIND_RETRY_INTERVAL_S)
+                    await self._wakeup.wait(None if is_all_bound else _BIND_RETRY_INTERVAL_S)
         finally:
             self._group = None
             for listening in bound.values():
@@ -201,6 +205,7 @@ class Resolver:
             self._send(question, send)
 
     async def _hold(self, task_id: TaskID, question: _Question, send: Send) -> None:
+        """Answer a task's first query once its VIP rules are written, or after `HOLD_S`."""
         try:
             async with asyncio.timeout(HOLD_S):
                 await self._wait_until_written(task_id)
@@ -215,6 +220,7 @@ class Resolver:
         self._send(question, send)
 
     def _send(self, question: _Question, send: Send) -> None:
+        """Answer a query, or forward it to the host's name servers if its name is external."""
         found = self._look_up(question)
         reply = question.reply(found)
         asker = self._zone.askers.get(question.source)
@@ -251,4 +257,5 @@ class Resolver:
         # every second rotation.
         if query.kind == A:
             self._rotation += 1
-        return Found(found.rcode, Answer(turned(found.answer.addresses, self._rotation)))
+        rotated_addresses = turned(found.answer.addresses, self._rotation)
+        return Found(found.rcode, Answer(rotated_addresses))

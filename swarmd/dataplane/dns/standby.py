@@ -1,8 +1,9 @@
 """A process that answers containers' queries while swarmd restarts or waits for its unlock key.
 
-The daemon keeps what its resolver knows in a file in memory, and starts this process when it stops.
-After a crash, systemd starts it instead.  The next daemon begins with the same file, so it needs no
-leader to take over.  The standby and the daemon can listen at the same time.
+This process is called the *standby*.  The daemon keeps its resolver's names in a file in memory,
+and starts this process when it stops.  After a crash of the daemon, systemd starts the standby
+instead.  The next daemon begins with the same file, so it needs no leader to take over.  The
+standby and the daemon can listen at the same time.
 
 The process ends soon after another daemon has opened gossip's port, which every version does.  An
 older daemon cannot share the resolver's port, and binds it once this process has ended.  The

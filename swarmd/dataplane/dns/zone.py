@@ -9,6 +9,9 @@ A stack's own services come first: if several stacks have a service `db`, a task
 resolves `db` to that stack's service.  Other names that services share resolve to all of them.
 
 Each name may have the network's name as a suffix, as in `db.backend`.
+
+A `Zone` has all names of this node's networks.  It is built from the *plane* (`DataPlane`), the
+network configuration that the leader sends to this node.
 """
 
 import ipaddress
@@ -73,7 +76,7 @@ class Zones:
 
     def __init__(self) -> None:
         self._plane = DataPlane()
-        self._here: TasksHere = {}
+        self._local_endpoints: TasksHere = {}
         self._zone = NO_ZONE
 
     def of(self, plane: DataPlane) -> Zone:
@@ -90,11 +93,11 @@ class Zones:
         for (service_id, network_id), _, membership in changed_memberships(old_plane, plane):
             if network_id in networks:
                 networks[network_id].set(service_id, membership)
-        local_endpoints = tasks_here(self._here, old_plane, plane)
-        if not is_same_networks or local_endpoints is not self._here:
+        local_endpoints = tasks_here(self._local_endpoints, old_plane, plane)
+        if not is_same_networks or local_endpoints is not self._local_endpoints:
             askers = _index_askers(plane, local_endpoints)
         self._plane = plane
-        self._here = local_endpoints
+        self._local_endpoints = local_endpoints
         self._zone = Zone(askers, networks)
         return self._zone
 

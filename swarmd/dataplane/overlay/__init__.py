@@ -1,10 +1,10 @@
 """Networks between nodes, each an engine bridge with one VXLAN port.
 
-The invariant is that the node's networks converge to the newest data plane, whatever state they are
-found in.  Each round of `loop` observes the engine and the kernel, `plan` computes the changes from
-that snapshot, and `apply` carries them out.  The next round therefore completes one that was
-interrupted, and undoes what other programs have changed.  Nothing is removed before the first plane
-has arrived.
+The invariant is that the node's networks converge to the newest *plane* (the network configuration
+that the leader sends to this node), whatever state they are found in.  Each round of `loop`
+observes the engine and the kernel, `plan` computes the changes from that snapshot, and `apply`
+carries them out.  The next round therefore completes a round that was interrupted, and undoes what
+other programs have changed.  Nothing is removed before the first plane has arrived.
 
 observed          a snapshot of the node's networks in the engine and the kernel (pure)
 entries           forwarding and neighbour entries of a VXLAN port (pure)

@@ -1,7 +1,8 @@
-"""Observes the node's networks and applies a plan, through the ports.
+"""Reads the node's overlay networks from the engine and the kernel, and applies a plan to them.
 
-This module decides only how to handle the engine's refusals.  The engine keeps a network while
-containers are attached, and refuses a subnet that it already uses.  Other networks are unaffected.
+The plan comes from the module `plan`.  This module decides only how to handle the engine's
+refusals.  The engine keeps a network while containers are attached, and refuses a subnet that it
+already uses.  A refusal of one network does not affect the other networks.
 """
 
 import logging
@@ -130,7 +131,8 @@ async def leave(engine: Engine, kernel: Kernel) -> None:
     Standalone containers keep running without them.  Raises EngineError if other containers are
     still attached or the engine does not answer, and OSError if the kernel refuses.
     """
-    # A bridge that swarmd has rebuilt outlasts its network, so one round may not be enough.
+    # The engine does not delete a bridge that swarmd has rebuilt.  Such a bridge is deleted only in
+    # the round after its network, so one round may not be enough.
     for _ in range(_LEAVE_ROUNDS):
         observed = await observe(engine, kernel)
         await write_rules(kernel, DataPlane(), observed)

@@ -1,4 +1,8 @@
-"""The network settings that a task's container is created with."""
+"""Computes the network settings that a task's container is created with.
+
+The settings follow from the *plane* (`DataPlane`), the network configuration that the leader sends
+to this node.
+"""
 
 from collections.abc import Container, Sequence
 from itertools import islice
@@ -29,6 +33,7 @@ def task_networks(plane: DataPlane, task_id: TaskID) -> TaskNetworks:
     ]
     if not attachments:
         return TaskNetworks()
+    # Earlier networks get a higher gateway priority, and the ingress network gets the highest.
     count = len(attachments)
     first_network, _ = attachments[0]
     return TaskNetworks(

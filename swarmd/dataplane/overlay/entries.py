@@ -1,7 +1,9 @@
 """Computes changes to the forwarding and neighbour entries of a VXLAN port.
 
-A changed entry is replaced, never deleted first, so a MAC address that moves to another node stays
-reachable.
+A neighbour entry maps an IP address to a MAC address, and a forwarding entry maps a MAC address to
+a node.  Both follow from the *plane* (`DataPlane`), the network configuration that the leader sends
+to this node.  A changed entry is replaced, never deleted first, so a MAC address that moves to
+another node stays reachable.
 """
 
 from collections.abc import Container, Iterator, Mapping
@@ -57,7 +59,8 @@ class Moved(msgspec.Struct, frozen=True):
 def moved(before: DataPlane, wanted: DataPlane) -> Moved | None:
     """Return the lines for tasks that came or went, and for nodes that joined.
 
-    Return None if anything else has changed, which calls for a full round.
+    Return None if anything else has changed, so that the caller must read the kernel's state and
+    plan anew.
     """
     planes = narrowed(before, wanted)
     if planes is None or _needs_tunnel(*planes):

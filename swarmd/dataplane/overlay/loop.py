@@ -72,7 +72,7 @@ class OverlayLoop:
         self._engine = engine
         self._kernel = kernel
         self._repairs = repairs or Repairs()
-        self._pace = Pace(PERIOD_S)
+        self._check_interval = Pace(PERIOD_S)
         #: Called after a round that created or repaired bridges, so that what depends on them can
         #: be repaired too.
         self._on_made = on_made
@@ -91,7 +91,7 @@ class OverlayLoop:
         self._plane: DataPlane | None = None
         #: tasks whose containers run here
         self._tasks: Sequence[LocalTask] = ()
-        self._bell = Bell()
+        self._wakeup = Bell()
         #: Whether the next wake-up must run a full round, whatever caused it.
         self._is_round_due = True
         #: The networks that were set up at the end of the last full round.
@@ -111,11 +111,11 @@ class OverlayLoop:
         self._round_ended = Broadcast()
 
     def follow(self, plane: DataPlane) -> None:
-        """Set the newest data plane, split into segments."""
+        """Set the newest plane, in which each subnet of an overlay must be a network of its own."""
         before = self._plane
         self._plane = plane
         if before is None or _overlay_inputs(plane) != _overlay_inputs(before):
-            self._bell.ring()
+            self._wakeup.ring()
 
     def resync(self) -> None:
         """Request a full check, such as after a restart of the engine or a network's removal."""
@@ -124,7 +124,7 @@ class OverlayLoop:
 
     def _request_round(self) -> None:
         self._is_round_due = True
-        self._bell.ring()
+        self._wakeup.ring()
 
     def follow_tasks(self, tasks: Sequence[LocalTask]) -> None:
         """Set all running tasks of this node that have addresses in cluster networks.
@@ -162,7 +162,7 @@ class OverlayLoop:
         now = asyncio.get_running_loop().time
         next_round_at = now()
         while True:
-            await self._bell.wait(pause_s)
+            await self._wakeup.wait(pause_s)
             if self._plane is not None:
                 is_due = self._is_round_due or now() >= next_round_at
                 self._is_round_due = False
@@ -339,7 +339,7 @@ class OverlayLoop:
             )
             # A refused network is not retried until a caller asks for it or the period is over.
             is_complete = outcome.is_tidy and not (self.tunnel.problem or self._exposed)
-            pause_s = self._pace.pause_after(now - started_at) if is_complete else AGAIN_S
+            pause_s = self._check_interval.pause_after(now - started_at) if is_complete else AGAIN_S
             if any(network.links or network.cut_off for network in work.networks):
                 self._on_made()
         self._notify_waiters()

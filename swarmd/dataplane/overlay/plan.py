@@ -1,12 +1,14 @@
 """Plans the changes that bring this node's overlay networks to the desired state.
 
 On each node that needs it, an overlay is an ordinary engine network with the `bridge` driver, and
-its bridge has one VXLAN port.  The port neither floods nor learns.  For every endpoint on another
-node it has one forwarding entry (MAC address → node) and one neighbour entry (address → MAC
-address), from which it answers ARP requests.  It drops unknown and broadcast frames.
+its bridge has one VXLAN port.  The port neither floods frames nor learns MAC addresses.  For every
+endpoint on another node it has one forwarding entry (MAC address → node) and one neighbour entry
+(address → MAC address), from which it answers ARP requests.  It drops unknown and broadcast frames.
 
-The plan is idempotent, and an interrupted run can be resumed after any step.  It changes only
-objects that carry swarmd's names or labels.
+The desired state, `wanted`, is the network configuration that the leader sends to this node.  A
+network is *open* if the engine does not filter the packets that reach it, and *guarded* if swarmd's
+own firewall rules keep other hosts out.  The plan is idempotent, and an interrupted run can be
+resumed after any step.  It changes only objects that carry swarmd's names or labels.
 """
 
 import ipaddress
@@ -59,7 +61,7 @@ class NetworkWork(msgspec.Struct, frozen=True, kw_only=True):
     bridge: str = ""
     #: Why the network must not be created on this node, if so.  There is no other work then.
     refusal: str = ""
-    #: The ids of its engine networks that have wrong settings, and must be removed.
+    #: The ids of this overlay's engine networks that have wrong settings, and must be removed.
     removed: tuple[str, ...] = ()
     #: The body of the request that creates the network, or empty if the network exists.
     body: bytes = b""
@@ -98,8 +100,9 @@ class Removal(msgspec.Struct, frozen=True, kw_only=True):
     leaves_bridge: bool = False
     #: Whether a wanted network has its VXLAN id or subnet, which proves that this one is gone.
     is_replaced: bool = False
-    #: Whether it extends a bridge. swarmd has then connected its standalone containers, which must
-    #: be able to start without it.
+    #: Whether the network extends a Docker bridge network of this host (see `_bridge_members`).
+    #: swarmd has then connected the bridge's containers to it, and must disconnect them, so that
+    #: they can start without the network.
     is_extension: bool = False
 
 
@@ -197,6 +200,7 @@ def _plan_network(
     *,
     is_guarded: bool,
 ) -> NetworkWork:
+    """Plan the changes for one network: create it, reuse and repair it, or refuse it."""
     own_addresses = network.node_addresses(wanted.node_id)
     bridge = bridge_name(network.vni)
     port = vxlan_name(network.vni)
@@ -266,7 +270,8 @@ def _plan_network(
 def _build_request(
     network: PlaneNetwork, own_addresses: Sequence[str], mtu: int, engine: Quirks
 ) -> BridgeNetwork:
-    # An engine that uses nftables drops traffic between segments, and no rule of swarmd's could
+    # A network with several subnets has one *segment*, with its own bridge, for each subnet.  An
+    # engine that uses nftables drops traffic between segments, and no rule of swarmd's could
     # override that.
     is_routed = bool(network.segments) and engine.has_nftables
     return BridgeNetwork(

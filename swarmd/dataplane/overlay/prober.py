@@ -1,4 +1,8 @@
-"""Probes the other nodes through the cluster's networks, as the core (`reachability`) decides."""
+"""Probes the other nodes through the cluster's networks, at the times that `reachability` sets.
+
+The nodes come from the *plane* (`DataPlane`), the network configuration that the leader sends to
+this node.
+"""
 
 import asyncio
 import logging
@@ -47,9 +51,11 @@ class Prober:
         self._plane = DataPlane()
         #: The nodes that gossip reports dead, which are not probed.
         self._dead: set[NodeID] = set()
-        self._closed: Members[NodeID] = Members()
-        self._silent: Members[NodeID] = Members()
-        self._bell = Bell()
+        #: The nodes to avoid, as last passed to `on_change`.
+        self._avoided_nodes: Members[NodeID] = Members()
+        #: The avoided nodes that have failed to answer a probe, as last logged.
+        self._silent_nodes: Members[NodeID] = Members()
+        self._wakeup = Bell()
 
     @property
     def warnings(self) -> tuple[str, ...]:
@@ -58,7 +64,7 @@ class Prober:
 
     def list_warnings(self, down: Collection[str]) -> tuple[str, ...]:
         """Return `warnings`, ignoring the nodes in `down`."""
-        silent = (node_id for node_id in self._silent if node_id not in down)
+        silent = (node_id for node_id in self._silent_nodes if node_id not in down)
         nodes = list(filter(None, map(self._plane.node, silent)))
         if not nodes:
             return ()
@@ -74,7 +80,7 @@ class Prober:
         """Yield faults for the nodes that do not answer probes, as many as a report can hold."""
         plane = self._plane
         silent = sorted(
-            filter(None, map(plane.node, self._silent)),
+            filter(None, map(plane.node, self._silent_nodes)),
             key=lambda node: (is_behind_nat(node), node.id),
         )
         for node in silent[:MAX_FAULTS_PER_KIND]:
@@ -122,7 +128,7 @@ class Prober:
         follow = self._reachability.add if joined else self._reachability.follow
         follow(live, asyncio.get_running_loop().time())
         self._report_changes()
-        self._bell.ring()
+        self._wakeup.ring()
 
     async def run(self) -> None:
         """Send probes until cancelled."""
@@ -134,7 +140,7 @@ class Prober:
                 for node_id, address in self._reachability.due(loop.time()):
                     group.create_task(self._probe_node(node_id, address))
                 next_at = self._reachability.next_at()
-                await self._bell.wait(
+                await self._wakeup.wait(
                     None if next_at == math.inf else max(0.0, next_at - loop.time())
                 )
 
@@ -144,25 +150,25 @@ class Prober:
             node_id, asyncio.get_running_loop().time(), is_answered=is_answered
         )
         self._report_changes()
-        self._bell.ring()
+        self._wakeup.ring()
 
     def _report_changes(self) -> None:
-        if self._reachability.silent is not self._silent:
+        if self._reachability.silent is not self._silent_nodes:
             self._log_changes()
-        before = self._closed
-        self._closed = self._reachability.closed
-        if self._closed is not before and self._closed != before:
-            self._on_change(self._closed)
+        before = self._avoided_nodes
+        self._avoided_nodes = self._reachability.closed
+        if self._avoided_nodes is not before and self._avoided_nodes != before:
+            self._on_change(self._avoided_nodes)
 
     def _log_changes(self) -> None:
-        before = self._silent
-        self._silent = self._reachability.silent
-        for node_id in sorted(self._silent - before):
+        before = self._silent_nodes
+        self._silent_nodes = self._reachability.silent
+        for node_id in sorted(self._silent_nodes - before):
             log.warning(
                 "a node does not answer on the overlay networks: run `swarmd doctor`",
                 extra={"node": node_id, "networks": self._kind},
             )
-        for node_id in sorted(before - self._silent):
+        for node_id in sorted(before - self._silent_nodes):
             log.info(
                 "a silent node answers on the overlay networks again, or has left",
                 extra={"node": node_id, "networks": self._kind},

@@ -1,4 +1,4 @@
-"""A core that tracks which nodes are unreachable through the cluster's networks.
+"""Tracks which nodes are unreachable through the cluster's networks.  It does no I/O.
 
 A node behind NAT or a firewall may keep its session and gossip while its VXLAN port is unreachable.
 So each node probes every other through the networks.  Encrypted networks take another path, which is
@@ -7,9 +7,9 @@ probed separately.
 The cost per node is bounded: with more than `PERIOD_S` / `SPACING_S` peers, each is probed less
 often.  A path is called open while it gets traffic, and closed while it is avoided.  One failed
 probe (three queries, see `dataplane.dns.probe`) closes a path, and `_ANSWERS_TO_REOPEN` answers in
-a row reopen it.  Closed paths are paced separately, so that many open ones do not delay their
-probes.  A node that appears later gets no traffic before its first answer.  Nodes known at the
-start are trusted until a probe fails.
+a row reopen it.  Closed paths are paced separately, so that many open paths do not delay the probes
+of the closed paths.  A node that appears later gets no traffic before its first answer.  Nodes
+known at the start are trusted until a probe fails.
 """
 
 import heapq
@@ -34,7 +34,8 @@ SOON_S: Seconds = 0.3
 SPACING_S: Seconds = 0.05
 #: The time between the first probes of new nodes, which get no traffic until they answer.
 FIRST_SPACING_S: Seconds = 0.005
-#: How much later the others may learn of a new node, per node in the swarm (`dispatcher.wakeups`).
+#: The leader tells the other nodes of a new node with a delay (see `dispatcher.wakeups`).  That
+#: delay is estimated as this time multiplied by the number of nodes.
 KNOWN_AFTER_S: Seconds = 0.0005
 _ANSWERS_TO_REOPEN = 3
 

@@ -1,8 +1,13 @@
 """Routes traffic between the segments of an overlay (`model.networking.segments`).
 
+An overlay with several subnets has one *segment*, with its own bridge, for each subnet.  This
+module writes the host's rules for such overlays.  It also writes routes into containers: those to
+the other segments, and the default route where the engine chooses a wrong one.  The input is the
+*plane* (`DataPlane`), the network configuration that the leader sends to this node.
+
 The sender's host routes a packet to the receiver's segment, so requests and replies take different
-paths.  They are therefore not tracked, which also keeps the engine from masquerading them.  A mark
-lets them pass the engine's isolation of bridges.
+paths.  These packets are therefore exempt from connection tracking, which also keeps the engine
+from masquerading them.  A mark lets them pass the engine's isolation of bridges.
 """
 
 import asyncio
@@ -243,8 +248,9 @@ class RouteLoop:
         self._tasks: Sequence[LocalTask] = ()
         #: The routes of each container that needs some.
         self._wanted: dict[TaskID, _Routes] = {}
+        #: The routes that were last written into each container, with or without success.
         self._attempted: dict[TaskID, _Routes] = {}
-        self._bell = Bell()
+        self._wakeup = Bell()
         self._routes_written = Broadcast()
 
     def follow(self, plane: DataPlane) -> None:
@@ -265,7 +271,7 @@ class RouteLoop:
             if (routes := _plan_routes(self._plane, task))
         }
         if self._wanted != self._attempted:
-            self._bell.ring()
+            self._wakeup.ring()
 
     async def written(self, task_id: TaskID) -> None:
         """Wait until a running container's routes were written, or that failed."""
@@ -288,7 +294,7 @@ class RouteLoop:
             self._attempted = wanted
             self._routes_written.notify()
             if wanted == self._wanted:
-                await self._bell.wait(max(0.0, repair_at - now()) if wanted else None)
+                await self._wakeup.wait(max(0.0, repair_at - now()) if wanted else None)
 
     async def _write(self, task_id: TaskID, routes: _Routes) -> None:
         ip = "nsenter", "-t", str(routes.pid), "-n", "--", "ip"

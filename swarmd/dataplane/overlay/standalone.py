@@ -1,7 +1,8 @@
 """Pure functions that describe a node's standalone containers in cluster networks.
 
-swarmd stores nothing about them on the node.  The engine keeps each container's address and aliases
-across restarts.
+A *standalone* container belongs to no service.  The *plane* (`DataPlane`) is the network
+configuration that the leader sends to this node.  swarmd stores nothing about standalone containers
+on the node.  The engine keeps each container's address and aliases across restarts.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence

@@ -1,11 +1,14 @@
-"""The node's WireGuard interface, which carries the encrypted networks and nothing else.
+"""Manages the node's WireGuard interface, which carries the encrypted networks and nothing else.
 
 VXLAN packets of an encrypted network travel between tunnel addresses, so they need this interface.
-Rules drop them on every other interface, in both directions, regardless of routes.
+Rules drop those packets on every other interface, in both directions, regardless of routes.
 
 The key is generated on the node and stays in the kernel (or in `wireguard-go`); other nodes get
 only the public key.  The link exists as long as the node takes part in an encrypted network, even
 while swarmd is stopped.
+
+The networks and peers come from the *plane* (`DataPlane`), the network configuration that the
+leader sends to this node.
 """
 
 import asyncio
@@ -177,6 +180,7 @@ class Tunnel:
         """Write only the settings that differ, because packets in flight are lost during a write."""
         dump = "" if is_new else await self._kernel.output("wg", "show", TUNNEL, "dump")
         interface, *peers = dump.splitlines() or [""]
+        # The dump's first line begins with the private key, the public key and the port.
         if interface.split("\t")[:3] != [self._private_key, self.public_key, str(self.port)]:
             text = f"[Interface]\nPrivateKey = {self._private_key}\nListenPort = {self.port}\n"
             await self._kernel.feed(text, "wg", "addconf", TUNNEL, "/dev/stdin")

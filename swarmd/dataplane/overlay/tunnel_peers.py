@@ -1,8 +1,8 @@
-"""A core that decides which WireGuard peers to add, change and remove.
+"""Decides which WireGuard peers to add, change and remove.  It does no I/O.
 
 A node behind NAT is not reachable at its announced endpoint.  Its keepalives open a path, and
-WireGuard learns the endpoint from them.  So a learned endpoint is kept while packets arrive.
-Unchanged peers are never written, because that can lose packets.
+WireGuard learns the node's real endpoint from those keepalives.  So a learned endpoint is kept
+while packets arrive.  Unchanged peers are never written, because that can lose packets.
 """
 
 from collections.abc import Iterable

@@ -1,8 +1,8 @@
 """Reattaches containers to a rebuilt bridge after the old one was deleted.
 
-The engine does not do this; it only keeps the network while containers are attached.  The host's
-end of a veth pair is found from inside the container, where the interface has a known MAC address
-and reports its peer's index.
+The engine does not reattach containers.  It also refuses to remove the network while containers are
+attached, so the network cannot simply be created again.  The host's end of a veth pair is found
+from inside the container, where the interface has a known MAC address and reports its peer's index.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
