@@ -73,11 +73,12 @@ class SessionMessage(Record, frozen=True, kw_only=True):
     demoted: tuple[Demoted, ...] = ()
     #: the time of the swarm's last recovery or restore; see `Cluster.begun_at`
     begun_at: Timestamp = 0
-    #: which slots have gained or lost their data on this node; the host stores these on its disk
+    #: when this node gained or lost the data of each replica; the host stores these changes on disk
     homes: HomeChanges = NO_CHANGES
-    #: the leases of the node's slots that fail over if the node is lost
+    #: for each replica that fails over if the node is lost, how long it may keep running without
+    #: contact to the leader
     leases: Leases = NO_LEASES
-    #: the running operations in which the node takes part
+    #: the running moves, backups and restores of volumes in which the node takes part
     operations: tuple[Operation, ...] = ()
     #: whether the logs of containers are rotated by default; see `Cluster.rotates_logs`
     rotates_logs: bool = False
@@ -86,11 +87,14 @@ class SessionMessage(Record, frozen=True, kw_only=True):
     #: whether the node may ask for only the missing parts of its data plane (`PlaneRequest`); an
     #: older leader always sends all parts
     resumes_planes: bool = False
-    #: the mirrors in which the node takes part, without the fields that change with each round
+    #: the periodic copies of volumes (*mirrors*) that the node sends or receives, without the
+    #: fields that change with each copy
     mirrors: tuple[Mirror, ...] = ()
-    #: the node's copies of kept volumes; None while the swarm does not record them
+    #: the copies of volumes that the node should have (`storage.stamps`); None while the swarm does
+    #: not record them
     copies: tuple[ExpectedCopy, ...] | None = None
-    #: the snapshots that the node must retain (`SavedHome.snapshot`); None until it has reported a pool
+    #: the snapshots from before releases that the node must retain (`SavedHome.snapshot`); None
+    #: until the node has reported a *pool*, the file system for snapshots
     saves: tuple[str, ...] | None = None
 
     def __repr__(self) -> str:
@@ -103,7 +107,8 @@ class Heartbeat(Record, frozen=True, kw_only=True):
     session_id: str
     engine_reachable: bool
     health: NodeHealth | None = None
-    #: whether the node is being vacated, and is still stopping a task whose slot may fail over
+    #: whether the node is stopping its tasks before a shutdown, and a task that may fail over still
+    #: runs
     is_stopping: bool = False
 
 

@@ -1,4 +1,9 @@
-"""The cluster's one record, named "default", with its settings, root of trust and keys."""
+"""The cluster's one record, named "default", with its settings, root of trust and keys.
+
+*Cluster time* is the managers' common clock, which can be corrected.  *Logical time* follows it,
+but never goes back (`time_reset`).  "From `features.X_LEVEL` on" means that a field is stored only
+once all managers understand it.
+"""
 
 from collections.abc import Mapping
 
@@ -165,7 +170,8 @@ class RouteCA(Record, frozen=True, kw_only=True):
 class RepositoryFailures(Record, frozen=True, kw_only=True):
     """The repositories of backups that the leader cannot open."""
 
-    #: the location and the secret that the leader tried; the record is void once they change
+    #: identifies the location and the secret that the leader tried; `problems` no longer apply once
+    #: either of them changes
     access: str
     #: service → the error; the backup of the swarm's state has the empty name
     problems: Mapping[str, str]

@@ -39,7 +39,8 @@ class FaultKind(StrEnum):
     CRASHING_LOOP = "crashing-loop"
     #: the id of a task
     OOM_KILLS = "oom-kills"
-    #: a project whose client has left after the commit; the count is that of its services
+    #: a project whose data the swarm has taken over from Docker Compose, and whose client has left
+    #: without deploying it; the count is the number of its services
     ABANDONED_TAKE_OVER = "abandoned-take-over"
     #: a project whose containers did not all come back after a failed take-over
     FAILED_REVERT = "failed-revert"
@@ -56,7 +57,7 @@ class FaultKind(StrEnum):
     UNRECORDED = "unrecorded-images"
     #: no subject; the count is 1 if a scrub has found damage, and 0 if the scrub has failed
     POOL_SCRUB = "pool-scrub"
-    #: the id of a task that lacks swarmd's present socket
+    #: the id of a task whose mount does not lead to swarmd's present API socket
     SOCKET = "socket"
 
 

@@ -1,6 +1,7 @@
-"""The generators of secrets: how they are written, and the values that they make.
+"""Generates the values of secrets, and parses the *generators* that describe these values.
 
-A spec stores one as text: `password:32`, `uuid`, or `jwt:KEY:CLAIMS` with the claims in JSON.
+A secret's spec stores its generator as text, such as `password:32`, `uuid`, or `jwt:KEY:CLAIMS`
+with the claims in JSON.
 """
 
 import base64
@@ -95,6 +96,7 @@ def _normalize_claims(text: str) -> str:
 
 
 def _format_uuid4(digits: str) -> str:
+    """Format 32 random hex digits as a UUID, with the version (4) and variant of RFC 4122."""
     variant = "89ab"[int(digits[16], 16) % 4]
     return f"{digits[:8]}-{digits[8:12]}-4{digits[13:16]}-{variant}{digits[17:20]}-{digits[20:]}"
 

@@ -1,4 +1,4 @@
-"""The advice on how to give a limited caller the grants that it lacks."""
+"""The advice on how to give a user or token the *grants* that it lacks: rights beyond its role."""
 
 from collections.abc import Iterable
 

@@ -5,7 +5,7 @@ from swarmd.ports import Timestamp
 
 
 class Login(Record, frozen=True, kw_only=True):
-    """The swarm's login at a registry.  Its account is sealed like a secret's data."""
+    """The swarm's login at a registry.  The account is stored encrypted, in `sealed`."""
 
     #: the id under which `key` is stored; each new key gets a new id
     id: str

@@ -8,7 +8,7 @@ from swarmd.ports import Timestamp
 
 
 class Meta(Record, frozen=True, kw_only=True, gc=False):
-    """Versions and times of one object, stamped when its entry is applied."""
+    """Versions and times of one object, set when an entry of the Raft log changes it."""
 
     #: index of the entry that last wrote any part of the object
     version: Version = PROPOSED

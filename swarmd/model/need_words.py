@@ -1,6 +1,8 @@
-"""Puts a field that needs a grant into the words of those who write Compose files and flags.
+"""Describes a field of a spec in the words of Compose files and flags, for errors about rights.
 
-A need names its field by the path in Docker's JSON, which may have a remark in parentheses.
+A caller needs a *grant*, an extra permission, to set some fields.  Such a *need* names its field by
+the path in Docker's JSON, such as `EndpointSpec.Ports[0]`, which a remark in parentheses may
+follow.
 """
 
 import re
@@ -64,7 +66,7 @@ _WORDS = {
 
 
 def describe_need(field: str, grant: str) -> str:
-    """Return the words for a field, such as "the published port 8080".  An unknown one stays."""
+    """Return the words for a field, such as "the published port 8080", or else the field's path."""
     path, opening, remark = field.partition(" (")
     kind, _, value = grant.partition("=")
     if kind == "bind":

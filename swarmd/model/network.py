@@ -1,4 +1,8 @@
-"""Cluster networks: what a user asked for, and the VNI and subnets that were allocated for it."""
+"""Cluster networks: what a user asked for, and the VXLAN id (VNI) and subnets that were allocated.
+
+An engine's bridge has only one IPv4 subnet.  So an overlay with several subnets either joins
+adjacent ones into a *supernet*, or has one bridge for each subnet, called a *segment*.
+"""
 
 import ipaddress
 from functools import lru_cache
@@ -63,7 +67,7 @@ class Segment(Record, frozen=True, kw_only=True):
 
     vni: int
     subnets: tuple[str, ...]
-    #: shared by all nodes whose own address is in another segment
+    #: the gateway addresses that all nodes share whose own address is in another segment
     gateways: tuple[str, ...]
 
 
@@ -229,9 +233,9 @@ def unused_subnets(network: Network) -> list[str]:
 @lru_cache(maxsize=16_384)
 def _derive_ipv6(address: str, subnet: str, subnet6: str) -> str:
     """Return the IPv6 address at the same offset in its subnet: 10.0.1.5 → fd00::5."""
-    offset = int(ipaddress.IPv4Address(address)) - int(
-        ipaddress.IPv4Network(subnet).network_address
-    )
+    host = ipaddress.IPv4Address(address)
+    subnet_start = ipaddress.IPv4Network(subnet).network_address
+    offset = int(host) - int(subnet_start)
     return str(ipaddress.IPv6Network(subnet6)[offset])
 
 

@@ -1,4 +1,10 @@
-"""Nodes: the operator's spec, the node's own description, and its observed status."""
+"""Nodes: the operator's spec, the node's own description, and its observed status.
+
+A *slot* is one replica of a service, and its *home* is the node that has its data.  A slot's
+*lease* is how long it may run there without contact to the leader.  A node's *pool* is its btrfs
+file system for mirrored volumes.  "From `X_LEVEL` on" means that a field is stored only once all
+managers understand it (`features`).
+"""
 
 import base64
 from enum import StrEnum
@@ -30,7 +36,10 @@ class Availability(StrEnum):
 
 
 def limit_availability(cluster: Cluster, wanted: Availability) -> Availability:
-    """Return the availability of a new node.  No node takes tasks while the swarm is arriving."""
+    """Return the availability of a new node.
+
+    No node takes tasks while the objects of a Docker swarm are still being taken over.
+    """
     return Availability.PAUSE if cluster.is_arriving and wanted is Availability.ACTIVE else wanted
 
 
@@ -132,8 +141,8 @@ class NodeDescription(Record, frozen=True, kw_only=True):
     grants: tuple[str, ...] = ()
     #: the host's addresses except the advertised one, such as a second card's or floating ones
     other_addresses: tuple[str, ...] = ()
-    #: only displayed, so no level gates it; empty if the node, or a manager that stored it, is
-    #: older
+    #: only displayed, so it needs no feature level; empty if the node, or a manager that stored the
+    #: description, is too old to know this field
     swarmd_version: str = ""
     #: the homes that the host remembers; the leader stores only what the node's record lacks
     homes: HomeChanges = NO_CHANGES
@@ -147,8 +156,8 @@ class NodeDescription(Record, frozen=True, kw_only=True):
     #: whether the disk is so full that a new image may not fit, which makes updates pull first;
     #: from `DISK_LEVEL` on
     is_disk_filling: bool = False
-    #: whether systemd holds swarmd's socket, so that a task can keep it; from `DOCKER_SOCKET_LEVEL`
-    #: on
+    #: whether systemd holds swarmd's socket, so that a task's mount of the socket outlasts a
+    #: restart of swarmd; from `DOCKER_SOCKET_LEVEL` on
     holds_socket: bool = False
     #: whether swarmd answers on Docker's socket for the whole host; from `DOCKER_SOCKET_LEVEL` on
     is_front: bool = False

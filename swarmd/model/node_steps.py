@@ -1,8 +1,12 @@
-"""The steps by which a person changes the swarm's members, or gets its state back.  Pure.
+"""Builds the advice on how to change the swarm's members, or to recover its state.  It does no I/O.
 
-A `reference` names a node in a command.  It is a word in capitals if only the reader knows the node.
-So is the `host` of a step that must run on another host than the one that was asked.
-A `condition` is a clause that begins with a comma, such as ", if it is lost for good".
+Each function returns a `NextStep`, a remedy that is printed after an error.  They share parameters:
+
+- `reference` names a node in a command.  It is a placeholder such as `NODE` if only the user knows
+  the node.
+- `host` is set if the command must run on another host than the one that the user has asked.  It
+  may be a placeholder too.
+- `condition` is a clause that begins with a comma, such as ", if it is lost for good".
 """
 
 from swarmd.lib.advice import NextStep, chain_steps
@@ -24,7 +28,10 @@ def advise_joining(host: str, condition: str = "", *, role: str = "worker") -> N
 
 
 def advise_leaving(purpose: str, *, force: bool = False, host: str = "") -> NextStep:
-    """The step that takes a node out.  Without `force`, a manager and a slot's home refuse."""
+    """The step by which a node leaves the swarm.
+
+    Without `force`, the command fails on a manager, and on a node to which a replica is pinned.
+    """
     flags = ("--force",) if force else ()
     args = ("swarmd", "swarm", "leave", *flags)
     return NextStep(purpose, args, LEAVING_COST, loses_data=True, host=host)
@@ -50,10 +57,10 @@ def advise_emptying(reference: str, purpose: str) -> NextStep:
 def advise_removing(
     reference: str, name: str, condition: str = "", *, is_manager: bool = False, loss: str = ""
 ) -> NextStep:
-    """The step that removes a node which is down.  `name` is what the words call it.
+    """The step that removes a node which is down.  `name` is the node's name in the text.
 
-    With a `loss`, which says what is given up, the removal is forced.  Otherwise it refuses to give
-    up data.
+    `loss` says which data is given up.  If it is set, the removal is forced.  Otherwise the command
+    refuses to give up data.
     """
     flags = ("--force",) if loss else ()
     removal = NextStep(
@@ -72,7 +79,7 @@ def advise_removing(
 def advise_readdressing(purpose: str, *, is_bound: bool = False, host: str = "") -> NextStep:
     """The step that gives a swarm's only node another address, and keeps its services and data.
 
-    `is_bound` says that it listens on one address, which has to change too.
+    `is_bound` says that the node listens on one address only, which then has to change too.
     """
     args = ("swarmd", "swarm", "init", "--force-new-cluster", "--advertise-addr", "ADDRESS")
     flags = ("--listen-addr", "ADDRESS") if is_bound else ()
@@ -91,7 +98,7 @@ def advise_restoring_swarm(purpose: str, *, host: str = "HOST") -> NextStep:
     return NextStep(purpose, ("swarmd", "restore", "FILE"), cost, loses_data=True, host=host)
 
 
-#: The ways on for a swarm without a leader.
+#: The remedies for a swarm without a leader.
 QUORUM_STEPS = (
     NextStep("start the managers that are off, and check the network to them"),
     advise_continuing_alone("let one manager continue alone, only if the others are lost for good"),

@@ -1,4 +1,4 @@
-"""Secrets and configs: files that the cluster keeps and gives to its tasks.
+"""Secrets and configs, together called *payloads*: files that the cluster gives to its tasks.
 
 The data of such an object never changes.  New data under a name makes a new *revision*, which is an
 object with an id of its own.  The name refers to the newest revision.  A service's spec refers to a
@@ -31,13 +31,13 @@ class PayloadSpec(Record, frozen=True, kw_only=True):
     name: str
     labels: Labels
     templating: Driver | None = None
-    #: the generator of a secret that outlives its stack; see `generators` and
-    #: `features.GENERATED_SECRETS_LEVEL`
+    #: How the swarm generates the secret's value (`generators`), or "".  Every secret that has a
+    #: generator is kept when its stack is removed.  From `features.GENERATED_SECRETS_LEVEL` on.
     generator: str = ""
 
 
 class Secret(Record, frozen=True, kw_only=True):
-    """One revision of a secret.  Its data is sealed with a key that only it has."""
+    """One revision of a secret.  Its data is encrypted (*sealed*) with this revision's own key."""
 
     id: SecretID
     meta: Meta = Meta()
@@ -45,8 +45,8 @@ class Secret(Record, frozen=True, kw_only=True):
     revision: int = 1
     sealed: bytes = b""
     key: bytes = b""
-    #: since when the name's newest data has been unused by all services, which may span several
-    #: revisions; 0 means since this revision was created
+    #: Since when the secret has had newer data than any service uses.  A revision that replaces an
+    #: unused one inherits this time.  0 stands for the time at which this revision was created.
     ahead_since: Timestamp = 0
     #: whether the swarm generated this data, instead of a client supplying it
     is_generated: bool = False

@@ -1,7 +1,7 @@
 """Reasons: why the leader made a change.
 
-The control loop's passes attach reasons to their changes, and the history stores them.  A reason
-contains no sentence; `explain.event_text` words it when somebody asks.
+The leader's control loop attaches a reason to each change, and the history stores it.  A reason has
+only a code and a subject.  `explain.event_text` turns them into a sentence when they are shown.
 """
 
 from enum import StrEnum
@@ -119,5 +119,6 @@ class Reason(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """Why one change was made."""
 
     cause: Cause
-    #: what caused it: the hostname of a node, the id of a task, or a measurement; may be empty
+    #: what caused the change: the hostname of a node, the id of a task, or a measurement; may be
+    #: empty
     subject: str = ""

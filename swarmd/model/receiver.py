@@ -15,7 +15,7 @@ class Severity(StrEnum):
 
 
 class Incident(Record, frozen=True, kw_only=True):
-    """A problem that was reported to a receiver, and has had no all-clear yet."""
+    """A problem that was reported to a receiver, and not yet reported as resolved."""
 
     title: str
     since: Timestamp
@@ -36,7 +36,7 @@ class Notice(Record, frozen=True, kw_only=True):
 
     #: the problem's key
     key: str
-    #: None for an all-clear
+    #: None if the notice says that the problem is resolved
     severity: Severity | None
     title: str
     lines: tuple[str, ...] = ()
@@ -45,7 +45,7 @@ class Notice(Record, frozen=True, kw_only=True):
 
 
 class Receiver(Record, frozen=True, kw_only=True):
-    """A recipient of notifications about problems.  Its address is sealed like a secret's data."""
+    """A recipient of notifications about problems.  `sealed` is its encrypted address."""
 
     #: the id under which `key` is stored; each new key gets a new id
     id: str

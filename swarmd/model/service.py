@@ -1,4 +1,10 @@
-"""Services: the record of each, the versions of its spec, and the status of its updates."""
+"""Services: the record of each, the versions of its spec, and the status of its updates.
+
+A version of a spec is *untried* until its tasks have been seen to work, and is then *proven*, or
+*good*.  A *canary* is a task of a new version that runs beside the old tasks, until a user or the
+leader promotes the version.  "From `features.X_LEVEL` on" means that a field is stored only once
+all managers understand it.
+"""
 
 from collections.abc import Mapping
 from enum import StrEnum
@@ -67,7 +73,7 @@ class Failure(Record, frozen=True, kw_only=True):
 
 
 class Figures(Record, frozen=True, kw_only=True):
-    """What the proxies have counted for some tasks; see `ports.proxy.Sample`."""
+    """The HTTP requests that the proxies have counted for some tasks; see `ports.proxy.Sample`."""
 
     requests: int = 0
     errors: int = 0
@@ -224,7 +230,7 @@ class Scaling(Record, frozen=True, kw_only=True):
 
 
 class Following(Record, frozen=True, kw_only=True):
-    """What the leader knows of the tag that a service follows."""
+    """What the leader knows of the image tag that it checks for new images of a service."""
 
     #: such as `nginx:1`; empty if the spec names its image by id
     tag: str
@@ -237,7 +243,7 @@ class Following(Record, frozen=True, kw_only=True):
     problem: str = ""
     #: the time before which the registry accepts no further request
     retry_at: Timestamp = 0
-    #: whether `latest` is on offer: it is neither deployed nor rejected
+    #: whether `latest` is available as an update: it is neither deployed nor rejected
     is_offered: bool = False
     #: since when an update to `latest` is being prepared; earlier backups do not count for it
     pending_since: Timestamp = 0
@@ -403,7 +409,7 @@ class StoredSpec(Record, frozen=True, kw_only=True):
 
     @property
     def answers_failed_at(self) -> Timestamp:
-        """When bad answers last kept this version from being proven, or 0 if they never did."""
+        """When this untried version last failed the check of its HTTP answers, or else 0."""
         return self.answers.failed_at if self.answers and self.is_untried else 0
 
     @property

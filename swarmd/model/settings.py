@@ -4,6 +4,8 @@ Labels are the one part of a spec that every client preserves.  Changing a conta
 replaces the tasks; changing another label does not.  Each setting is one row of a table, which
 defines its parsing, its check, its flag, its line in docs/reference/settings.md and its entry in
 the schema for editors.
+
+A *slot* is one replica of a service.  A *sticky* slot stays on the node with its data, its *home*.
 """
 
 import functools
@@ -332,10 +334,10 @@ IPV6_VIP = _define(
     level=features.IPV6_VIP_LEVEL,
 )
 
-# ---- of a container
+# ---- settings of a container
 SETTINGS |= container_settings.SETTINGS
 
-# ---- of the swarm
+# ---- settings of the swarm
 MANAGERS = _define(
     "swarmd.managers",
     MANAGER_COUNT,
@@ -368,8 +370,8 @@ BACKUP_SECRET = _define(
     "Secret with the backups' password and any S3 credentials",
     of="swarm",
 )
-#: In JSON, the prefix of the next three labels and of the container label `swarmd.api`.  Older
-#: managers ignore them.
+#: The bytes by which the next three labels, and the container label `swarmd.api`, can be found in
+#: encoded JSON.  Older managers ignore these labels.
 API_LABELS = b'"swarmd.api'
 API_LISTEN = _define(
     "swarmd.api-listen",
@@ -387,7 +389,7 @@ API_CERTIFICATE = _define(
     of="swarm",
 )
 
-# ---- of a node
+# ---- settings of a node
 STANDBY = _define(
     "swarmd.manager",
     YES_NO,
@@ -483,7 +485,10 @@ def is_stateful(labels: Mapping[str, str]) -> bool:
 
 
 def home_label(service: str, slot: int) -> str:
-    """Return a sticky slot's key in all records, which is also the node label for its home."""
+    """Return a sticky slot's key in all records, such as `swarmd.home.db.1`.
+
+    The node that is the slot's home has a label of this name.
+    """
     return f"{_HOME_PREFIX}{service}.{slot}"
 
 
@@ -538,7 +543,8 @@ def is_autoscaled(labels: Mapping[str, str]) -> bool:
     return bool(labels.get(MAX) and (labels.get(AUTOSCALE) or labels.get(TIMETABLE)))
 
 
-#: The prefixes of the settings that belong to the operator; see `stacks.manual_settings`.
+#: The label prefixes of settings that an operator may make by hand, outside a stack's files; see
+#: `stacks.manual_settings`.
 OPERATOR_SETTINGS = (
     BACKUP,
     RESTORE_COMMAND,

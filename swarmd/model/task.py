@@ -2,6 +2,9 @@
 
 A task's observed state and its desired state only rise, and its node never changes once it is set
 (swarmkit design/task_model.md).  `docs/reference/words.md` says who may make each transition.
+
+A *slot* is one replica of a service.  When the slot's task ends, a new task takes its place.
+"From `features.X_LEVEL` on" means that a field is stored only once all managers understand it.
 """
 
 import re
@@ -158,7 +161,7 @@ class TaskStatus(Record, frozen=True, kw_only=True, gc=False):
 
     @property
     def has_lost_port(self) -> bool:
-        """Whether the task's port stays closed, although that of the last good version answered."""
+        """Whether the task's port stays closed, although it opened under the last good spec."""
         return self.is_unready and self.port_state is PortState.CLOSED
 
     @property
@@ -263,8 +266,8 @@ class Task(Record, frozen=True, kw_only=True, gc=False):
     tried_since: Timestamp = 0
     #: whether the leader stopped the task at its job's time limit; from the same level on
     is_overdue: bool = False
-    #: the copies of volumes that the node must find before it starts the task; from
-    #: `features.STAMPS_LEVEL` on
+    #: the *stamps* that the node must find before it starts the task: the marker files that
+    #: identify the current copy of each of its volumes; from `features.STAMPS_LEVEL` on
     copies: tuple[ExpectedCopy, ...] = ()
 
     @property

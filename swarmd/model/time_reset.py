@@ -1,8 +1,10 @@
 """A correction of cluster time, and the *logical time* that no correction turns back.
 
-Nodes keep some times where no correction can reach them: in certificates, and with their homes and
-their epoch.  These times decide which event came later, so they are logical times.  Logical time
-normally equals cluster time.  After a step back, it runs on at half speed until the two meet again.
+*Cluster time* is the managers' common clock.  A correction steps that clock, and shifts the times
+in the store.  But it cannot reach the times that nodes keep themselves: in certificates, and in
+their records of where data is and of the swarm's last restore.  These times decide which event came
+later, so they are logical times.  Logical time normally equals cluster time.  After a step back, it
+runs on at half speed until the two meet again.
 """
 
 from swarmd.model.base import Record

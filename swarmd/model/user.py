@@ -1,4 +1,8 @@
-"""Users, tokens and their rights.  Whoever can open the API's unix socket needs none of them."""
+"""The users and tokens of the console and the remote API, and their rights.
+
+Whoever can open the API's unix socket needs neither a user nor a token.  A *grant* is a permission
+beyond a role, such as to publish a port or to mount a path of the host.
+"""
 
 import enum
 

@@ -47,7 +47,7 @@ COMMAND_SECRETS = "swarmd.command-secrets"
 POST_START = "swarmd.post-start"
 PRE_STOP = "swarmd.pre-stop"
 
-#: The labels that name the services of a task's partners.
+#: The labels that name a task's *partners*: the services whose namespaces or volumes it uses.
 PARTNER_LABELS = (NETWORK_OF, PID_OF, IPC_OF, VOLUMES_FROM)
 #: The value that turns `API`, `READY` or `LIVE` off.
 OFF = "none"
@@ -163,15 +163,16 @@ class ContainerOptions:
     #: namespace
     shm_size: int = 0
     runtime: str = ""
-    #: whether the task has the read-only socket
+    #: whether a read-only socket of the swarm's API is mounted into the container (`task_api`)
     api: bool = False
     ready: Probe | None = None
     live: Probe | None = None
     post_start: tuple[Hook, ...] = ()
     pre_stop: tuple[Hook, ...] = ()
-    #: whether a word of a command that calls `secret` is treated as a template
+    #: whether `{{secret ...}}` is expanded in the entrypoint, the command and the health check
     command_secrets: bool = False
-    #: the user's choice; `ServiceSpec.docker_socket` has the leader's decision
+    #: Which API the user wants behind a mount of Docker's socket: "swarm", "engine", or "" for no
+    #: choice.  `ServiceSpec.docker_socket` has the leader's decision.
     docker_socket: str = ""
 
     @property
@@ -200,7 +201,7 @@ class ContainerOptions:
 
     @property
     def shared(self) -> tuple[str, ...]:
-        """The services that the container shares something with, its network's owner first."""
+        """The services whose namespaces or volumes the container uses, with `network_of` first."""
         return tuple(
             dict.fromkeys((*self.joined, *(source.service for source in self.volumes_from)))
         )

@@ -13,7 +13,7 @@ from swarmd.model.containers.container_options import DOCKER_SOCKET
 if TYPE_CHECKING:  # the command line imports this module, and specs are slow to import
     from swarmd.model.spec import Mount, ServiceSpec
 
-#: The container label by which a user chooses.
+#: The container label by which a user chooses between the two sockets.
 LABEL = DOCKER_SOCKET
 #: A value of that label and of `ServiceSpec.docker_socket`: the node mounts swarmd's socket
 #: instead.

@@ -1,4 +1,7 @@
-"""The git branch that a stack follows.  It is stored with the token that deploys its commits."""
+"""The git branch that a stack *follows*: the swarm checks it for commits, and deploys each new one.
+
+The record is stored with the API token whose rights these deployments use.
+"""
 
 from enum import StrEnum
 
@@ -25,7 +28,8 @@ class BranchSpec(Record, frozen=True, kw_only=True):
     git_secret: str = ""
     #: the name of the secret with the project's variables
     env_secret: str = ""
-    #: the administrator's name for this swarm, which a pinned commit must have in its pin
+    #: The name that the administrator gave this swarm with `--swarm`.  If a project's files
+    #: restrict it to certain swarms, a commit is deployed only if this name is among them.
     swarm: str = ""
 
 
@@ -49,11 +53,12 @@ class Commit(Record, frozen=True, kw_only=True):
     #: the revision that the commit has created; 0 if there is none
     revision: int = 0
     failure: str = ""
-    #: whether the commit failed because it would drop data or a protection, which a person has to
-    #: approve; from `features.PROJECTS_LEVEL` on
+    #: Whether the commit was not deployed because a person has to approve it first: it would drop
+    #: data, or turn off a safeguard such as a backup.  This field and `fingerprint` are stored only
+    #: once the swarm's feature level has reached `features.PROJECTS_LEVEL`.
     is_held: bool = False
-    #: the fingerprint of the project as this commit deploys it, or of the running project while the
-    #: commit is pending; from the same level on
+    #: a hash of the project as this commit deploys it, or of the running project while the commit
+    #: is pending
     fingerprint: str = ""
 
 

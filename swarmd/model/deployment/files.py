@@ -1,4 +1,4 @@
-"""The files that a revision keeps.
+"""The Compose files and their inputs, which are stored with each revision of a stack.
 
 These records are not in the module `stack`, so that `up` can read them without importing the
 services' specs.

@@ -36,7 +36,8 @@ class AtomicState(StrEnum):
     UNDONE = "undone"
     #: the deployment has failed, and could not be rolled back
     STUCK = "stuck"
-    #: a guarded deployment has failed, but stays because a new image may have migrated data
+    #: the deployment has failed, but stays because a new image may have migrated data
+    #: (`Atomic.is_guarded`)
     KEPT = "kept"
 
     @property
@@ -54,7 +55,7 @@ class Atomic(Record, frozen=True, kw_only=True):
     #: the time at which the deployment fails unless it has succeeded; 0 for no deadline
     deadline: Timestamp = 0
     failed_at: Timestamp = 0
-    #: a guarded deployment is not rolled back if a new image may have migrated data; from
+    #: whether the rollback is skipped if a new image may have migrated data; from
     #: `features.ROLLOUT_LEVEL` on
     is_guarded: bool = False
     #: the names of the services that were rolled back although the deployment is KEPT
@@ -85,7 +86,8 @@ class StackRevision(Record, frozen=True, kw_only=True):
     source: str = ""
     #: the warnings that the client got; from the same level on
     warnings: tuple[str, ...] = ()
-    #: see `store.saves`; from `features.SAVES_LEVEL` on
+    #: the saved data of the stack's volumes, for a rollback with data (`store.saves`); from
+    #: `features.SAVES_LEVEL` on
     data: StackData | None = None
 
     @property
@@ -136,7 +138,7 @@ class StackObject(Record, frozen=True, kw_only=True):
 
 
 class SavedPlan(Record, frozen=True, kw_only=True):
-    """A deployment that was planned and can be applied later.  It is sealed like a secret."""
+    """A deployment that was planned and can be applied later.  It is encrypted like a secret."""
 
     id: str
     stack: str

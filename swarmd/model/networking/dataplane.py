@@ -1,6 +1,7 @@
-"""The data plane of one node: the input of its overlay, mesh, VIPs and resolver.
+"""The *data plane* of a node: the record with its whole network configuration.
 
-The leader computes the plane from the committed state, and sends it to the node.  The node only
+From this record the node sets up its overlay networks, routing mesh, virtual IPs and DNS resolver.
+The leader computes the record from the committed state, and sends it to the node.  The node only
 removes backends that it knows to be dead (`dataplane.backend_filter`).  A node that reaches no
 manager keeps its last data plane.
 
@@ -62,7 +63,8 @@ class Endpoint(Record, frozen=True, kw_only=True, gc=False):
     task_id: TaskID = NO_TASK
     #: the task's stack, whose services it may call by their short names
     stack: str = ""
-    #: whether the task may never close its connections: its host is silent, or its slot has moved
+    #: whether the task might never close its connections, because its host does not answer or its
+    #: replica has moved to another node
     is_abandoned: bool = False
     #: in the ingress network, whether all of the task's own networks are internal
     is_confined: bool = False
@@ -88,7 +90,8 @@ class PlaneNetwork(Record, frozen=True, kw_only=True, weakref=True):
     is_encrypted: bool = False
     #: empty if the network has a single bridge (`model.networking.segments`)
     segments: tuple[Segment, ...] = ()
-    #: set in a split plane where this node has a segment's shared gateway address
+    #: the gateway's MAC address; set only by `segments.split`, for a segment in which this node has
+    #: the gateway address that all nodes share
     gateway_mac: str = ""
     #: the user's bridge that this network extends (`model.networking.extensions`)
     bridge: str = ""
@@ -189,8 +192,8 @@ class ServiceNetwork(Record, frozen=True, kw_only=True):
     has_ipv6_vip: bool = False
     #: ports of the backends to which the nodes' proxies send requests; only in the ingress network
     routed_ports: tuple[int, ...] = ()
-    #: whether the slots move without a fence, so that a backend whose daemon is silent may already
-    #: have a successor
+    #: whether a replica is started elsewhere when its node is lost, without the old task being cut
+    #: off by its host's kernel.  A backend whose daemon is silent may then already have a successor
     has_lease: bool = False
     #: backends that this node avoids, and whose own names still resolve; the leader sends none
     avoided: tuple[Backend, ...] = ()
@@ -236,7 +239,7 @@ class PlaneService(Record, frozen=True, kw_only=True):
         return any(port.wakes for port in self.ports) or any(part.wakes for part in routed)
 
     def in_network(self, network_id: NetworkID) -> ServiceNetwork | None:
-        """Return the service's part in a network, or None if it is not in that network."""
+        """Return the service's entry for a network, or None if it is not in that network."""
         for part in self.networks:
             if part.network_id == network_id:
                 return part

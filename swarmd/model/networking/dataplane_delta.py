@@ -1,12 +1,15 @@
-"""The parts in which a manager sends a data plane, and how a node assembles them.
+"""How a manager sends a node's network configuration, and how the node assembles it.
+
+That configuration is called the node's *data plane*, or *plane*.  It is sent as *parts*: one record
+for each node, network, endpoint, service in a network, and backend.
 
 A plane may have 100,000 endpoints, and a change of one task touches only two of its parts.  So a
 manager sends all parts once, and from then on only those that have changed.  A part replaces the
 one with the same key.  `PlaneMirror` assembles the parts in the order that `DataPlane` promises,
 whatever order they arrived in.
 
-Every few seconds the manager sends the expected *digest* of a node's parts.  If the node's digest
-differs, it has missed a change and requests all parts again.
+Every few seconds the manager sends the expected *digest*, a checksum of all parts of the node.  If
+the node computes another digest, it has missed a change and requests all parts again.
 """
 
 import re
@@ -66,7 +69,7 @@ class EndpointPart(Record, frozen=True, kw_only=True, tag="e", gc=False):
 
 
 class ServicePart(Record, frozen=True, kw_only=True, tag="s"):
-    """A service in one network, without its backends.  If `part` is None, it has left."""
+    """A service in one network, without its backends.  If `part` is None, it was removed."""
 
     id: ServiceID
     network_id: NetworkID
@@ -111,7 +114,8 @@ class PlaneChange(Record, frozen=True, kw_only=True):
     #: the hash of the sender's schema (`form()`).  A node with another schema encodes the parts
     #: differently, and so cannot compare the digest
     form: int = 0
-    #: in the first answer to a `PlaneRequest`, the shards that the node must remove first
+    #: in the first answer to a `PlaneRequest`, the checksums of the groups of parts that the node
+    #: must remove first (`wire.plane_shards`)
     stale: tuple[int, ...] = ()
 
 

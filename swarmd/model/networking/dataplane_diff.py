@@ -1,9 +1,9 @@
 """Finds the differences between two data planes, without looking at each task.
 
-Each plane remembers how it differs from the one before it, as the leader sent that.  This is of no
-use to a caller that has skipped a plane, or that has removed the dead backends from its plane.  For
-such a caller the records are compared by identity.  That works because a plane shares all unchanged
-records with the previous one.
+A *data plane*, or *plane*, is the record with a node's network configuration.  Each plane remembers
+the changes that the leader sent since the previous plane.  A caller cannot use these changes if it
+has skipped a plane, or has removed the dead backends from its plane.  For such a caller the records
+are compared by identity.  That works because consecutive planes share all unchanged records.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -64,7 +64,7 @@ def differing(old: tuple[T, ...], new: tuple[T, ...]) -> Difference[T]:
 
 
 def _compare(old: tuple[T, ...], new: tuple[T, ...]) -> Difference[T]:
-    """Walk through both in chunks, and look closer only where the chunks differ."""
+    """Compare both tuples in chunks, and examine single records only where the chunks differ."""
     if not (old and new):
         return old, new
     only_old: list[T] = []

@@ -1,4 +1,8 @@
-"""Names of swarmd's network objects, so that nodes and `leave` find them without stored state."""
+"""The names, ports and packet marks of swarmd's network objects on a host.
+
+Names are derived from ids, so that a node, and `swarm leave`, find the objects without stored
+state.
+"""
 
 import hashlib
 import ipaddress
@@ -33,7 +37,7 @@ VRRP_PROTOCOL = 112
 ROUTED_MARK = 0x5C00_0000
 #: The iptables rule that accepts these packets.
 ACCEPT_ROUTED = f"-i {BRIDGE_PREFIX}+ -o {BRIDGE_PREFIX}+ -m mark --mark {ROUTED_MARK:#x} -j ACCEPT"
-#: Marks packets that are routed into an overlay, and not by the host's own routes.
+#: The mark of packets that are routed into an overlay, instead of following the host's own routes.
 TO_OVERLAY = 0x5A00_0000
 #: UDP port of gossip.
 GOSSIP_PORT = 7946

@@ -1,4 +1,9 @@
-"""Which nodes answer routes, and which of them may hold the floating address."""
+"""Chooses the nodes that answer HTTP routes, and those that may hold the floating address.
+
+The *floating address* is an IP address that one node at a time holds, and that moves to another
+*candidate* when the holder fails.  It moves by ARP within a subnet, or else by a program that the
+nodes' administrator has named.
+"""
 
 from collections.abc import Collection, Mapping
 from functools import lru_cache
@@ -38,6 +43,8 @@ def select_proxies(nodes: Collection[Node]) -> list[Node]:
     out.
     """
     choices = [settings.value(node.spec.labels, routes.PROXY) for node in nodes]
+    # A choice is true for a node that opts in, false for one that opts out, and None without a
+    # label.
     pairs = list(zip(nodes, choices, strict=True))
     opted_in = [node for node, choice in pairs if choice]
     return opted_in or [node for node, choice in pairs if choice is None]

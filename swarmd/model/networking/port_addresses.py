@@ -35,8 +35,8 @@ _LAST_PORT = 65535
 _MAX_PORT_ADDRESSES = 32
 #: The most pairs of an address and a port in one label.
 _MAX_LABEL_ADDRESSES = 65536
-#: The addresses of all ports of a service whose label is invalid, which an older leader has stored
-#: unchecked.
+#: If an older leader has stored an invalid label unchecked, all ports of that service get these
+#: addresses.
 _FALLBACK_ADDRESSES = ("127.0.0.1",)
 
 
@@ -311,9 +311,8 @@ def _group_by_target(spec: "ServiceSpec") -> dict[tuple[str, int], dict[Key, Add
     ports_by_target: dict[tuple[str, int], dict[Key, Addresses]] = {}
     for port in spec.ports:
         key = Key.of(port.protocol, port.published_port, port.target_port)
-        ports_by_target.setdefault((key.protocol, port.target_port), {})[key] = addresses_by_port[
-            key
-        ]
+        target_ports = ports_by_target.setdefault((key.protocol, port.target_port), {})
+        target_ports[key] = addresses_by_port[key]
     return ports_by_target
 
 

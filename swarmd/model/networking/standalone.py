@@ -20,7 +20,7 @@ TOO_OLD = (
 class StandaloneContainer(Record, frozen=True, kw_only=True):
     """One container and its attachments."""
 
-    #: takes the place of a task id in the data plane; empty in a node's reports
+    #: takes the place of a task id in the nodes' network configuration; empty in a node's reports
     id: TaskID = TaskID("")
     node_id: NodeID = NodeID("")
     #: the engine's id; empty until the container is created
@@ -57,7 +57,7 @@ class AttachRequest(Record, frozen=True, kw_only=True):
 
 
 class Attached(Record, frozen=True, kw_only=True):
-    """Confirms an AttachRequest; the addresses themselves arrive with the data plane."""
+    """Confirms an AttachRequest.  The addresses arrive with the node's network configuration."""
 
     id: TaskID
     network_id: NetworkID

@@ -1,7 +1,10 @@
 """Callback paths, which an auth service may route on another stack's host that it guards.
 
-This is the one exception to the rule that a host belongs to one stack.  It gives the auth service
-no new power: the service already sees the requests for that path, and may answer them.
+An *auth service* guards a route by forward auth: the proxy asks it whether to admit each request.
+Its *callback* is a path on the guarded host name that leads to the auth service itself.
+
+This is the one exception to the rule that a host name belongs to one stack.  It gives the auth
+service no new power: the service already sees the requests for that path, and may answer them.
 """
 
 from collections.abc import Iterable
@@ -34,7 +37,7 @@ def list_offered_callbacks(auth: ServiceSpec) -> list[Route]:
 def yields_host(
     auth: ServiceSpec, route: Route, claimant: ServiceSpec, earlier: Iterable[ServiceSpec]
 ) -> bool:
-    """Whether the claimant's stack may have the host of this route of the auth service.
+    """Whether the stack of `claimant` may use the host name of this route of the auth service.
 
     `earlier` are the stack's specs before this change.  The route alone does not show whether it is
     a callback or a second login page of the auth service.  So one of two things must hold.  Either

@@ -19,7 +19,8 @@ class DnsChallenge(Record, frozen=True, kw_only=True):
 class Certificate(Record, frozen=True, kw_only=True):
     """A host's certificate from an ACME directory, and the state of its next order.
 
-    The record without a host is the swarm's account there.  Keys are sealed like a secret's data.
+    The record with an empty `host` is the swarm's ACME account.  Private keys are stored encrypted,
+    in `sealed`.
     """
 
     #: the id under which `key` is stored; each new key gets a new id
@@ -48,7 +49,7 @@ class Certificate(Record, frozen=True, kw_only=True):
     failures: int = 0
     #: when the next attempt may begin
     retry_at: Timestamp = 0
-    #: a digest of the swarm's settings at that failure
+    #: a digest of the swarm's settings at the time of the last failure
     settings: str = ""
     #: since when no route has needed the certificate
     unused_since: Timestamp = 0

@@ -1,7 +1,8 @@
 """Finds mistakes that leave a service's routes without their guards.
 
 A *guard* is a label that restricts access to routes: an allow-list, a password or forward auth.  It
-can be misspelt, bypassed by a published port, or lost in an update.
+can be misspelt, bypassed by a published port, or lost in an update.  A middleware in Traefik's
+labels counts too, and is *doubtful* if swarmd cannot tell whether it restricts access.
 """
 
 import difflib

@@ -41,13 +41,14 @@ _LAST_PORT = 65535
 class Route(NamedTuple):
     """A rule that sends the requests for a host and a path to a port of the tasks."""
 
-    #: in lower case; `*.` stands for one more part of a name
+    #: in lower case; `*.example.com` matches `a.example.com`, but not `a.b.example.com`
     host: str
     #: a pattern of `lib.sites`; empty for every path
     path: str
-    #: 0 if Traefik's labels name none
+    #: the port of the tasks; 0 if the route comes from Traefik's labels, and they name no port
     port: int
-    #: whether it stands for a rule of Traefik that matches an unknown part of these requests
+    #: whether the route comes from a rule of Traefik that swarmd cannot fully interpret, so that
+    #: the rule matches an unknown part of the requests for this host and path
     is_vague: bool = False
     #: the host to which its requests are redirected
     redirect_to: str = ""
@@ -440,7 +441,7 @@ def has_traefik_routers(spec: "ServiceSpec") -> bool:
 
 
 def with_traefik(spec: "ServiceSpec", cluster: "Cluster | None") -> "ServiceSpec":
-    """Return the spec with `reads_traefik` set for this swarm, or itself if that is right."""
+    """Return the spec with `reads_traefik` set for this swarm.  An unchanged spec is not copied."""
     should_read = reads_traefik(cluster) and has_traefik_routers(spec)
     if spec.reads_traefik == should_read:
         return spec

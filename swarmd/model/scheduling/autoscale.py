@@ -38,12 +38,15 @@ class Policy(msgspec.Struct, frozen=True, kw_only=True):
     targets: Mapping[str, float]
     query: str
     prometheus_url: str
+    #: (when, the minimum number of replicas from then on)
     timetable: tuple[tuple[Schedule, int], ...]
+    #: the nanoseconds that the load must stay high before scaling up, or low before scaling down
     up_window: int
     down_window: int
     tolerance: float
     #: whether the service may scale to zero, and a connection starts it again
     wakes: bool
+    #: whether the service has a route, or a port in the routing mesh
     is_published: bool
 
     @property

@@ -1,4 +1,8 @@
-"""Which mounts of a spec a dump covers, and which ones no backup holds."""
+"""Decides which mounts of a spec a database dump covers, and which mounts no backup holds.
+
+A *dump* is the output of a service's backup command.  It *covers* a mount if loading the dump
+brings that mount's data back, so that the mount's files need not be saved.
+"""
 
 from collections.abc import Iterator
 
@@ -64,8 +68,8 @@ def describe_unloadable_dump(spec: ServiceSpec) -> str:
 def describe_unsaved_mounts(spec: ServiceSpec, *, is_owner: bool = True) -> Iterator[str]:
     """Yield a warning for each mount that backups leave out.
 
-    Of the services that share a home, only its owner is dumped.  `is_owner` says if this is the
-    one.
+    If several services share their data and their node, only one of them, the *owner*, is dumped.
+    `is_owner` says whether `spec` is that service.
     """
     saved = _list_copied_targets(spec)
     if is_owner and spec.labels.get(BACKUP_COMMAND):

@@ -1,7 +1,8 @@
 """The credentials of the backups, and the messages that change the bucket's keys.
 
-The credentials are a text with the repository's password and the bucket's keys.  The swarm keeps
-that text as a secret, and the user keeps it as a file for a rebuild.
+The credentials are a text with the password of the restic repository and the keys of its S3 bucket.
+The swarm keeps that text as a secret.  The user keeps it in a file, with which a lost swarm can be
+rebuilt from its backups.
 """
 
 import codecs

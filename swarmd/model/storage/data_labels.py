@@ -1,5 +1,8 @@
 """The node labels that show `Node.homes` and `Node.old_copies`, and by which a user changes them.
 
+A replica's *home* is the node that has its data.  An *old copy* is a volume whose data has since
+continued on another node.
+
 The leader decides by those two fields, and never by the labels.  `lint-imports` lists who may
 import this module, and why.
 """

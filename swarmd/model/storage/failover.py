@@ -1,5 +1,8 @@
 """The record of a sticky slot that fails over to a copy when its host dies.
 
+A *sticky slot* is a replica that stays on the node with its data, its *home*.  The copy is a
+backup, or a *mirror* that a second node refreshes at an interval.
+
 The slot must never run on two nodes at once.  So its home holds a *lease*: the time for which the
 slot may keep running there without contact to the leader.  When the lease ends, a *fence* in the
 home's kernel cuts the tasks off, even if swarmd itself has stopped.
@@ -50,7 +53,8 @@ class Failover(SlotRecord, frozen=True, kw_only=True):
     served_until: Timestamp = 0
     #: when the managers came back from a full stop, if the home has not been heard from since
     cold_start_at: Timestamp = 0
-    #: since when the home's pool has accepted no write
+    #: since when the home's *pool*, the file system with its mirrored volumes, has accepted no
+    #: write
     pool_failed_at: Timestamp = 0
 
     @property

@@ -1,7 +1,9 @@
 """The names of the volumes that hold a project's folders, and how to recognise a database.
 
-A folder's *store* is a second volume, with the versions that `swarmd up` has sent.  A spec names its
-version by the path at which it mounts the store, so a rollback names the former files.
+A *folder* is a directory of a Compose project that a service mounts, such as `./html`.  `swarmd up`
+uploads it, and tasks mount a volume in its place.  Each upload is a *version*, and the folder's
+*store* is a second volume that holds the versions.  A spec names its version by the path at which
+it mounts the store (`make_store_target`), so a rollback of the spec brings the former files back.
 """
 
 import posixpath
@@ -20,11 +22,12 @@ STORE_SUFFIX = "..sent"
 UNKNOWN_VERSION = "unknown"
 #: The suffix of the volume of a single file.
 FILE_SUFFIX = "..file"
-#: The first engine that can mount a file or a subfolder of a volume.
+#: The first major version of the engine that can mount a file or a subfolder of a volume.
 SUBPATH_ENGINE = 26
 #: The directory in a store that keeps the application's files which a user has overwritten.
 REPLACED = "replaced"
-#: The directory in a store that a task sees in place of the store, if it mounts only parts.
+#: An empty directory in a store.  It is mounted in place of the store, to hide the store's files
+#: from a task that mounts only subpaths of the folder.
 EMPTY = "empty"
 #: macOS writes this file whenever somebody looks at a folder, so it is not part of a project.
 FINDER_FILE = ".DS_Store"

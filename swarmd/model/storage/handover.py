@@ -1,4 +1,8 @@
-"""The leader's record of a project on its way from Docker Compose to the swarm, or back."""
+"""The leader's record of a project on its way from Docker Compose to the swarm, or back.
+
+A *take-over* moves a project and its data from Compose to the swarm.  A *hand-back* returns them to
+Compose.  *Handover* is the word for both.
+"""
 
 import hashlib
 from collections.abc import Mapping
@@ -79,12 +83,12 @@ class Handover(Record, frozen=True, kw_only=True):
     is_returned: bool = False
     #: the order of a take-over; None for a hand-back
     order: Order | None = None
-    #: for a take-over, the node of each home label
+    #: for a take-over, the node to which each replica with data is pinned, by `settings.home_label`
     homes: Mapping[str, NodeID] = {}
     #: for a take-over, the sealed request that deploys the stack; empty if the client sends it
     plan_id: str = ""
     returns: tuple[Return, ...] = ()
-    #: for a hand-back, container → the host name under which its task has filed data
+    #: for a hand-back, container → its task's host name, by which programs may have stored data
     hostnames: Mapping[str, str] = {}
     #: for a hand-back, the services that it stops, in groups, with dependents first
     services: tuple[tuple[str, ...], ...] = ()

@@ -1,5 +1,7 @@
 """Chooses the node for each group of a project's services that share data.  It does no I/O.
 
+A group's *home* is the node to which its services are pinned, because their data is there.
+
 The leader calls `choose_homes` for a client's query.  The client calls it itself only in a swarm of
 older managers.  A group gets the one node that has all its data, or no node if it has no data yet.
 In case of doubt it gets a refusal, which the client puts into words.

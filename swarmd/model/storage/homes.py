@@ -1,8 +1,12 @@
 """The changes and leases of sticky slots' homes, and the checks of their settings.
 
-A *home change* records when a node became a slot's home, or ceased to be.  The swarm's records can
-lose that: a restore turns them back, and a host that joins again gets a new record.  So each host
-remembers its own changes, and reports them.
+A *slot* is one replica of a service.  A *sticky* slot stays on the node that has its data, which is
+its *home*.  A *mirror* copies that data to a second node at an interval, and a *fail-over*
+continues from a copy when the home dies.
+
+A *home change* records when a node became a slot's home, or ceased to be.  The swarm can forget
+such changes: a restore turns its records back, and a host that joins again gets a new record.  So
+each host remembers its own changes, and reports them.
 """
 
 from collections.abc import Iterator, Mapping
@@ -103,7 +107,10 @@ class Lease(Record, frozen=True, kw_only=True):
 
     @property
     def is_short(self) -> bool:
-        """Whether the lease's end is worth waiting for, even if a user has called the host lost."""
+        """Whether the lease is so short that a restore elsewhere waits for its end.
+
+        The restore then waits even if a user has declared the host lost.
+        """
         return self.kill_after <= _MAX_SHORT_LEASE
 
 

@@ -1,7 +1,9 @@
-"""The three-way merge of a folder: what was last sent, what is wanted, and what the volume has.
+"""Merges a project's uploaded directory (*folder*) into the volume that tasks mount in its place.
 
-The client runs it for the plan.  The node runs it again before a task starts, since the application
-may have written meanwhile.
+The merge is three-way: it compares the last upload, the new upload, and the volume's present files.
+Each upload is a *version*, and a second volume, the *store*, holds the versions.  The client runs
+the merge for its plan.  The node runs it again before a task starts, since the application may have
+written meanwhile.
 """
 
 import hashlib
@@ -31,8 +33,8 @@ class FolderVersion(Record, frozen=True, kw_only=True):
     """A project's folder at one `up`; from `features.FOLDERS_LEVEL` on."""
 
     entries: Entries = {}
-    #: the version that the volume had at that time; `kept` and `forced` apply only to the step from
-    #: it
+    #: the version that the volume had at that `up`; `kept` and `forced` apply only when this
+    #: version is merged into a volume that has the parent version
     parent: str = ""
     #: paths at which the volume stays as it is
     kept: tuple[str, ...] = ()

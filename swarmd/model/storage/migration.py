@@ -28,9 +28,10 @@ def find_adopted_path(new: StoredSpec, old: StoredSpec) -> str:
 
 
 def explain_empty_start(current: StoredSpec, former: StoredSpec) -> str:
-    """Return why a service may not go back before the `up` that named an anonymous volume.
+    """Return why a rollback to the version `former` would start with an empty volume, or "".
 
-    The result is empty if it may.
+    That happens if `former` has an anonymous volume at a path to which `swarmd up` has since given
+    a named one.
     """
     if not is_compose(current.spec):
         return ""

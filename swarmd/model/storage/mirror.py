@@ -1,7 +1,8 @@
 """The record of a sticky slot whose volumes a second node copies at an interval.
 
-In each *round*, the slot's home takes a snapshot of the volumes, and the second node, the *target*,
-receives it.
+A *sticky slot* is a replica that stays on the node with its data, its *home*.  In each *round*, the
+home takes a snapshot of the volumes, and the second node, the *target*, receives it.  Both nodes
+keep these snapshots in their *pool*, a btrfs file system.
 """
 
 from msgspec.structs import replace
@@ -31,7 +32,7 @@ class MirrorCopy(Record, frozen=True, kw_only=True):
     absent: tuple[str, ...] = ()
     #: the name of its `pool.Snapshot`; from `features.MIRROR_CONFLICTS_LEVEL` on
     snapshot: str = ""
-    #: like `Mirror.image_problem`, once this node is no longer the target
+    #: the value of `Mirror.image_problem` for this node, once it is no longer the target
     image_problem: str = ""
 
 
@@ -59,7 +60,7 @@ class Mirror(SlotRecord, frozen=True, kw_only=True):
     problem: str = ""
     #: whether the last round failed because the home could not take a snapshot
     is_refused: bool = False
-    #: whether that was because the volumes are not together in the home's pool
+    #: whether the snapshot failed because the volumes are not together in the home's pool
     needs_move: bool = False
     #: why the target lacks an image of the slot's tasks, or is not known to have them yet
     image_problem: str = ""

@@ -1,7 +1,12 @@
 """Operations on the data of a sticky slot: moves, backups, restores, imports and exports.
 
-The leader takes an operation through its phases, and one node does the work of each.  The store
-keeps the latest operation of each kind for each slot.
+A *sticky slot* is a replica that stays on the node with its data, its *home*.  The leader takes an
+operation through its phases, and one node does the work of each phase.  A move, restore or import
+fills new volumes, and then gives them the names of the slot's volumes, which is called the
+*switch*.  A database dump is loaded by a temporary *scratch service* that runs on the new volumes.
+The store keeps the latest operation of each kind for each slot.
+
+"From `features.X_LEVEL` on" means that a field is stored only once all managers understand it.
 """
 
 import re
@@ -39,7 +44,8 @@ class Action(StrEnum):
     #: `features.ARCHIVES_LEVEL` on
     IMPORT = "import"
     EXPORT = "export"
-    #: a save into the home's pool before a release; from `features.SAVES_LEVEL` on
+    #: a snapshot before a release, kept in the home's *pool* (its btrfs file system for volumes);
+    #: from `features.SAVES_LEVEL` on
     SNAPSHOT = "snapshot"
 
 
@@ -97,9 +103,9 @@ class Backup(Record, frozen=True, kw_only=True):
     slot: int = 0
     at: Timestamp = 0
     size_bytes: int = 0
-    #: the volumes that had files
+    #: the names of the volumes that were not empty
     filled: tuple[str, ...] = ()
-    #: the other volumes; from `features.FAILOVER_LEVEL` on
+    #: the names of the empty volumes; from `features.FAILOVER_LEVEL` on
     empty: tuple[str, ...] = ()
     #: the swarm's `--backup-to` at that time
     location: str = ""
@@ -135,7 +141,7 @@ class Operation(Record, frozen=True, kw_only=True):
     #: own state
     service: str
     slot: int
-    #: distinguishes this operation from earlier ones with the same `id`
+    #: a unique id of this operation, unlike `id`, which it shares with earlier ones of its kind
     run: str
     phase: Phase = Phase.QUEUED
     #: the phases that follow
@@ -189,7 +195,8 @@ class Operation(Record, frozen=True, kw_only=True):
     #: for a restore, whether the leader has queued it because the home is down; from
     #: `features.FAILOVER_LEVEL` on
     is_failover: bool = False
-    #: whether the fenced home has sent a last snapshot, so that the fail-over loses nothing
+    #: whether the home has sent a last snapshot after its tasks were cut off, so that the fail-over
+    #: loses nothing
     has_last_round: bool = False
     #: whether the new volumes are made in the node's pool, if it has one; from
     #: `features.MIRROR_LEVEL` on
@@ -197,7 +204,8 @@ class Operation(Record, frozen=True, kw_only=True):
     #: whether a move sends snapshots, a backup reads one, or a restore takes the mirror's; from the
     #: same level on
     uses_snapshots: bool = False
-    #: the stamps that the volumes which it reads must have; from `features.STAMPS_LEVEL` on
+    #: the *stamps* (marker files that identify a copy's data) that the source volumes must have;
+    #: from `features.STAMPS_LEVEL` on
     source_stamps: tuple[Stamp, ...] = ()
     #: the stamps that the new volumes get; from the same level on
     new_stamps: tuple[Stamp, ...] = ()

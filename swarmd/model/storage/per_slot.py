@@ -1,4 +1,8 @@
-"""Expands `per=slot` of a mount into fields that Docker's API has, so every client keeps it."""
+"""Expands the mount option `per=slot`, which gives each replica (*slot*) a volume of its own.
+
+The option becomes fields that Docker's API has, so every client preserves it: `data` becomes
+`data-{{.Task.Slot}}`.  The service also becomes *sticky*, so each slot stays with its volume.
+"""
 
 from typing import Any
 

@@ -1,4 +1,9 @@
-"""Where the homes of slots and the old copies of volumes are, and what a plan assumes of them."""
+"""Where the homes of slots and the old copies of volumes are, and what a plan assumes of them.
+
+A *slot* is one replica of a service, and its *home* is the node that has its data.  An *old copy*
+is a volume whose data has since continued on another node.  A deployment is planned before its data
+has arrived, so an `Assumption` states where the data will be by then.
+"""
 
 from collections.abc import Callable, Mapping, Sequence
 

@@ -6,8 +6,10 @@
     ROOT/volumes-pool/frozen/SLOT/snapshot/data/NAME/_data    while a backup reads it
     ROOT/volumes-pool/saved/RUN/snapshot/data/NAME/_data      from before a release
 
-A tree is one subvolume with all volumes of a home, so that one snapshot covers them.  While the
-pool is not mounted the links lead nowhere, and the engine starts no container with them.
+ROOT is the engine's data directory, and SLOT names a replica, such as `db.1`.  A *tree* is one
+subvolume with all volumes of a slot and of the services that share its data, so that one snapshot
+covers them.  While the pool is not mounted the links lead nowhere, and the engine starts no
+container with them.
 """
 
 import posixpath

@@ -1,4 +1,8 @@
-"""Decides whether and how far a pool's file grows, and what it leaves to the engine."""
+"""Decides whether and how far the file that holds a node's pool grows.
+
+A *pool* is the btrfs file system for mirrored volumes.  If it lives in a file on the engine's disk,
+that file leaves a *reserve* of the disk free for the engine.
+"""
 
 from enum import StrEnum
 

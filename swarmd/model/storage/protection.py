@@ -1,8 +1,12 @@
 """The labels of a protected stack, and the messages of `swarmd protect`.
 
-Each service's label `PROTECTED` names the settings that its data should have.  That list is its
-*policy*.  A deployment or a rollback passes the policy on, so the Compose files need not know of
-it.
+To *protect* a stack is to give its data backups, a *mirror* (a periodic copy on a second node) and
+a fail-over.  The unit of protection is a *home*: data on one node, with the services that are
+pinned there.  If several services share a home, one of them, the *owner*, carries these settings.
+
+Each service's label `PROTECTED` names the settings that its data should have.  That list is the
+service's *policy*.  A deployment or a rollback passes the policy on, so the Compose files need not
+mention it.
 """
 
 from collections.abc import Collection, Mapping, Sequence
@@ -36,7 +40,7 @@ NO_POLICY = "none"
 _ADDED_LABEL = "io.swarmd.protected.added"
 _DEFAULTS = {BACKUP: "@daily", MIRROR: "10s", FAILOVER_MAX_LOSS: "5m"}
 #: With a slow mirror, a fail-over accepts a copy that is this many intervals old.
-_LOST_INTERVALS = 3
+_MAX_LOST_INTERVALS = 3
 #: A mirror with a longer interval than this counts as slow.
 _SLOW_INTERVAL_NS = 100 * 10**9
 
@@ -144,7 +148,7 @@ def _choose_settings(
     defaults = dict(_DEFAULTS)
     interval = mirror_interval({**former_labels, **own_labels}) or 0
     if interval > _SLOW_INTERVAL_NS:
-        defaults[FAILOVER_MAX_LOSS] = duration_text(_LOST_INTERVALS * interval)
+        defaults[FAILOVER_MAX_LOSS] = duration_text(_MAX_LOST_INTERVALS * interval)
     added = {
         key: former_labels.get(key) or defaults[key]
         for key in sorted(policy)
@@ -246,7 +250,7 @@ class HomeStatus(_Message, frozen=True, kw_only=True):
     has_backup: bool = False
     #: what its first copies wait for; empty once they are made
     waits_for: str = ""
-    #: whether a node is working on that
+    #: whether a node is doing the work that `waits_for` names
     is_busy: bool = False
     #: the operation that the client should request now, if any
     next_action: str = ""
@@ -261,7 +265,7 @@ class Status(_Message, frozen=True, kw_only=True):
     #: whether a deployment has yet to end, or to start its tasks
     is_deploying: bool = False
     homes: Sequence[HomeStatus] = ()
-    #: sentences for the user on what a dead host costs
+    #: sentences for the user on what is lost if a host dies
     outcomes: Sequence[str] = ()
     #: sentences on what is still exposed
     exposures: Sequence[str] = ()

@@ -1,5 +1,6 @@
 """The record of where a slot that is not sticky has written to its local volumes.
 
+A *slot* is one replica of a service.  Unless it is *sticky*, its next task may run on any node.
 Every node has its own volume of each name, so a task on another node starts without the data.
 The record is named after the slot, and outlives its service as the volumes do.
 """

@@ -1,8 +1,10 @@
-"""The stamp on each copy of a kept volume, and the rule by which a node admits a task to a copy.
+"""The stamp on each copy of a kept volume, and the rule by which a node lets a task use a copy.
 
-A *kept volume* is a named local volume that a sticky slot writes to.  Its stamp is a file beside
-`_data`: no container sees it, and the engine removes it with the volume.  So a volume that was
-removed and created again has none.
+A *kept volume* is a named local volume of a replica (*slot*) that stays on the node with its data.
+Several nodes may have a copy of it, for example after a move, and only one copy is *current*.  A
+*stamp* is a small JSON file that identifies the data of one copy.  The file lies beside the
+volume's `_data` directory, so no container sees it, and the engine removes it with the volume.  A
+volume that was removed and created again therefore has no stamp.
 """
 
 from enum import StrEnum
@@ -43,7 +45,7 @@ class Stamp(Record, frozen=True, kw_only=True):
     role: CopyRole
     #: the stack that owns the volume, for a swarm that has lost the volume's record
     stack: str = ""
-    #: the home label of the volume's slot, for the same purpose
+    #: the key that names the volume's slot (`settings.home_label`), for the same purpose
     home: str = ""
 
     def is_of(self, other: "Stamp") -> bool:
@@ -56,7 +58,7 @@ class Condition(StrEnum):
 
     #: the copy is not stamped yet; the node accepts a volume of that name, unless it is an old copy
     NEW = "new"
-    #: the copy is not stamped yet, and a person has chosen whatever is there
+    #: the copy is not stamped yet, and a person has chosen the node's volume, whatever it holds
     CHOSEN = "chosen"
     #: the copy awaits the stamp of a new generation.  It was chosen because of the stamp that it
     #: had, so the node must still find a stamp there
@@ -91,7 +93,7 @@ class ExpectedCopy(Record, frozen=True, kw_only=True):
     revision: int = 0
 
     def is_confirmed_by(self, sighting: "Sighting | None") -> bool:
-        """Whether the record already says what the node has found."""
+        """Whether the node's finding matches the record.  None means that it has no such volume."""
         if sighting is None:
             return self.condition in (Condition.NEW, Condition.CHOSEN, Condition.MISSING)
         if sighting.is_unchecked:

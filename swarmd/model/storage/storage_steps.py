@@ -1,6 +1,8 @@
-"""The steps that restore lost slots and that hand a project back, which several packages advise.
+"""Advice that several packages print: how to restore lost data, and how to hand a project back.
 
-They stand apart from the records of losses and handovers, so that `up` starts without those.
+A *lost slot* is a replica whose data was lost with its node.  A *hand-back* returns a project to
+Docker Compose.  These functions are not in the modules `loss` and `handover`, so that `swarmd up`
+can start without importing those.
 """
 
 from swarmd.lib.advice import NextStep

@@ -1,4 +1,9 @@
-"""The messages between a client and a node while a project is taken over from Docker Compose."""
+"""The messages between a client and a node while a project is taken over from Docker Compose.
+
+The node copies the project's data into volumes, and stops Compose's containers.  Until the
+*commit*, which gives the data to the swarm, the node can revert this and start the containers
+again.
+"""
 
 from collections.abc import Mapping
 from enum import StrEnum

@@ -11,7 +11,7 @@ _UNDECLARED_STORES = ("redis", "valkey")
 
 
 def has_undeclared_data(image: str, entrypoint: Sequence[str], command: Sequence[str]) -> bool:
-    """Whether this image and command start a known store that saves into `UNDECLARED_DATA`."""
+    """Whether this image and command start a Redis or Valkey that saves into `UNDECLARED_DATA`."""
     name = image_basename(image)
     if name not in _UNDECLARED_STORES or "bitnami" in image:  # Bitnami uses another directory
         return False

@@ -64,5 +64,6 @@ class VolumeList(TypedDict, total=False):
     Kept: list[KeptVolume]
     #: by node id
     Writers: dict[str, list[Writer]]
+    #: the replicas, such as `db.1`, that have lost the node with their data
     LostSlots: list[str]
     UndecidedSlots: list[str]

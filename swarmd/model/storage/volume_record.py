@@ -1,5 +1,9 @@
 """The record of a kept volume, and all its transitions.  Only the leader applies them.
 
+A *kept volume* is a named local volume of a replica (*slot*) that stays on the node with its data.
+That node is the slot's *home*, and a *home label* is the key that names the slot.  Several nodes
+may have a copy of the volume.  A *stamp* is a small file beside each copy that identifies its data.
+
 **The invariant: a volume has at most one current copy, and only a person makes another copy the
 current one**, by a command or by a setting that allows it in advance.  Three things follow:
 
@@ -99,7 +103,7 @@ class VolumeRecord(Record, frozen=True, kw_only=True):
         )
 
     def expect(self, node_id: str) -> ExpectedCopy:
-        """Return the copy that one of `node_ids` should have."""
+        """Return the stamp and condition that are expected on one of the nodes in `node_ids`."""
         if copy := self.find_copy(node_id):
             role = CopyRole.CURRENT if copy.is_rival else CopyRole.OLD
             return ExpectedCopy(stamp=self.make_stamp(copy.generation or 1, role))
@@ -220,7 +224,7 @@ def fill(
 
 
 def note_own_writes(record: VolumeRecord, node_id: NodeID) -> VolumeRecord:
-    """Record that the node's old copy has writes that no other has, which were given up."""
+    """Record that the node's old copy has writes which no other copy has, and were given up."""
     copies = (
         replace(copy, has_own_writes=copy.has_own_writes or copy.node_id == node_id)
         for copy in record.copies
@@ -382,7 +386,7 @@ def trim(record: VolumeRecord, is_member: Callable[[NodeID], bool]) -> VolumeRec
     return _change(record, copies=tuple(copy for copy in record.copies if copy not in forgotten))
 
 
-# ---- the steps of which those events are made
+# ---- helpers for all transitions
 
 
 def _switch(
@@ -412,7 +416,8 @@ def _switch(
 def _relocate(record: VolumeRecord, node_id: NodeID) -> VolumeRecord:
     """Expect the current copy on another node, such as a host that has joined again.
 
-    Unlike `_switch`, this admits nothing: the node still has to show the stamp, or a later one.
+    Unlike `_switch`, this begins no generation.  The node still has to show the expected stamp, or
+    the stamp of a later generation.
     """
     condition = Condition.STAMPED if record.condition is Condition.REPLACED else record.condition
     copies = _without_copy(record, node_id)

@@ -1,5 +1,6 @@
 """The volumes of a spec, the settings for their data, and warnings about uses that lose data.
 
+A *slot* is one replica of a service.  A *sticky* slot stays on the node with its data, its *home*.
 This module reads specs as Docker's JSON, because the command line checks stack files with it.
 """
 
@@ -47,7 +48,10 @@ SETTINGS = {
 
 
 def home_slot(labels: Mapping[str, str], service: str, slot: int) -> tuple[str, int]:
-    """Return the slot whose home a sticky slot uses.  That is itself, unless it shares a home."""
+    """Return (service, slot) of the slot whose home a sticky slot uses.
+
+    That is the given slot, unless the label `SHARED_HOME` names a service whose home it shares.
+    """
     return (labels[SHARED_HOME], 1) if labels.get(SHARED_HOME) else (service, slot)
 
 

@@ -69,7 +69,7 @@ class RouterGuard(NamedTuple):
     name: str
     #: the label that replaces it; empty if any guard does
     replacement: str
-    #: what to change in order to do without it
+    #: advice on which label to change, for a user who does not want this restriction
     waiver: str
     #: whether it may well have another purpose, and so is only worth a warning
     is_doubtful: bool = False
@@ -204,11 +204,15 @@ def _find_connection_limits(
     if entry_points and not any(map(_PUBLIC_ENTRY.fullmatch, entry_points)):
         is_private = all(map(_PRIVATE_ENTRY.search, entry_points))
         name = f"entry point {','.join(entry_points):.80}"
-        yield RouterGuard(name, "", f"remove the label {prefix}entrypoints", not is_private)
+        yield RouterGuard(
+            name, "", f"remove the label {prefix}entrypoints", is_doubtful=not is_private
+        )
     if tls_options.lower().partition("@")[0] not in ("", "default"):
         is_mutual = _CLIENT_CERTIFICATES.search(tls_options.lower())
         name = f"TLS option {tls_options:.80}"
-        yield RouterGuard(name, "", f"remove the label {prefix}tls.options", not is_mutual)
+        yield RouterGuard(
+            name, "", f"remove the label {prefix}tls.options", is_doubtful=not is_mutual
+        )
 
 
 def _find_conditions(prefix: str, rule: str) -> Iterator[RouterGuard]:

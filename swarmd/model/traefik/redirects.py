@@ -36,7 +36,7 @@ class Redirect(NamedTuple):
     is_permanent: bool
 
     def follow(self, scheme: str, host: str) -> tuple[str, str]:
-        """Return the scheme and host to which these are redirected.
+        """Return the scheme and host to which a request for `scheme://host` is redirected.
 
         Raises InvalidArgumentError.
         """

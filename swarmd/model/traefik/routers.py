@@ -1,4 +1,8 @@
-"""Reads the routers in a service's labels.  Keys and names ignore case, as keys do in Traefik."""
+"""Reads the Traefik routers that a service's labels define.
+
+A router's *targets* are the hosts and paths that its rule matches.  A label that swarmd cannot
+support becomes the router's `problem`.  Keys and names ignore case, as keys do in Traefik.
+"""
 
 import re
 from collections.abc import Iterator, Mapping
@@ -189,7 +193,10 @@ def _read_router(name: str, options: Mapping[str, str], services: Section, probl
 
 
 def _with_service(router: Router, name: str, services: Section) -> Router:
-    """Add the options of the router's Traefik service.  The default is the only one there is."""
+    """Add the options of the router's Traefik service.
+
+    If the router names no service and the labels define exactly one, that service is used.
+    """
     if not name and len(services) == 1:
         (name,) = services
     options = services.get(name, {})
@@ -218,9 +225,9 @@ def _with_service(router: Router, name: str, services: Section) -> Router:
 
 
 def leading_routers(spec: "ServiceSpec") -> dict[tuple[str, str], list[Router]]:
-    """Return the routers of each host and path, with the leading one first.
+    """Return the routers of each host and path, with the one that takes precedence first.
 
-    A router for HTTPS leads, and otherwise the one with the highest priority.
+    Routers for HTTPS come before the others.  Within each group, the highest priority comes first.
     """
     routers_by_address: dict[tuple[str, str], list[Router]] = {}
     routers = traefik_labels(spec).routers

@@ -1,4 +1,8 @@
-"""The feature level that a node needs for a spec.  A task runs only on nodes with that level."""
+"""Computes the feature level that a node needs to run the tasks of a spec.
+
+A node's *feature level* is a number that says which features its version of swarmd has
+(`features`).
+"""
 
 import re
 

@@ -1,8 +1,8 @@
 """The limits of one service's spec, each counted over the whole spec.
 
 The leader reads a spec between other work, so reading must be quick.  These checks only count, and
-come before any other.  Templates are counted while they run (`wire.templates`), and bytes when the
-spec is stored.
+come before any other.  Two other limits are checked elsewhere: the work of templates while they run
+(`wire.templates`), and the spec's size in bytes when it is stored.
 """
 
 import msgspec
