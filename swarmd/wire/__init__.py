@@ -16,7 +16,7 @@ converts, and does no I/O.
     ipam                validates subnets as the engine does
     templates           expands templates in specs
     packed              encodes and decodes the msgpack that nodes send each other
-    plane_shards        which parts of a data plane a node lacks
+    plane_shards        finds the network configuration that a reconnecting node lacks
     arrival             the objects of a Docker swarm that swarmd takes over
     backup              the encrypted backup file
     backup_state        the content of that file, before it is encrypted

@@ -1,6 +1,7 @@
 """The objects of a Docker swarm, as a take-over hands them to the swarm that replaces it.
 
-Specs and networks stay in the JSON of Docker's `inspect`, which the usual decoders read.
+This transfer is called the *arrival*.  A *slot* is one replica of a service.  Specs and networks
+stay in the JSON of Docker's `inspect`, which the usual decoders read.
 """
 
 from typing import Any
@@ -25,8 +26,8 @@ class ArrivingNetwork(Record, frozen=True, kw_only=True):
 
     id: str
     spec: dict[str, Any]
-    #: True if Docker chose the subnet.  The network may then get another if this one would hide a
-    #: host's own range.
+    #: True if Docker chose the subnet.  The network may then get another subnet, if Docker's choice
+    #: would hide a range that a host uses.
     has_assigned_subnet: bool = False
 
 
@@ -53,6 +54,7 @@ class ArrivingService(Record, frozen=True, kw_only=True):
     tasks: tuple[ArrivingTask, ...] = ()
     #: the mounts that replace its anonymous volumes
     named_mounts: tuple[dict[str, Any], ...] = ()
+    #: whether each slot is to stay on the node that has its data from now on
     becomes_sticky: bool = False
 
 

@@ -2,10 +2,10 @@
 
     file = magic | u16 version | salt | u64 length | sealed state | sha256 of all before
 
-The state is sealed with AES-256-GCM, under a key that scrypt derives from the passphrase and the
-salt.  Everything before the state is authenticated as well.  The salt is new for each file, so a key
-seals only one text.  The digest tells a damaged file from a wrong passphrase.  It reveals nothing,
-because it is computed from the sealed state.
+The state is encrypted (*sealed*) with AES-256-GCM, under a key that scrypt derives from the
+passphrase and the salt.  Everything before the state is authenticated as well.  The salt is new for
+each file, so a key seals only one text.  The digest tells a damaged file from a wrong passphrase.
+It reveals nothing, because it is computed from the sealed state.
 """
 
 import hashlib

@@ -82,7 +82,7 @@ _NULLED: Mapping[type[msgspec.Struct], frozenset[str]] = {
 def parse(body: bytes) -> Any:
     """Parse JSON into Python's own types.
 
-    Raises msgspec.DecodeError, also for a number that neither Go's types nor the log can hold.
+    Raises msgspec.DecodeError, also for a number that neither Go nor the Raft log can hold.
     """
     try:
         value = msgspec.json.decode(body)

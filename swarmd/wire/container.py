@@ -1,7 +1,8 @@
-"""The container that stands for a task: its name, its labels, the engine's create request.
+"""Builds the request with which a node's engine creates the container of a task.
 
-The code is pure: it takes everything that the container depends on, and returns Docker's JSON.  The
-engine never restarts such a container and never chooses its addresses, because the cluster does both.
+The code does no I/O: it takes everything that the container depends on, and returns Docker's JSON.
+The engine never restarts such a container and never chooses its addresses, because the cluster does
+both.
 
 Engines differ.  From API 1.44, all networks must be given when the container is created, because
 `networks/connect` ignores the MAC address there.  Older engines take one network at creation, and the
@@ -109,9 +110,10 @@ class ContainerHost(Record, frozen=True, kw_only=True):
     api_version: tuple[int, int]
     #: The folder that holds the API socket for tasks.
     api_folder: str = ""
-    #: a container for which nobody has chosen a log driver gets `ROTATED`
+    #: whether a container for which nobody has chosen a log driver gets `ROTATED`
     rotates_logs: bool = False
-    #: Without a held socket, a task mounts the engine's own.
+    #: swarmd's API socket, if systemd keeps it open across restarts of swarmd.  If this is None, a
+    #: task that mounts Docker's socket gets the engine's own.
     held_socket: HeldSocket | None = None
 
 
@@ -124,7 +126,7 @@ class ContainerRequest(Record, frozen=True, kw_only=True):
     later: tuple[tuple[str, TaskEndpoint], ...] = ()
     #: mounts of volumes that are to have a driver or options of their own
     volumes: tuple[Mount, ...] = ()
-    #: networks that this node makes by itself
+    #: the networks that each node's engine creates for itself, such as macvlan
     node_local: tuple[NodeLocal, ...] = ()
     #: the volumes that it mounts, with their templates expanded
     volume_names: tuple[str, ...] = ()
@@ -245,7 +247,9 @@ def check_templates(spec: ServiceSpec) -> None:
     expander = Expander(template_fields(task, spec, host))
     _expand("hostname failed", container.hostname, Expander(expander.fields, OF_HOSTNAME))
     targets = (secret.file.name for secret in container.secrets if secret.file)
-    secrets = dict.fromkeys(targets, b"0" * 256)
+    secrets = dict.fromkeys(
+        targets, b"0" * 256
+    )  # dummy values, since only the templates are checked
     _expand_env(task, container, expander, secrets)
     if has_command_secrets:
         _expand_commands(container, expander, secrets)
@@ -322,7 +326,7 @@ def _expand_hostname(container: ContainerSpec, expander: Expander) -> str:
 
 
 def hostname_of(task: Task, spec: ServiceSpec, node: Node) -> str:
-    """Return the hostname of a task's container on a node, or "" if it is not a lasting one."""
+    """Return the hostname of a task's container on a node, or "" if the slot has no stable one."""
     container = spec.task_template.container_spec
     if not (container and container.hostname):
         return default_hostname(task, spec)

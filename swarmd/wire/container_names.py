@@ -1,4 +1,8 @@
-"""The host name and the entries in /etc/hosts of a task with `swarmd.compose`."""
+"""Chooses the host name and the entries in /etc/hosts of a task that imitates Docker Compose.
+
+That applies to each task whose service has the label `swarmd.compose`.  A *slot* is one replica of
+a service, whose tasks succeed each other.
+"""
 
 import hashlib
 import re
@@ -23,8 +27,9 @@ _HOSTS_NAME = re.compile(r"[\w.-]+", re.ASCII)
 def default_hostname(task: Task, spec: ServiceSpec) -> str:
     """Return a host name that all tasks of a slot share, or "" if they share none.
 
-    Programs file data under it, so the formula must never change.  It is not `container_name`,
-    which the engine would then resolve by itself, to an address in the ingress network.
+    Some programs store their data by host name, so the formula must never change.  We avoid
+    Compose's `container_name` as the host name, because the engine would then resolve that name by
+    itself, to an address in the ingress network.
     """
     if spec.docker_socket or not _needs_hostname(spec):
         return ""
@@ -48,7 +53,8 @@ def choose_hostname(task: Task, spec: ServiceSpec, max_length: int) -> str:
 def get_domain_name(spec: ServiceSpec) -> str:
     """Return the container's domain name.
 
-    It is empty for a container that shares a partner's network, which gets the partner's name.
+    The result is empty for a container that joins another service's network namespace, because it
+    gets the name of that service's container.
     """
     if options_of(spec).network_of:
         return ""
@@ -70,7 +76,10 @@ def add_own_names(
     if not (is_compose(spec) and (address := main_address(task, spec))):
         return extra_hosts
     names = [hostname, container_name(spec, task.slot)]
-    if spec.slots == 1 and not (port_map(spec.labels) or is_autoscaled(spec.labels)):
+    # The service's name may lead straight to this task only if the virtual address adds nothing:
+    # there is no other replica to balance over, and no port to translate.
+    is_only_replica = spec.slots == 1
+    if is_only_replica and not (port_map(spec.labels) or is_autoscaled(spec.labels)):
         names.append(short_name(spec))
     user_names = {entry.partition(":")[0] for entry in extra_hosts}
     added_names = [

@@ -1,4 +1,7 @@
-"""The networks and name servers in the request that creates a container."""
+"""Builds the networks and DNS settings for the request that creates a task's container.
+
+A parameter `wished` has the value that the user's spec asks for.
+"""
 
 import ipaddress
 import re
@@ -178,7 +181,7 @@ def endpoint_settings(
 def unanswered(names: tuple[str, ...]) -> tuple[str, ...]:
     """Return links that make `names` aliases of a container that does not exist.
 
-    From API 1.44 engines resolve the hostname of any local container to that container alone.  They
-    pass a linked name on to the node's resolver instead.
+    From API 1.44 on, an engine resolves the hostname of any local container to that container
+    alone.  With such a link, the engine passes a query for the name on to the node's resolver.
     """
     return tuple(f"{NOBODY}:{name}" for name in names if _LINKABLE.fullmatch(name))

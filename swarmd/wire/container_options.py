@@ -19,7 +19,7 @@ def with_options(
 ) -> HostConfig:
     """Return the host config with the options.
 
-    Raises InvalidArgumentError if a grant is missing.
+    Raises InvalidArgumentError if an option needs an `--allow` of the daemon that `granted` lacks.
     """
     if missing := missing_grants(options, granted):
         raise InvalidArgumentError(

@@ -1,9 +1,12 @@
-"""Maps errors to the status codes and messages of Docker's API, and words a node's refusals.
+"""Maps errors to the status codes and messages of Docker's API.
 
-Docker's front end calls a control API over gRPC and passes its refusals on as
-"rpc error: code = <Name> desc = <text>"; what the front end itself refuses is plain.  Clients
-compare these texts, so the prefix is part of the answer.  The table has a row for each class of
-`errors.py`; a subclass without a row of its own takes its parent's.
+It also holds the messages with which a node rejects requests.
+
+dockerd's HTTP API calls swarmkit over gRPC, and passes swarmkit's errors on as
+"rpc error: code = <Name> desc = <text>".  dockerd's own errors have no prefix.  Clients compare
+these texts, so the prefix is part of the answer.  `_TABLE` has a row for each class of
+`swarmd.errors`.  A subclass without a row uses the row of its parent.
+
 Source: moby api/server/httpstatus/status.go, errdefs; swarmkit manager/controlapi.
 """
 
@@ -135,7 +138,11 @@ _TABLE: dict[type[SwarmError], tuple[int, str]] = {
 
 
 def explain_expiry(reference: str, *, is_manager: bool) -> Advice:
-    """Advise a node whose certificate has expired.  `reference` names it in a command."""
+    """Return the advice for a node whose certificate has expired.
+
+    `reference` names the node in a command.  The steps are printed after `HAS_EXPIRED`, so "them"
+    in the first step means the certificates.
+    """
     readmission = NextStep(
         f"replace them{_ON_A_MANAGER}",
         ("swarmd", "node", "readmit", reference),

@@ -12,7 +12,7 @@ from swarmd.model.labels import has_labels
 from swarmd.ports import Timestamp
 
 _SECOND = 10**9
-#: The type of events that Docker lacks.  Only callers that filter for it get them.
+#: Docker has no events of this type, so only a client that filters for the type gets them.
 TASK = "task"
 #: These filters name an object by a prefix of its id or its name.  Docker does not look at the
 #: event's type here, so `container=web` shows the service web, too.

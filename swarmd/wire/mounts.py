@@ -31,7 +31,8 @@ def check_known(mounts: Iterable[Mount], api_version: Version) -> None:
 def hide_stores(mounts: Collection[Mount]) -> Iterator[Mount]:
     """Yield the mounts, with an empty directory in place of each store that the task must not see.
 
-    The store stays mounted, so that no prune removes it.
+    A *store* is the volume with the uploaded versions of a project's directory (`storage.folders`).
+    Only an empty subpath of it is mounted.  Dropping the mount would let a prune remove the store.
     """
     hidden = list_hidden_stores(mounts)
     for mount in mounts:

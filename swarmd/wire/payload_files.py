@@ -1,6 +1,6 @@
-"""Secrets and configs as files of a container: where each lies, and the mounts that show them.
+"""Computes the paths, contents and mounts of a container's secrets and configs (*payloads*).
 
-The code is pure.  A task's files are in one folder in the node's memory.  Each file has a mount of
+It does no I/O.  A task's files are in one folder in the node's memory.  Each file has a mount of
 its own, so that the image, volumes and other files can be beside it: nothing can be added to a
 folder that is mounted read-only.  The engine's request holds only paths, and no data.
 
@@ -134,7 +134,8 @@ def _expand_template(
         ).data
     except TemplateError as error:
         problem = f"expanding {file.kind} {file.name} failed: {error}"
-    raise InvalidArgumentError(problem)  # Raised out here, it has no cause that a log could print.
+    # This is raised outside `except`, so that it has no chained exception that a log could print.
+    raise InvalidArgumentError(problem)
 
 
 def _payload_file(

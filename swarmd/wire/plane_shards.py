@@ -1,10 +1,12 @@
-"""How a node and a new leader find out which parts of a data plane the node lacks.
+"""How a node and a new leader find out which network configuration the node lacks.
 
-Both sides divide the parts of each network, and those of the nodes, into *shards* by their hashes.  A
-shard's *checksum* is the sum of its parts' hashes.  The node sends the checksums of its shards.
-The leader answers with those checksums that match none of its own shards, which are stale, and
-sends the shards whose checksums the node did not list.  So neither side needs to know what an
-earlier leader sent.
+A node's *data plane* is its network configuration, which the leader computes.  It is sent as
+*parts*: one entry for each node, network, endpoint, service and backend (`dataplane_delta`).
+
+Both sides group the parts by network and by hash into buckets, called *shards*.  A shard's
+*checksum* is the sum of its parts' hashes.  The node sends the checksums of its shards.  The leader
+returns the *stale* checksums, which match none of the leader's shards, and sends each shard whose
+checksum the node did not list.  So neither side needs to know what an earlier leader sent.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -43,6 +45,7 @@ class Shards(Generic[T]):
     def add(self, place: str, digest: int, part: T) -> None:
         """Add a part, given the id of its network (`place_of`) and its hash (`digest_of`)."""
         key = place, digest % SHARDS
+        # `DIGESTS` is the modulus 2**64.
         self._checksums[key] = (self._checksums.get(key, 0) + digest) % DIGESTS
         self._parts.setdefault(key, []).append(part)
 
@@ -52,6 +55,9 @@ class Shards(Generic[T]):
 
 
 def with_removals(change: PlaneChange, shards: Mapping[int, Sequence[Part]]) -> PlaneChange:
-    """Return the message with a removal for each part of its stale shards, before its own parts."""
+    """Expand the message's stale checksums into removals, and put these before its other parts.
+
+    `shards` has the node's parts by their shard's checksum.  `gone` builds the removal of a part.
+    """
     removals = (gone(part) for checksum in change.stale for part in shards.get(checksum, ()))
     return replace(change, parts=(*removals, *change.parts), stale=())

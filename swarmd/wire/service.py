@@ -1,4 +1,4 @@
-"""Services in Docker's JSON: specs both ways, and the object that clients inspect.
+"""Decodes a service's spec from Docker's JSON, and encodes the service that clients inspect.
 
 Source: moby api/types/swarm/service.go, daemon/cluster/convert/service.go, and
 api/server/router/swarm/helpers.go (adjustForAPIVersion).
@@ -142,7 +142,7 @@ class ServiceCounts(msgspec.Struct, frozen=True, rename="pascal"):
     missing_metric: str | msgspec.UnsetType = msgspec.UNSET
     #: not Docker's: "not run yet", "retrying" or "failed", which the counts do not tell apart
     job_state: str | msgspec.UnsetType = msgspec.UNSET
-    #: not Docker's: the percentage for the current version, while that is a canary
+    #: not Docker's: the percentage of connections that the current version gets as a canary
     canary_share: int | msgspec.UnsetType = msgspec.UNSET
 
 
@@ -184,7 +184,7 @@ class _UpdateStatus(msgspec.Struct, frozen=True, omit_defaults=True, rename="pas
     started_at: str | None = None
     completed_at: str | None = None
     message: str = ""
-    #: not Docker's
+    #: this field and the next are not in Docker's API
     awaits: str | None = None
     trial: str = ""
 

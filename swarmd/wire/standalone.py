@@ -1,7 +1,8 @@
 """Parses requests that put a standalone container in a cluster network; rewrites them for the engine.
 
 The request passes through unchanged, except for the network's name (replaced by the local
-bridge's), the address and the DNS settings.
+bridge's), the address and the DNS settings.  In the names here, *wishes* are a parsed request, and
+an *end* is the JSON with the settings of one endpoint.
 """
 
 import ipaddress
@@ -22,7 +23,7 @@ from swarmd.wire.task_networks import TaskEndpoint, TaskNetworks
 
 Document = dict[str, Any]
 
-#: Label of containers whose users named the name servers.
+#: The label of a container for which the user has chosen the DNS servers.
 OWN_SERVERS_LABEL = "swarmd.own-dns"
 #: The keys that this module reads.  Go accepts them in any case.
 _KNOWN_KEYS = (

@@ -93,7 +93,7 @@ class UnlockRequest(Record, frozen=True, kw_only=True):
 
 
 class SpecChange(msgspec.Struct, frozen=True):
-    """A body of `POST /swarm/update`: what it sets, to be laid over the present settings."""
+    """The settings in a body of `POST /swarm/update`, which are merged into the present ones."""
 
     values: Mapping[str, Any]
     #: The user's own root certificate, as PEM.  It is never shown again.
@@ -201,7 +201,7 @@ def _text_at(value: Any, path: str) -> str:
 
 
 def _merge(base: Any, change: Any) -> Any:
-    """Lay the JSON of a change over that of the settings, as Docker does.
+    """Merge the JSON of a change into the JSON of the settings, as Docker does.
 
     Labels and external CAs are replaced as a whole.  A zero or empty value means "not given",
     except for booleans and the fields in `_MAY_BE_ZERO`.
@@ -253,7 +253,7 @@ class Standing(msgspec.Struct, frozen=True, kw_only=True):
     has_log: bool = False
     #: The node has a Raft log, and has not heard from a leader within an election timeout.
     is_leaderless: bool = False
-    #: what its keys on disk are encrypted with; never part of `/info`
+    #: the unlock key that encrypts the node's keys on disk; never part of `/info`
     lock: Lock = Lock()
     error: str = ""
     node_id: str = ""

@@ -1,7 +1,7 @@
 """Tasks in Docker's JSON.
 
-Thousands are listed at once and most of each is the same: the spec of its service at one version,
-and its networks.  Those pieces are encoded once per list and put in as they are.
+Thousands of tasks are listed at once, and many of them share most of their JSON: their service's
+spec, and their networks.  These shared pieces are encoded once per list, and inserted as raw JSON.
 
 Source: moby api/types/swarm/task.go.
 """
@@ -51,7 +51,7 @@ class _Status(msgspec.Struct, frozen=True, omit_defaults=True, rename="pascal"):
     message: str = ""
     err: str = ""
     container_status: _ContainerStatus | None = None
-    #: swarmd's own
+    #: not in Docker's API
     warnings: tuple[str, ...] = ()
 
 
@@ -86,11 +86,11 @@ _NO_CONTAINER = _ContainerStatus("", 0, 0)
 
 
 class TaskEncoder:
-    """Encodes the tasks of one view, each shared piece once."""
+    """Encodes the tasks of one state of the store, and caches the JSON that they share."""
 
     def __init__(self, networks: Mapping[NetworkID, Network]) -> None:
         self._networks = networks
-        self._attached: dict[NetworkID, msgspec.Raw] = {}
+        self._encoded_networks: dict[NetworkID, msgspec.Raw] = {}
         self._specs: dict[tuple[ServiceID, Version], msgspec.Raw] = {}
 
     def encode(self, task: Task, spec: ServiceSpec) -> bytes:
@@ -128,10 +128,10 @@ class TaskEncoder:
             network = self._networks.get(attachment.network_id)
             if network is None:
                 continue  # it was removed after the task ended
-            if network.id not in self._attached:
-                self._attached[network.id] = attached(network)
+            if network.id not in self._encoded_networks:
+                self._encoded_networks[network.id] = attached(network)
             addresses = [prefixed(address, network) for address in attachment.addresses]
-            yield _Attachment(network=self._attached[network.id], addresses=addresses)
+            yield _Attachment(network=self._encoded_networks[network.id], addresses=addresses)
 
 
 def _list_attachments(task: Task, spec: ServiceSpec) -> Iterable[Attachment]:

@@ -1,10 +1,10 @@
-"""The networks of a task on its node, as the engine is to make them."""
+"""The network endpoints and DNS settings with which a node's engine creates a task's container."""
 
 from swarmd.model.base import Record
 
 
 class TaskEndpoint(Record, frozen=True, kw_only=True):
-    """A task's place in one network, as the engine is to make it."""
+    """The settings of a task's endpoint in one of the engine's networks."""
 
     #: the engine's name of the network
     network: str
@@ -35,11 +35,11 @@ class TaskNetworks(Record, frozen=True, kw_only=True):
     upstreams: tuple[str, ...] = ()
     #: The options of the host's resolver.
     dns_options: tuple[str, ...] = ()
-    #: names of services, which the engine is not to answer by itself
+    #: the names of services, whose DNS queries the engine must pass on to swarmd's resolver
     names: tuple[str, ...] = ()
     #: The node's addresses outside the cluster's networks.
     host_addresses: tuple[str, ...] = ()
-    #: one of the endpoints is in the ingress network
+    #: whether one of the endpoints is in the ingress network
     has_ingress: bool = False
     #: The overlay that may have the default route instead of the ingress network, if there is one.
     own_gateway: str = ""

@@ -37,10 +37,11 @@ _START_STEPS = 10
 _PAYLOAD_LIMITS = Limits(steps=200_000, characters=16_000_000)
 #: Linux allows 128 KiB for a name and its value.
 _MAX_VARIABLE_BYTES = 100_000
-#: NUL, and what replaces bytes that are not UTF-8.
+#: Matches NUL, and the replacement character for bytes that are not UTF-8.
 _NO_TEXT = re.compile("[\0\ufffd]")
 _UNFIT = "the secret does not fit into a variable"
-#: Errors that only a node finds, because they depend on a secret.  They quote nothing.
+#: Matches the errors that only a node can find, because they depend on a secret's value.  These
+#: errors quote no value.
 _TOO_LARGE = re.compile(rf".*: ((?:{_UNFIT}|the templates take more than)[^\"]{{,200}})", re.DOTALL)
 _QUOTED_VALUE = re.compile(r'(expanding (?:env|map entry) "[^="]*)"?=.*', re.DOTALL)
 
@@ -115,7 +116,9 @@ class Expander:
                 f"the templates take more than {steps} steps or {characters} characters together: "
                 "use fewer or shorter ones"
             )
-        raise TemplateError(problem)  # Raised out here, it has no cause that a log could print.
+        # This is raised outside `except`, so that it has no chained exception that a log could
+        # print.
+        raise TemplateError(problem)
 
 
 def _as_variable(value: str) -> str:
@@ -157,7 +160,8 @@ def expand_payload(
         problem = references.describe_error(error, is_secret=is_secret)
     else:
         return Payload(data, references.is_sensitive)
-    raise TemplateError(problem)  # Raised out here, it has no cause that a log could print.
+    # This is raised outside `except`, so that it has no chained exception that a log could print.
+    raise TemplateError(problem)
 
 
 def check_payload(text: bytes, *, is_secret: bool) -> None:
@@ -169,7 +173,8 @@ def check_payload(text: bytes, *, is_secret: bool) -> None:
         problem = references.describe_error(error, is_secret=is_secret)
     else:
         return
-    raise TemplateError(problem)  # Raised out here, it has no cause that a log could print.
+    # This is raised outside `except`, so that it has no chained exception that a log could print.
+    raise TemplateError(problem)
 
 
 def _parse_template(
@@ -264,7 +269,8 @@ class _References:
 def without_values(message: str) -> str:
     """Return an error about a variable's or option's template without the value that it quotes.
 
-    Docker's wording quotes the value, which may be a password.  Stored errors have more readers.
+    Docker's wording quotes the value, which may be a password.  A stored error is also shown to
+    users who may not see the spec.
     """
     too_large = _TOO_LARGE.fullmatch(message)
     why = too_large[1] if too_large else "its value is not a valid template"
