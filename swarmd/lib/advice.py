@@ -1,7 +1,8 @@
-"""Advice as data: the next steps of an error or a problem, their words, and their JSON.
+"""The advice that follows an error or a problem: its steps, their text, and their JSON.
 
-Steps are alternatives, and the safe one comes first.  A way that takes several commands is one step,
-with the later ones in its `then`.  Nothing else words a step.
+The steps of one piece of advice are alternatives, and the safe one comes first.  A remedy that
+takes several commands is one step, with the later commands in its field `then`.  Only this module
+turns a step into text.
 """
 
 from collections.abc import Iterable, Sequence
@@ -13,22 +14,23 @@ _AS_ADMINISTRATOR = ", as an administrator"
 
 
 class NextStep(NamedTuple):
-    """One way on.  Without a command it is a wait, or work by hand."""
+    """One remedy.  A step without a command tells the user to wait, or to do something by hand."""
 
-    #: what it achieves, as an order: "restore db.1 from its backup", "wait until h2 is back"
+    #: the goal, in the imperative: "restore db.1 from its backup", "wait until h2 is back"
     purpose: str
     #: the command's arguments, the program first
     args: Sequence[str] = ()
     #: what it costs, as a clause: "it loses the later writes"; empty if nothing
     cost: str = ""
-    #: afterwards, or after those of `then`, a service lacks data that it once had, or may
+    #: whether a service may lose data through this step, or through a step in `then`
     loses_data: bool = False
-    #: The command has to run on this host.  It is a word in capitals if only the reader knows the
-    #: host.  Without one, the client points the command at the swarm that it has asked.
+    #: The host on which the command has to run, or a placeholder such as `ITS_MANAGER` if only the
+    #: user knows the host.  If this is empty, the client points the command at the swarm from which
+    #: the advice came.
     host: str = ""
-    #: no other role may run the command
+    #: whether only an administrator may run the command
     needs_administrator: bool = False
-    #: all of these have to follow, in this order; they have no `then` of their own
+    #: the steps that must follow this one, in order; their own `then` is empty
     then: Sequence["NextStep"] = ()
 
     @property
@@ -51,7 +53,7 @@ class NextStep(NamedTuple):
 
 
 class Advice(NamedTuple):
-    """A cause and its next steps.  `str()` makes the whole text, for readers that know no steps."""
+    """A cause and its next steps.  `str()` gives both as one text, for clients without steps."""
 
     cause: str
     steps: Sequence[NextStep] = ()
@@ -114,16 +116,16 @@ def chain_steps(*steps: NextStep) -> NextStep:
 
 
 def merge_steps(steps: Iterable[NextStep]) -> list[NextStep]:
-    """The steps of several causes: each way once, and those that lose data last."""
+    """Return the steps without duplicates, and with the steps that lose data last."""
     unique: dict[tuple[str, ...], NextStep] = {}
     for step in steps:
-        way = tuple(part.command or part.purpose for part in (step, *step.then))
-        unique.setdefault(way, step)
+        commands = tuple(part.command or part.purpose for part in (step, *step.then))
+        unique.setdefault(commands, step)
     return sorted(unique.values(), key=lambda step: step.loses_data)
 
 
 def name_administrator(steps: Iterable[NextStep]) -> list[NextStep]:
-    """The steps for a reader who may be no administrator: those that need one say so."""
+    """Append ", as an administrator" to the purpose of each step that needs that role."""
     return [_name_administrator(step) for step in steps]
 
 

@@ -24,7 +24,7 @@ class Attempts:
         return True
 
     def withdraw(self, address: str, admitted_at: float) -> None:
-        """Do not count that attempt.  Earlier failures still count."""
+        """Stop counting the attempt made at `admitted_at`.  Earlier failures still count."""
         attempt = (network_of(address), admitted_at)
         if attempt in self._recent:
             self._recent.remove(attempt)

@@ -1,4 +1,8 @@
-"""Wakes waiting tasks: a `Bell` wakes one loop, and a `Broadcast` wakes all that wait."""
+"""Events that wake waiting asyncio tasks.
+
+A `Bell` is an auto-reset event for one loop: `ring` sets it, and `wait` clears it.  A `Broadcast`
+wakes all tasks that are waiting at that moment.
+"""
 
 import asyncio
 import contextlib

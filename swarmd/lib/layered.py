@@ -1,4 +1,8 @@
-"""Copies and compares large dicts and sets, at a cost that depends on the number of changes."""
+"""Copies and compares large dicts and sets, at a cost that depends on the number of changes.
+
+A copy (`Layered`) shares the original dict as its read-only *base*, and records the keys that it
+sets and deletes in small *layers* on top.  A *table* is either a plain dict or such a copy.
+"""
 
 import operator
 from collections.abc import (

@@ -16,5 +16,6 @@ def redacted(record: object, *hidden: str) -> str:
     parts = []
     for name in names:
         value = getattr(record, name)
-        parts.append(f"{name}={'...' if name in hidden and value else repr(value)}")
+        shown = "..." if name in hidden and value else repr(value)
+        parts.append(f"{name}={shown}")
     return f"{type(record).__name__}({', '.join(parts)})"

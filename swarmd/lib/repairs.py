@@ -11,7 +11,7 @@ import msgspec
 
 log = logging.getLogger(__name__)
 
-#: How long a repair is reported.
+#: For how many seconds after a repair it is still shown to users.
 TOLD_S = 3600.0
 #: How many different repairs are kept.
 _MAX_REPAIRS = 20
@@ -63,7 +63,10 @@ class Repairs:
             del self._repairs[what]
 
     def ended(self, who: str, failure: str = "") -> None:
-        """Record the result of a check by `who`; an empty `failure` means success."""
+        """Record how a check by the loop named `who` has ended.
+
+        A `failure` becomes that loop's current error.  An empty `failure` clears the error.
+        """
         if self._failures.pop(who, None) and failure:
             self._failed_twice.add(who)
         else:
@@ -93,9 +96,9 @@ class Repairs:
 
 
 class Pace:
-    """Spaces out full checks that are expensive.
+    """Computes the interval between a loop's full checks, so that expensive checks run less often.
 
-    The quickest recent check counts as their cost.  A slower one waited for a busy host or a lock,
+    The cost is that of the quickest recent check.  A slower check waited for a busy host or a lock,
     which is no reason to leave faults unrepaired for longer.
     """
 

@@ -6,15 +6,16 @@ from swarmd.lib.bell import Broadcast
 class Settled:
     """Counts the changes that a loop was given, and those that it has applied.
 
-    The loop calls `begin` before a round, and `end` with that number afterwards.  A failed round
-    does not call `end`; the next round covers its changes.
+    A caller announces a change with `tell`, and then calls `wait`.  The loop calls `begin` before
+    each iteration, and passes the result to `end` afterwards.  A failed iteration does not call
+    `end`, and the next iteration applies the failed one's changes too.
     """
 
     def __init__(self) -> None:
         self._requested = 0
         self._applied = 0
         #: Notified at each `end`.
-        self._round_ended = Broadcast()
+        self._iteration_ended = Broadcast()
 
     def tell(self) -> None:
         """Count a new change for the loop to apply."""
@@ -27,10 +28,10 @@ class Settled:
     def end(self, number: int) -> None:
         """Mark all changes up to `number` as applied."""
         self._applied = max(self._applied, number)
-        self._round_ended.notify()
+        self._iteration_ended.notify()
 
     async def wait(self) -> None:
         """Wait, without a timeout, until all changes counted so far are applied."""
         newest = self._requested
         while self._applied < newest:
-            await self._round_ended.wait()
+            await self._iteration_ended.wait()

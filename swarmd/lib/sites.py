@@ -45,7 +45,12 @@ def stem(path: str) -> str:
 
 
 def path_key(path: str) -> str:
-    """Return a pattern's key.  The pattern matches a request if `PATH/?` begins with that key."""
+    """Return the prefix by which a pattern is matched.
+
+    To match a request, append the two literal characters `/?` to its path, and test whether the
+    result starts with the key.  `/api` has the key `/api/`, `/api*` has `/api`, and `/api$` has
+    `/api/?`.
+    """
     if path.endswith(BEGINS):
         return path[:-1]
     return f"{path[:-1]}/?" if path.endswith(ENDS) else f"{path}/"

@@ -1,6 +1,7 @@
 """Timeouts of equal length that share one timer.
 
-`asyncio.timeout` sets and cancels a timer for each block, and a write passes through three of them.
+`asyncio.timeout` sets and cancels a timer for each `with` block.  That is too slow for frequent
+calls: a single write passes through three such blocks.
 """
 
 import asyncio
