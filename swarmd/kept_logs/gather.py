@@ -1,4 +1,7 @@
-"""A manager's search: asks the nodes, and merges their lines by time."""
+"""A manager's search of the logs of all nodes: it asks each node, and merges their lines by time.
+
+An `Origin` names the task that wrote a line.  The *reader* is the client that receives the lines.
+"""
 
 import asyncio
 import contextlib
@@ -26,13 +29,13 @@ from swarmd.wire.packed import pack, unpack
 FIRST_S: Seconds = 5.0
 #: The longest wait for each later answer.
 NEXT_S: Seconds = lines.ENGINE_S + 30.0
-#: The longest that all waits for one node take together.  Waits for the reader do not count.
+#: The longest total wait for one node's answers.  Time spent waiting for the reader does not count.
 ALL_S: Seconds = 15 * 60.0
 #: A search whose reader takes nothing for this long is ended, to make room for others.
 IDLE_S: Seconds = 10 * 60.0
 #: The most searches that one caller may run at a time.
 MOST_OF_CALLER = 3
-#: The most searches that all callers who are limited to stacks may run together.
+#: The most searches that may run at a time for all callers whose rights cover only some stacks.
 MOST_LIMITED = MOST_SEARCHES - 2
 #: How many nodes are contacted at a time.
 _MAX_PARALLEL_CONNECTS = 64
@@ -45,7 +48,9 @@ _NAMES = re.compile(r"[\w.-]{1,400}", re.ASCII)
 
 #: A line, with the node and the task that it comes from.
 Found = tuple[NodeID, Origin, bytes]
+#: Starts the search on one node, and yields that node's answers.
 Ask = Callable[[Node, Query], AsyncGenerator[Batch, None]]
+#: Returns a context in which a search counts against the limits on concurrent searches.
 Counted = Callable[[], contextlib.AbstractContextManager[None]]
 
 
@@ -58,7 +63,7 @@ class Gatherer:
         self._files = ports.log_files
         self._identity = identity
         self._peers = peers
-        #: searches this node
+        #: the searcher of this manager's own node
         self.own = Searcher(ports, keeper)
         #: the caller of each search, and whether it is limited to stacks
         self._running: list[tuple[str, bool]] = []
@@ -94,13 +99,13 @@ class Gatherer:
             self._running.remove(entry)
 
     async def _ask(self, node: Node, query: Query) -> AsyncGenerator[Batch, None]:
-        own = self._identity()
-        if node.id == own.node_id:
+        identity = self._identity()
+        if node.id == identity.node_id:
             async with contextlib.aclosing(self.own.search(query)) as batches:
                 async for batch in batches:
                     yield batch
             return
-        link = await self._peers.to_node(node, own.advertise_address)
+        link = await self._peers.to_node(node, identity.advertise_address)
         async with contextlib.aclosing(link.stream(methods.SEARCH_LOGS, pack(query))) as items:
             async for item in items:
                 yield unpack(item, Batch)
@@ -168,14 +173,17 @@ class Gathering:
                 for node, stream in node_streams
                 if node.id not in self.silent
             ]
-            merged = rounds(sources, _stamp)
+            merged = rounds(sources, _get_timestamp)
             stack.push_async_callback(merged.aclose)
             async for round_ in merged:
-                yield sorted((line for _, node_lines in round_ for line in node_lines), key=_stamp)
+                yield sorted(
+                    (line for _, node_lines in round_ for line in node_lines), key=_get_timestamp
+                )
 
     async def _open(
         self, node: Node, stream: AsyncGenerator[Batch, None], connect_limit: asyncio.Semaphore
     ) -> None:
+        """Wait for the node's first, empty batch, or record in `silent` why there is none."""
         try:
             if node.status.state is NodeState.DOWN:
                 why = "is down"
@@ -245,6 +253,6 @@ def _is_plausible_origin(view: View, node: Node, origin: Origin) -> bool:
     return task is None or task.node_id == node.id
 
 
-def _stamp(found: Found) -> bytes:
+def _get_timestamp(found: Found) -> bytes:
     _, _, line = found
     return line[lines.STAMP]

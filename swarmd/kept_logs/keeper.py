@@ -3,6 +3,9 @@
 A log is copied when its container has ended, so `docker container prune` loses nothing.  A copy
 resumes after the last line that is on the disk, so a restart or a power cut only delays it.  The
 agent waits for a copy only before it removes that container, and not for long.
+
+A task's log is stored in several files, called *parts*.  A `Local` is the agent's record of a task
+on this node.
 """
 
 import asyncio
@@ -26,10 +29,11 @@ from swarmd.ports.bundle import Ports
 
 log = logging.getLogger(__name__)
 
-#: Of a longer log only the end is kept: reading it costs the engine and the daemon CPU time.
+#: Only this many lines from the end of a log are copied, because reading a log costs the engine and
+#: the daemon CPU time.
 MOST_LINES = 500_000
-#: How long a removal waits for the whole log.  Together with `LAST_S` it is less than `swarmd down`
-#: waits for a volume to be free.
+#: How long a container's removal waits for the copy of its whole log.  `WHOLE_S + LAST_S` is less
+#: than the time that `swarmd down` waits for a volume to be free.
 WHOLE_S = 15.0
 #: How long a removal then waits for the last `LAST_LINES` lines alone.
 LAST_S = 10.0
@@ -67,17 +71,17 @@ class Keeper:
         self._attempted_ids: set[TaskID] = set()
         #: The agent's tasks with nothing left to copy.
         self._finished_ids: set[TaskID] = set()
-        self._copying: dict[TaskID, asyncio.Lock] = {}
+        self._copy_locks: dict[TaskID, asyncio.Lock] = {}
         self._copy_limit = asyncio.Semaphore(_MAX_PARALLEL_COPIES)
         #: held while files are listed, written or deleted
-        self._changing = asyncio.Lock()
-        self._bell = Bell()
+        self._files_lock = asyncio.Lock()
+        self._wakeup = Bell()
         #: The pruner sets this.  It removes old images, which go before any log.
         self.free_images: Callable[[], Awaitable[None]] | None = None
 
     def look(self) -> None:
-        """Note that a container may have ended."""
-        self._bell.ring()
+        """Wake `run`, because a container may have ended."""
+        self._wakeup.ring()
 
     async def run(self) -> None:
         """Copy and drop logs until cancelled."""
@@ -87,15 +91,15 @@ class Keeper:
                 local_tasks = {local.task.id: local for local in self.tasks()}
                 self._attempted_ids &= local_tasks.keys()
                 self._finished_ids &= local_tasks.keys()
-                self._copying = {
-                    key: lock for key, lock in self._copying.items() if key in local_tasks
+                self._copy_locks = {
+                    key: lock for key, lock in self._copy_locks.items() if key in local_tasks
                 }
                 for task_id, local in local_tasks.items():
                     has_ended = local.container and local.container.status in _ENDED
                     if has_ended and task_id not in self._attempted_ids:
                         self._attempted_ids.add(task_id)
                         await self._keep(local)
-                await self._bell.wait()
+                await self._wakeup.wait()
 
     async def before_removal(self, container_id: str) -> None:
         """Kill the container, as its removal would, and keep its log.  Failures are only logged."""
@@ -134,7 +138,7 @@ class Keeper:
         }
 
     async def drop_oldest(self, disk: DiskSpace) -> bool:
-        """Drop the oldest logs on this disk, for an image.  Returns whether there were any.
+        """Delete the oldest logs on this disk to make room for an image.  Return whether any were.
 
         The logs of the last day stay, because the image may never fit however much is dropped.
         Raises OSError.
@@ -145,7 +149,7 @@ class Keeper:
         log_disk = await self._ports.log_files.space()
         if log_disk.total_bytes != disk.total_bytes:  # the logs are on another disk
             return False
-        async with self._changing:
+        async with self._files_lock:
             now = self._ports.clock.wall()
             parts = (part for task_parts in parts_by_task.values() for part in task_parts.values())
             old = [part for part in parts if part.last < now - _SPARED_FOR_IMAGES]
@@ -170,7 +174,7 @@ class Keeper:
         """
         if self._parts is not None:
             return self._parts
-        async with self._changing:
+        async with self._files_lock:
             if self._parts is None:
                 files = self._ports.log_files
                 parts: dict[TaskID, dict[int, Part]] = {}
@@ -188,7 +192,7 @@ class Keeper:
 
     async def _keep(self, local: Local) -> None:
         task_id = local.task.id
-        async with self._copying.setdefault(task_id, asyncio.Lock()):
+        async with self._copy_locks.setdefault(task_id, asyncio.Lock()):
             if task_id not in self._finished_ids:
                 async with self._copy_limit:
                     if await self._try_copy(local, MOST_LINES):
@@ -219,7 +223,7 @@ class Keeper:
             try:
                 async for piece in pieces:
                     if tail != LAST_LINES and origin.task_id in self._finished_ids:
-                        return  # a removal has skipped to the end
+                        return  # `before_removal` has given up this copy for the last lines
                     draft.add(piece)
                     if draft.text_bytes >= PART_BYTES:
                         await self._write(origin, draft)
@@ -234,7 +238,7 @@ class Keeper:
             return
         parts_by_task = await self._load_parts()
         data = draft.finish()
-        async with self._changing:
+        async with self._files_lock:
             name = Part(
                 cluster_id=self._cluster_id,
                 origin=origin,
@@ -263,7 +267,7 @@ class Keeper:
     ) -> bool:
         """Drop the parts that must go, and return False if there is no room for `new`.
 
-        Call with `_changing` held.
+        Call with `_files_lock` held.
         """
         files = self._ports.log_files
         parts = [part for task_parts in parts_by_task.values() for part in task_parts.values()]
@@ -279,7 +283,8 @@ class Keeper:
             )
         old = [part for part in dropped if part is not new]
         await self._delete(parts_by_task, old)
-        return len(old) == len(dropped)
+        is_new_part_dropped = len(old) != len(dropped)
+        return not is_new_part_dropped
 
     async def _delete(
         self, parts_by_task: dict[TaskID, dict[int, Part]], parts: list[Part]
@@ -300,7 +305,7 @@ class Keeper:
                 if is_full and self.free_images:
                     await self.free_images()
                 if is_full or (parts_by_task and count % _REVIEW_INTERVALS == 0):
-                    async with self._changing:
+                    async with self._files_lock:
                         await self._make_room(parts_by_task, None)
                 has_failed = False
             except OSError as error:

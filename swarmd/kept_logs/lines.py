@@ -1,7 +1,9 @@
-"""A line as it is kept and sent: `TIME STREAM F text`, in the log format of Kubernetes' runtimes.
+"""The format in which log lines are stored and sent, and its conversion from the engine's logs.
 
-`P` instead of `F` marks a piece that the next line continues.  The head has a fixed width, so times
-compare as bytes, and no line has to be parsed.  In memory a line has no newline.
+A line is `TIME STREAM F text`, as in the logs of Kubernetes' runtimes.  `P` (partial) instead of
+`F` (full) marks a fragment that the next line continues.  The *head*, which is all before the text,
+has a fixed width, so times compare as bytes, and no line has to be parsed.  In memory a line has no
+newline.  Lines are passed around in lists, called *pieces*.
 """
 
 import asyncio
@@ -15,15 +17,16 @@ from swarmd.model.spec import SECOND
 from swarmd.ports import Engine, LogChunk, Seconds, Timestamp
 from swarmd.wire.times import parse_rfc3339, rfc3339_fixed
 
-#: Where a line has its time, its stream and its text.
+#: Where a line has its timestamp, its stream and its text.
 STAMP = slice(30)
 STREAM = slice(31, 37)
 TEXT = slice(40, None)
 STDOUT = b"stdout"
 STDERR = b"stderr"
-#: Lines are handled in pieces of about this size, and the event loop runs between them.
+#: The approximate size of one list of lines.  The event loop runs between two such lists.
 PIECE_BYTES = 128 * 1024
-#: The longest wait for a piece from the engine, which reads a log from its start to find a time.
+#: The timeout for reading one piece from the engine.  It is long, because the engine reads a log
+#: from its start to find a time.
 ENGINE_S: Seconds = 60.0
 #: The engine's statuses if the container is gone or being removed.
 GONE = (404, 409)
@@ -31,7 +34,7 @@ GONE = (404, 409)
 UNREADABLE = 501
 
 _HEAD = re.compile(rb"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{9}Z std(?:out|err) [FP] ")
-_LINE_BYTES = 64 * 1024
+_MAX_FRAGMENT_BYTES = 64 * 1024
 _LAST_TIME = 2**63 - 1
 
 
@@ -61,10 +64,10 @@ def encoded(chunk: LogChunk) -> Iterator[bytes]:
     texts = chunk.data.split(b"\n")
     for number, text in enumerate(texts, 1):
         has_newline = number < len(texts)
-        # The start of the last piece.  All pieces before it have the full length.
-        cut = max(0, len(text) - 1) // _LINE_BYTES * _LINE_BYTES
-        for start in range(0, cut, _LINE_BYTES):
-            yield b"%bP %b" % (head, text[start : start + _LINE_BYTES])
+        # `cut` is the start of the last fragment.  All earlier fragments have the full length.
+        cut = max(0, len(text) - 1) // _MAX_FRAGMENT_BYTES * _MAX_FRAGMENT_BYTES
+        for start in range(0, cut, _MAX_FRAGMENT_BYTES):
+            yield b"%bP %b" % (head, text[start : start + _MAX_FRAGMENT_BYTES])
         if has_newline or text:
             yield b"%b%b %b" % (head, b"F" if has_newline else b"P", text[cut:])
 
@@ -72,7 +75,7 @@ def encoded(chunk: LogChunk) -> Iterator[bytes]:
 async def from_engine(
     engine: Engine, container_id: str, *, tail: int | None, since: Timestamp
 ) -> AsyncGenerator[list[bytes], None]:
-    """Return a container's lines, in pieces that are not empty.  Raises EngineError."""
+    """Yield a container's lines, in non-empty lists of about `PIECE_BYTES`.  Raises EngineError."""
     chunks = engine.logs(
         container_id,
         follow=False,

@@ -13,7 +13,10 @@ T = TypeVar("T")
 
 
 class Source(Generic[T]):
-    """Items in the order of time.  It is not opened before the others have reached `begins`."""
+    """A stream of items in the order of time.
+
+    The stream is not read until the merge has reached the timestamp `begins`.
+    """
 
     def __init__(self, pieces: AsyncGenerator[list[T], None], begins: bytes = b"") -> None:
         self.pieces = pieces
@@ -33,10 +36,11 @@ class Source(Generic[T]):
 async def rounds(
     sources: Iterable[Source[T]], stamp_of: Callable[[T], bytes]
 ) -> AsyncGenerator[list[tuple[Source[T], list[T]]], None]:
-    """Yield items by source, none of them later than an item of the next round.
+    """Yield the items in *rounds*, each a list of (source, items) for the next span of time.
 
-    The caller sorts a round.  Items of a source whose clock went back come late, and none is lost.
-    Closes the sources that it has opened.
+    No item of a round is later than an item of the next round, so the caller only has to sort each
+    round.  If a source's clock went back, its items are yielded late, but none is lost.  `stamp_of`
+    returns an item's timestamp.  Every source that was opened is closed at the end.
     """
     waiting = deque(sorted(sources, key=lambda source: source.begins))
     active: list[Source[T]] = []

@@ -1,7 +1,8 @@
-"""The files of kept logs: their names, and which of them go when there is no room.  Pure.
+"""Names the files that keep the logs of ended tasks, and chooses which to delete.  It does no I/O.
 
-A task's log is cut into parts, so that its old lines can go before its last ones.  A part's name
-says all that a search must know of it, so there is no index:
+A task's log is split into several files, called *parts*, so that its old lines can be deleted
+before its last ones.  A part's name has all that a search must know of the file, so there is no
+index:
 
     CLUSTER/STACK/SERVICE.ID/SLOT.TASK.NUMBER.FIRST-LAST.LINES.log.gz
 """
@@ -21,7 +22,8 @@ from swarmd.ports import DiskSpace, Timestamp
 
 #: The amount of text in one part.
 PART_BYTES = 4 << 20
-#: A file counts as at least this, which limits the number of files and the memory for their names.
+#: Each file is charged at least this size against the budget.  That limits the number of files,
+#: and the memory for their names.
 LEAST_BYTES = 64 << 10
 #: A node keeps the logs of at most this many tasks of one service, such as a frequent job.
 MAX_TASKS = 2_000
@@ -30,7 +32,7 @@ _RESERVE_BYTES = 1 << 30
 _DAY = 86_400 * SECOND
 
 _WORD = r"[A-Za-z0-9][\w.-]{0,199}"
-#: In place of a stack's name if there is none, or none that a folder can have.
+#: The folder for a service without a stack, or whose stack's name is not a valid folder name.
 _NO_STACK = "_"
 _NAME = re.compile(
     rf"(\w+)/({_WORD}|_)/({_WORD})\.(\w+)/(\w+)\.(\w+)\.(\d+)\.(\d+)-(\d+)\.(\d+)\.log\.gz",
@@ -107,12 +109,16 @@ def lacking_bytes(space: DiskSpace) -> int:
 def to_drop(
     parts: Iterable[Part], config: KeptLogsConfig, now: Timestamp, lacking: int
 ) -> list[Part]:
-    """Return the parts that must go.
+    """Return the parts to delete.
 
-    First come those that are too old, or beyond `MAX_TASKS`.  Then come the oldest, until the disk
-    has gained `lacking` bytes.  Then, while the budget is exceeded, come the oldest of the largest
-    service in the largest stack.  A service without a stack counts as a stack.  Services and stacks
-    count by their names, so one that is created again gets no second share.
+    They are chosen in this order:
+
+    1. the parts that are too old, or whose service has `MAX_TASKS` newer tasks;
+    2. the oldest parts, until the disk has gained `lacking` bytes;
+    3. while the budget is exceeded, the oldest parts of the largest service in the largest stack.
+
+    A service without a stack counts as a stack.  Services and stacks are grouped by name, so a
+    service that is removed and created again gets no second share of the budget.
     """
     dropped = []
     kept = []

@@ -1,4 +1,4 @@
-"""What a search asks for, and what a node answers."""
+"""The messages of a log search: a manager's query, and a node's answers."""
 
 from swarmd.model.base import Record
 from swarmd.model.ids import ServiceID, TaskID
@@ -15,7 +15,7 @@ class Origin(Record, frozen=True, kw_only=True):
     stack: str
     service: str
     service_id: ServiceID
-    #: the number, or the node's id for a global service
+    #: the replica's number, or the node's id for a global service
     slot: str
     task_id: TaskID
 
@@ -26,7 +26,7 @@ def origin_of(task: Task, spec: ServiceSpec) -> Origin:
         stack=spec.labels.get(NAMESPACE_LABEL, ""),
         service=spec.name,
         service_id=task.service_id,
-        slot=task.short_name("")[1:],
+        slot=task.short_name("")[1:],  # `.1` without its dot
         task_id=task.id,
     )
 
@@ -42,7 +42,7 @@ class Selector(Record, frozen=True, kw_only=True):
     task: str = ""
 
     def selects(self, origin: Origin) -> bool:
-        """Whether all fields fit."""
+        """Whether the task matches every field that is set."""
         return (
             self.stack in ("", origin.stack)
             and self.service in ("", origin.service, origin.service_id)
@@ -52,9 +52,9 @@ class Selector(Record, frozen=True, kw_only=True):
 
 
 class Limit(Record, frozen=True, kw_only=True):
-    """What a caller that is limited to stacks may read.
+    """The services whose logs a caller may read, if the caller's rights cover only some stacks.
 
-    It includes no removed service, because a stack's name may belong to somebody else today.
+    Removed services are not included, because their stack's name may belong to somebody else today.
     """
 
     stacks: frozenset[str]

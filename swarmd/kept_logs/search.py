@@ -1,8 +1,9 @@
-"""A node's search of its kept logs and its containers' logs.
+"""A node's search of the stored logs of its ended tasks, and of its containers' logs.
 
-The logs are merged by time, and then given to grep in blocks.  grep sees only what the containers
-wrote, so `^` means the start of that, and no number matches a time.  Memory holds two blocks, and
-a piece of each log that covers the time which the search has reached.
+Each log is read in *pieces*, which are lists of lines.  The logs are merged in *rounds*: the lines
+of all logs for one span of time (`merge`).  Several rounds make a *block*, the input of one run of
+grep.  grep sees only the text that the containers wrote, without timestamps, so `^` matches the
+start of that text.  Memory holds two blocks, and one piece of each log that is being read.
 """
 
 import asyncio
@@ -27,13 +28,13 @@ from swarmd.wire.packed import pack, unpack
 
 #: The text for one run of grep.
 BLOCK_BYTES = 4 << 20
-#: A block that is not full is searched after this time, so that the manager hears of the node.
+#: A block that is not full is searched after this time, so that the manager gets a sign of life.
 _BLOCK_S: Seconds = 2.0
 MOST_SEARCHES = 8
 _READ_BYTES = 64 * 1024
 #: The engine's times for a container's start and end may differ a little from those of its first
 #: and last line.
-_SLACK = 60 * SECOND
+_TIME_MARGIN = 60 * SECOND
 
 _Round = list[tuple[Source[bytes], list[bytes]]]
 
@@ -78,9 +79,9 @@ class _Block:
         self.texts: list[bytes] = []
         self.size_bytes = 0
 
-    def add(self, taken: _Round) -> None:
-        self.rounds.append(taken)
-        for _, source_lines in taken:
+    def add(self, round_lines: _Round) -> None:
+        self.rounds.append(round_lines)
+        for _, source_lines in round_lines:
             text = b"\n".join([line[TEXT] for line in source_lines])
             self.texts += [text, b"\n"]
             self.size_bytes += len(text) + len(source_lines) * TEXT.start
@@ -100,14 +101,16 @@ class _Search:
             lines.STDERR if query.stderr else b"",
         )
         self._origins: dict[Source[bytes], Origin] = {}
+        #: the errors of this search, as an ordered set
         self._problems: dict[str, None] = {}
+        #: the services whose log driver the engine cannot read, as an ordered set
         self._unreadable: dict[str, None] = {}
 
     async def batches(self, keeper: Keeper) -> AsyncGenerator[Batch, None]:
         await self._choose_sources(keeper)
         async with contextlib.aclosing(self._search_blocks()) as blocks:
             async for block, numbers in blocks:
-                yield Batch()
+                yield Batch()  # a sign of life, even if no line matches
                 for batch in self._build_batches(block, numbers):
                     yield batch
                     await asyncio.sleep(0)
@@ -206,8 +209,8 @@ class _Search:
         block = _Block()
         due = now() + _BLOCK_S
         async with contextlib.aclosing(rounds(self._origins, lambda line: line[STAMP])) as merged:
-            async for taken in merged:
-                block.add(taken)
+            async for round_lines in merged:
+                block.add(round_lines)
                 if block.size_bytes >= max_bytes or now() > due:
                     yield block
                     block = _Block()
@@ -216,7 +219,10 @@ class _Search:
             yield block
 
     async def _search_blocks(self) -> AsyncGenerator[tuple[_Block, Sequence[int]], None]:
-        """Yield each block with the indexes of its matching lines. grep runs while the next is read."""
+        """Yield each block with the indexes of its matching lines.
+
+        grep searches one block while the next block is read.
+        """
         async with contextlib.aclosing(self._read_blocks()) as blocks:
             block = await anext(blocks, None)
             while block is not None:
@@ -233,7 +239,11 @@ class _Search:
         query = self._query
         if not query.pattern:
             return range(
-                sum(len(source_lines) for taken in block.rounds for _, source_lines in taken)
+                sum(
+                    len(source_lines)
+                    for round_lines in block.rounds
+                    for _, source_lines in round_lines
+                )
             )
         text = b"".join(block.texts)
         block.texts.clear()
@@ -248,16 +258,16 @@ class _Search:
         """Yield the block's lines with these indexes as batches, in the order of time."""
         start = 0  # the index in the block of the current source's first line
         position = 0  # how many of `numbers` have been used
-        for taken in block.rounds:
+        for round_lines in block.rounds:
             matches: list[tuple[int, bytes]] = []
-            for index, (_, source_lines) in enumerate(taken):
+            for index, (_, source_lines) in enumerate(round_lines):
                 stop = bisect.bisect_left(numbers, start + len(source_lines), position)
                 matching = (source_lines[number - start] for number in numbers[position:stop])
                 matches += ((index, line) for line in matching if self._is_wanted(line))
                 start += len(source_lines)
                 position = stop
             matches.sort(key=lambda pair: pair[1][STAMP])
-            origins = tuple(self._origins[source] for source, _ in taken)
+            origins = tuple(self._origins[source] for source, _ in round_lines)
             size = 0
             first = 0
             for count, (_, line) in enumerate(matches, 1):
@@ -277,6 +287,6 @@ def _find_time_span(local: Local) -> tuple[int, int]:
     if container is None:
         return 0, 2**63
     has_ended = container.status == "exited" and container.finished_at > 0
-    first = max(0, container.started_at - _SLACK)
-    last = container.finished_at + _SLACK if has_ended else 2**63
+    first = max(0, container.started_at - _TIME_MARGIN)
+    last = container.finished_at + _TIME_MARGIN if has_ended else 2**63
     return first, last
