@@ -1,7 +1,10 @@
-"""Translates the annotations and secrets of an Ingress to the options of routes.
+"""Translates the annotations and secrets of a Kubernetes Ingress to the options of routes.
 
-A field's `.kept()`, `.to()` and `.left_out()` only write its line in the import's report (see
-`fields`).
+If a field that restricts access cannot be translated, the routes are *closed*: they admit no client
+until the user sets a new access rule.  `Neighbours` are the input's objects in one namespace.
+
+A field's `.kept()`, `.to()` and `.left_out()` convert nothing.  They only write the field's line in
+the import's report (see `fields`).
 """
 
 import re
@@ -32,7 +35,7 @@ class Options:
 
     #: The values of the route labels. An empty value stands for the default.
     labels: dict[str, str] = field(default_factory=dict)
-    #: Whether HTTP is redirected to HTTPS. With None, it is for the hosts that have TLS.
+    #: Whether HTTP is redirected to HTTPS. None means: only for the hosts that have TLS.
     redirects: bool | None = None
     rewrite: str = ""
     has_patterns: bool = False
@@ -47,7 +50,9 @@ class Options:
     def close(self, source: Field, why: str) -> None:
         """Leave out a field that restricts access, and therefore close the routes."""
         source.left_out(f"{why}: the routes are closed")
-        self.closed_because = self.closed_because or f"{inert(source.path)} is left out"
+        if not self.closed_because:
+            shell_safe_path = inert(source.path)
+            self.closed_because = f"{shell_safe_path} is left out"
 
     def put(self, source: Field, label: str, value: str) -> None:
         """Translate a field to a label, if a manager would accept the value."""
@@ -103,13 +108,18 @@ def options_of(stack: Stack, ingress: Field, neighbours: Neighbours) -> Options:
             is_map=is_map,
         )
     http_label = f"the label {routes.HTTP}, or its default"
-    if annotation("ssl-redirect").to(http_label).text() == "false":
+    ssl_redirect = annotation("ssl-redirect")
+    ssl_redirect.to(http_label)
+    if ssl_redirect.text() == "false":
         options.redirects = False
-    if annotation("force-ssl-redirect").to(http_label).text() == "true":
+    force_ssl_redirect = annotation("force-ssl-redirect")
+    force_ssl_redirect.to(http_label)
+    if force_ssl_redirect.text() == "true":
         options.redirects = True
-    options.rewrite = (
-        annotation("rewrite-target").to(f"{routes.STRIP_PATH}, where it strips").text()
-    )
+    # Routes can express a rewrite only if it removes the path's prefix.
+    rewrite_target = annotation("rewrite-target")
+    rewrite_target.to(f"{routes.STRIP_PATH}, where it strips")
+    options.rewrite = rewrite_target.text()
     options.has_patterns = annotation("use-regex").text() == "true" or bool(options.rewrite)
     options.is_canary = annotation("canary").text() == "true"
     _close_for_unknown_guards(options, ingress)
@@ -139,9 +149,9 @@ def _close_for_unknown_guards(options: Options, ingress: Field) -> None:
 def _translate_passwords(
     stack: Stack, options: Options, source: Field, neighbours: Neighbours, *, is_map: bool
 ) -> None:
-    space, _, name = source.text().rpartition("/")
+    namespace, _, name = source.text().rpartition("/")
     secret = neighbours.named.get(("Secret", name))
-    if secret is None or space not in ("", neighbours.namespace or "default"):
+    if secret is None or namespace not in ("", neighbours.namespace or "default"):
         options.close(source, "its Secret is not in the input, in the same namespace")
         return
     entries = {key: entry for key, entry in data_of(secret).items() if is_map or key == "auth"}

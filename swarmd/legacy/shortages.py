@@ -1,6 +1,7 @@
-"""Names what waiting tasks lack.  Their own error is Docker's, such as "insufficient resources".
+"""Says which resource or constraint keeps a service's tasks pending.
 
-For programs that import it from version 0.2.0.  The console shows the leader's problems instead.
+A task's own error has only Docker's words, such as "insufficient resources".  This module remains
+for programs that import it from version 0.2.0.  The console shows the leader's problems instead.
 """
 
 import re
@@ -9,12 +10,13 @@ from typing import NamedTuple
 
 from swarmd.console.client import Client, HttpError, Json
 
-#: For each explanation the leader examines every node, so they are few and are reused.
-_PER_UPDATE = 5
-_FRESH_S = 30.0
+#: The leader examines every node for each explanation, so we request few explanations at a time,
+#: and cache them.
+_MAX_REQUESTS_PER_UPDATE = 5
+_CACHE_LIFETIME_S = 30.0
 
 
-class _Known(NamedTuple):
+class _CachedPhrase(NamedTuple):
     stamp: object
     at: float
     text: str
@@ -25,39 +27,52 @@ class Shortages:
 
     def __init__(self, client: Client) -> None:
         self._client = client
-        self._known: dict[str, _Known] = {}
+        self._known: dict[str, _CachedPhrase] = {}
 
     async def update(self, stamps: Mapping[str, object], now: float) -> dict[str, str]:
-        """The phrases known so far, by service id.  A new stamp discards the service's phrase."""
+        """Refresh a few phrases, and return all phrases that are known so far, by service id.
+
+        `stamps` maps the id of each waiting service to a cache key of the caller's choice.  If a
+        service's cache key has changed, its cached phrase is discarded.
+        """
         known = self._known = {k: v for k, v in self._known.items() if stamps.get(k) == v.stamp}
         due = [key for key in stamps if key not in known]
-        due += [key for key, entry in known.items() if now - entry.at > _FRESH_S]
-        for key in due[:_PER_UPDATE]:
+        due += [key for key, entry in known.items() if now - entry.at > _CACHE_LIFETIME_S]
+        for key in due[:_MAX_REQUESTS_PER_UPDATE]:
             try:
                 found = await self._client.get(f"/swarmd/services/{key}/explain")
             except HttpError as error:
                 if error.status != 404:  # removed meanwhile
                     raise
             else:
-                known[key] = _Known(stamps[key], now, phrase(found["Nodes"]))
+                known[key] = _CachedPhrase(stamps[key], now, phrase(found["Nodes"]))
         return {key: entry.text for key, entry in known.items()}
 
 
 def phrase(nodes: Sequence[Json]) -> str:
-    """The resources or the constraint that an explanation's nodes lack; empty for other causes."""
+    """Describe the resources or the constraint that the nodes lack; return "" for other causes.
+
+    `nodes` are from the leader's explanation, in which a *gap* is a requirement that a node does
+    not meet.  An example of the result is "no node has 2 GiB of memory free".
+    """
     gaps = [[gap for refusal in node["Refusals"] for gap in refusal["Gaps"]] for node in nodes]
     if not gaps or not all(gaps):
         return ""
     # An older leader gives neither Resource nor Constraint.
-    short = [own for own in gaps if all(gap.get("Resource") for gap in own)]
-    if short:
-        needs = [{_amount(gap) for gap in own} for own in short]
-        amounts = " and ".join(sorted(set.intersection(*needs) or set.union(*needs)))
+    lacking_only_resources = [
+        node_gaps for node_gaps in gaps if all(gap.get("Resource") for gap in node_gaps)
+    ]
+    if lacking_only_resources:
+        needs = [{_amount(gap) for gap in node_gaps} for node_gaps in lacking_only_resources]
+        lacked_by_all = set.intersection(*needs)
+        lacked_by_any = set.union(*needs)
+        amounts = " and ".join(sorted(lacked_by_all or lacked_by_any))
         if len(nodes) == 1:  # also the task of a global service, which can use no other
             return f"{nodes[0]['Hostname']} does not have {amounts} free"
-        return f"no {'' if len(short) == len(nodes) else 'suitable '}node has {amounts} free"
-    common = set.intersection(*({gap.get("Constraint", "") for gap in own} for own in gaps))
-    unmet = sorted(common - {""})
+        qualifier = "" if len(lacking_only_resources) == len(nodes) else "suitable "
+        return f"no {qualifier}node has {amounts} free"
+    constraints = ({gap.get("Constraint", "") for gap in node_gaps} for node_gaps in gaps)
+    unmet = sorted(set.intersection(*constraints) - {""})
     return f"no node meets {' or '.join(unmet)}" if unmet else ""
 
 

@@ -1,4 +1,8 @@
-"""What differs when a service's update comes from a stack's files."""
+"""Completes and checks a service's update that comes from a stack's files.
+
+A user may have changed settings by hand since the files were last deployed.  Such an update keeps
+these settings where it can, and warns of those that it drops.
+"""
 
 from collections.abc import Callable, Iterator
 
@@ -22,7 +26,8 @@ def is_deployment(request: Request) -> bool:
 
     Clients of version 0.4 say so only for services with routes.
     """
-    return any(map(request.flag, request.query.keys() & {"keepSettings", "keepGuards"}))
+    given_flags = request.query.keys() & {"keepSettings", "keepGuards"}
+    return any(request.flag(name) for name in given_flags)
 
 
 class ServiceDeployment:
@@ -53,6 +58,7 @@ class ServiceDeployment:
         except InvalidArgumentError as error:
             if not self._kept_settings:
                 raise
+            # If the spec is invalid without the kept settings too, raise that error instead.
             check(self.sent, self._stored)
             raise InvalidArgumentError(f"{error}. {self._describe_kept()}") from error
         return self._spec
@@ -64,6 +70,7 @@ class ServiceDeployment:
         yield from self._describe_dropped()
 
     def _describe_dropped(self) -> Iterator[str]:
+        """Warn that manually set labels are removed, because the service has no route left."""
         if labels := ", ".join(self._dropped_labels):
             yield (
                 f"{self.sent.name} loses {labels}, set by hand, with its last route: set that "
@@ -79,6 +86,6 @@ class ServiceDeployment:
         new = with_traefik(self._spec, self._cluster)
         return [
             *describe_lost_copies(old, new),
-            *describe_openings(old, new),
+            *describe_openings(old, new),  # routes and ports that more clients can reach
             *self._describe_dropped(),
         ]

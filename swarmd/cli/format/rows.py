@@ -27,7 +27,11 @@ def rendered(
         `json` escapes by itself, and must see the exact cells.  The template may add colours.
         """
         line = template.render(_build_view(row, str))
-        return line if in_lines(line) == line else template.render(_build_view(row, in_lines))
+        # `in_lines` escapes all control characters except line breaks and tabs.
+        has_control_characters = in_lines(line) != line
+        if has_control_characters:
+            return template.render(_build_view(row, escape=in_lines))
+        return line
 
     if not is_table:
         return "".join(f"{render_line(row)}\n" for row in rows)

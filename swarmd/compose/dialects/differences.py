@@ -20,6 +20,7 @@ _REASON_BY_KEY = {
     "extra_hosts": "Compose splits the addresses at commas: write an entry for each",
 }
 _DEFAULT_REASON = "Compose reads this as another value: if it has a literal $, write $$"
+#: For a command that Compose splits into different arguments than a stack does.
 _SPLIT_REASON = "Compose cuts this line into other words: write a list"
 _VARIABLES_REASON = (
     "Compose gives {} another value. A stack keeps the quotes, comments and $ of an env_file, "
@@ -50,6 +51,7 @@ def with_differences(loaded: Loaded, as_compose: Callable[[], Loaded]) -> Loaded
 
 
 def _list_notes(loaded: Loaded, compose_reading: Loaded) -> Iterator[Note]:
+    # `written` is the project as its files state it.  `model` is its translation for the swarm.
     stack_model: Mapping[str, Any] = loaded.written
     compose_model: Mapping[str, Any] = compose_reading.written
     for section in SECTIONS:
@@ -75,6 +77,7 @@ def _list_notes(loaded: Loaded, compose_reading: Loaded) -> Iterator[Note]:
 def _is_merged(loaded: Loaded, section: str, name: str) -> bool:
     """Return whether an entry is merged from several files or through `extends`."""
     path = (section, name)
+    # A file defines the entry if it has every part of the entry's path.
     documents = [document for document in loaded.documents if document.depth(path) == len(path)]
     is_extending = section == "services" and any(name in document.bases for document in documents)
     return is_extending or len(documents) > 1

@@ -1,4 +1,10 @@
-"""Adds the images and the data of an installation of Docker Compose to the plan of `swarmd up`."""
+"""Adds the images and the data of an installation of Docker Compose to the plan of `swarmd up`.
+
+In a *take-over*, the swarm stops the project's containers on the host where Compose runs them (the
+*origin*), and continues with their images and data.  Each replica (*slot*) that has data gets a
+*home*, the node to which it is pinned.  `loaded.written` is the project as its files state it, and
+`loaded.model` is the project after its keys were translated for the swarm.
+"""
 
 import os
 from collections.abc import Callable, Collection, Iterator
@@ -50,7 +56,7 @@ class TakeOver:
         self._current_swarm = swarm
         #: whether an earlier attempt has handed the data over, and only the deployment is left
         self.is_resumed = origin.installation.phase.is_committed
-        #: whether the leader carries out the take-over
+        #: whether the swarm's leader carries out the take-over, and not this client
         self.is_led = has_handovers(swarm)
         #: the short names of the services that have containers under Compose
         self._service_names = [
@@ -60,7 +66,9 @@ class TakeOver:
         #: each service's image label, with which the next `up` compares the image in the files
         self._image_labels: dict[str, str] = {}
         self._lines: list[str] = []
+        #: each mount of a container of Compose, with the order to copy its data to a volume
         self._copies: list[tuple[Use, Copy]] = []
+        #: (service, slot) → the id of the node that becomes the slot's home
         self._homes: dict[tuple[str, int], str] = {}
         self.networks: list[str] = []
         images = {
@@ -144,7 +152,7 @@ class TakeOver:
 
     @property
     def filled(self) -> set[str]:
-        """The volumes that get data, once the plan is complete."""
+        """The target volumes of the copies.  The set is empty until `complete` has been called."""
         return {copy.volume for _, copy in self._copies}
 
     def complete(self, specs: compose.StackSpecs) -> compose.StackSpecs:
@@ -160,7 +168,11 @@ class TakeOver:
         return replace(specs, services=services)
 
     def add_homes(self, data: DataPlan) -> DataPlan:
-        """Add the take-over's homes, so that the plan writes those that `swarm` assumes."""
+        """Return the data plan with the homes that the take-over creates.
+
+        `self.swarm` assumes that these homes exist already, so a plan that was made for it would
+        not write them.
+        """
         return replace(data, swarm=self._current_swarm, homes={**data.homes, **self._homes})
 
     def list_homes(self, data: DataPlan) -> dict[str, str]:
@@ -198,12 +210,16 @@ class TakeOver:
         return self.origin.advise_choosing_swarm(swarm, left_behind)
 
     def describe_release(self) -> dict[str, object]:
-        """Return the request that marks the swarm's copies as old, or {} if none is in the way."""
+        """Build the body of the request that marks the swarm's copies of the data as old.
+
+        Return {} if the swarm has no copy and no home that conflicts with the take-over.
+        """
         swarm = self._current_swarm
         diverged = self._find_diverged_copies()
         homes = {node_id for slot in self._homes for node_id in swarm.places.find_homes(*slot)}
+        has_home_elsewhere = bool(homes - {self.origin.node_id})
         is_lost = any(swarm.is_lost(owner) for owner, _ in self._homes)
-        if not (diverged or is_lost or homes - {self.origin.node_id}):
+        if not (diverged or is_lost or has_home_elsewhere):
             return {}
         return {
             "Volumes": {name: sorted(nodes) for name, nodes in diverged.items()},

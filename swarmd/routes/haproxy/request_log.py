@@ -5,8 +5,9 @@ sample of the good answers, because a line for each would slow a busy route.  Al
 rings, so a request that the proxy answers by one of its own rules is not logged, apart from a sample
 of those over a rate limit.
 
-HAProxy neither logs nor counts a request that a task drops on a kept connection.  So Lua writes a
-*note* of each request without an answer.  If HAProxy's own line follows, the two are merged.
+HAProxy neither logs nor counts a request that a task drops on a keep-alive connection.  So a Lua
+script logs a line, called a *note*, for each request without an answer.  If HAProxy's own line for
+the request follows, the two lines are merged.
 """
 
 import re
@@ -67,8 +68,9 @@ BACKEND_RULES = (
         f"if {{ rand,mod(txn.rate) lt {_SAMPLES_PER_SECOND} }} {{ status lt 500 }}"
     ),
 )
-#: Before 2.8, only the length tells that a 504 is the fault of a client that has stalled.
-#: A client that expects "100 Continue" may be waiting for the task.
+#: These rules log the Content-Length.  Before HAProxy 2.8, only comparing it with the bytes
+#: received shows that a 504 is the fault of a client whose upload has stalled.
+#: A client that expects "100 Continue" is exempt, because it may be waiting for the task.
 UPLOAD_RULES = (
     ".if version_before(2.8)",
     (
@@ -83,6 +85,9 @@ H2C_RULES = (
         f"if {{ req.fhdr(grpc-timeout,1) -m reg '^{_GRPC_TIMEOUT}$' }}"
     ),
 )
+#: `write_note` logs the same fields as the `log-format` above.  It has placeholders for the
+#: request's number ("-"), the time to the answer (-1), and the rate, bytes received, Content-Length
+#: and gRPC deadline ("- 0 - -").
 LUA = """\
 local function write_note(txn, state, status)
     local id, now = txn.f:rand(), txn.f:date(0, "ms")
@@ -103,6 +108,9 @@ _LINE = re.compile(
     rf"(?P<length>-|-?\d+) (?P<deadline>-|{_GRPC_TIMEOUT}) (?P<slot>\S+) (?P<address>\S+) "
     r"(?P<port>-|\d+) (?P<client>\S+) (?P<host>\S+) ?(?P<method>\S*) ?(?P<path>[^?;#]*)"
 )
+#: The server names that stand for no task.  "asleep" is a dummy server, on which requests are
+#: retried while a service starts from zero replicas.
+_NON_TASK_SERVERS = ("<NOSRV>", "asleep")
 #: The endings by HAProxy's termination state, which says who ended the request and in which phase.
 _ENDINGS = {
     "SH": Ending.DROPPED,
@@ -175,7 +183,7 @@ def parse_lines(lines: Iterable[str]) -> list[tuple[str, LoggedRequest]]:
 
 
 def _has_task(match: re.Match[str]) -> bool:
-    return match["slot"] not in ("<NOSRV>", "asleep")
+    return match["slot"] not in _NON_TASK_SERVERS
 
 
 def _has_client_given_up(match: re.Match[str]) -> bool:
@@ -183,7 +191,8 @@ def _has_client_given_up(match: re.Match[str]) -> bool:
 
     HAProxy does that for an expired gRPC call, and before 2.8 for a stalled upload.
 
-    If the task stops reading an upload, the time-out for sending comes first, and gives no 504.
+    If the task stops reading an upload, HAProxy's timeout for sending to the task expires first,
+    and that timeout gives no 504.  So a 504 with an incomplete body is the client's fault.
     The received bytes include the headers, so a whole upload never looks short.
     """
     status = int(match["status"])

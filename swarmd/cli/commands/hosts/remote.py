@@ -30,6 +30,8 @@ _AS_ROOT = (
 #: installation.  It updates the package lists only if needed, and tolerates a broken source.  It
 #: retries by itself, because apt can wait only for dpkg's lock, not for its own. needrestart is
 #: suspended, because the swarm may not be able to spare the host yet.
+#: The `case` in `get` counts `tries` down.  It repeats apt-get if tries are left (`[1-9]*`) and
+#: apt's output (`said`) reports a held lock.  Otherwise it prints that output, and fails.
 _APT = """set -e
 export DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1
 tries=60
@@ -40,7 +42,7 @@ get() {
 }
 add() { dpkg --force-confold --configure -a || true; get install "$@" || { get update || true; get install "$@"; }; }
 """
-#: Debian 13 only recommends the docker command, which `SURVEY` needs.
+#: `SURVEY` needs the docker command.  On Debian 13, docker.io has docker-cli only under Recommends.
 _ENGINE = """command -v dockerd || add docker.io; command -v docker || add docker-cli
 systemctl enable --now docker"""
 #: The packages that some features need, each with its program and its feature.
@@ -170,9 +172,10 @@ def packages(files: Sequence[str], hosts: Sequence[Facts]) -> list[Package]:
     Without `files`, each architecture that has no package gets this command's source.
     """
     available_packages = []
-    for reader in [host.name for host in hosts if host.architecture][:1]:
+    dpkg_host = next((host for host in hosts if host.architecture), None)
+    if dpkg_host is not None:
         for file, data in _read_package_files(files):
-            control = run(reader, "dpkg-deb --field /dev/stdin || true", head_of(data))
+            control = run(dpkg_host.name, "dpkg-deb --field /dev/stdin || true", head_of(data))
             available_packages.append(package_of(file, data, control))
             say(f"Package: {file}")
     if not files and source.is_available():
@@ -265,9 +268,10 @@ def _report_admission(name: str, output: str) -> None:
 
 
 def wait(trouble: Callable[[], str], patience_s: float) -> None:
-    """Wait until `trouble()` returns an empty string, and print its text if that takes long.
+    """Poll `trouble`, which returns an error text, until it returns "".
 
-    Raises UnavailableError with its last text.
+    The error text is printed if the wait is long.  Raises UnavailableError with the last error text
+    after the timeout `patience_s`.
     """
 
     def ask() -> str:
