@@ -1,4 +1,7 @@
-"""The write that gives the swarm's repository other keys.  Pure."""
+"""Stores new access keys for the repository that holds the swarm's backups.
+
+The keys are kept in a secret, which a label of the swarm names. This module does no I/O.
+"""
 
 from collections.abc import Sequence
 
@@ -31,7 +34,7 @@ def merge_keys(view: View, crypto: Crypto, new: NewKeys) -> dict[str, str]:
 def store_keys(new: NewKeys, crypto: Crypto, secret_id: SecretID, sealing_key: bytes) -> Decide:
     """Return the write that stores the new keys of the swarm's repository.
 
-    They get a secret of their own, because a service or a stack may use the former one.
+    The keys are put in a new secret, because a service or a stack may use the former secret.
     """
 
     def decide(view: View, now: Timestamp) -> Sequence[Change]:
@@ -62,9 +65,9 @@ def _remove_if_unused(view: View, name: str, now: Timestamp) -> Sequence[Change]
     secret = find_newest(view, Kind.SECRET, name)
     if secret is None or NAMESPACE_LABEL in secret.spec.labels:
         return ()
-    if any(map(view.users, view.revisions(secret))):  # even if only a rollback would need it
+    if any(map(view.users, view.revisions(secret))):  # a spec kept for a rollback counts too
         return ()
     try:
         return payload_writes.remove(Kind.SECRET, secret.id)(view, now)
-    except InvalidArgumentError:  # another setting names it, or it is generated
+    except InvalidArgumentError:  # another setting names the secret, or it is generated
         return ()

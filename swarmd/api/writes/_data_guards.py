@@ -1,4 +1,8 @@
-"""Refuses specs that would write to another stack's data, or start a database twice.  Pure."""
+"""Refuses specs that would write to another stack's data, or start a database twice.  Pure.
+
+A slot is one replica of a service, and its home is the node that has the slot's volumes. A kept
+volume is a named, writable volume on a node's own disk.
+"""
 
 from collections.abc import Sequence
 
@@ -18,7 +22,7 @@ from swarmd.store.volume_records import has_open_loss, list_kept_mounts, list_ke
 def check_data_guards(view: View, changes: Sequence[Change]) -> None:
     """Raise PreconditionError if a write shares another stack's volume or duplicates a database.
 
-    Services that do so already may stay as they are.
+    A service that already shares the volume, or already has that many servers, is not refused.
     """
     for stored in [change.record for change in changes if isinstance(change, PutSpec)]:
         container = stored.spec.task_template.container_spec
@@ -44,7 +48,7 @@ def _check_owner(view: View, spec: ServiceSpec) -> None:
 
 
 def _is_at_home(view: View, record: VolumeRecord) -> bool:
-    """Return whether the current copy is on a slot's home, or was there until it was lost.
+    """Return whether this copy of a volume is on a slot's home, or on a home that was lost.
 
     A volume that a node has merely reported belongs to no stack.
     """
@@ -54,6 +58,7 @@ def _is_at_home(view: View, record: VolumeRecord) -> bool:
 
 
 def _is_mounted(view: View, stack: str, name: str) -> bool:
+    """Return whether a service of the stack already mounts the volume as the stack's own."""
     specs = map(view.spec, view.services_in(stack))
     return any(list_kept_names(view, spec, 1, None).get(name) == stack_of(spec) for spec in specs)
 

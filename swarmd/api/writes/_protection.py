@@ -1,6 +1,8 @@
-"""The writes that give a stack's data homes, and that begin, change or end its protection.  Pure.
+"""Decides the writes of `swarmd protect`, which turns a stack's backups and mirrors on or off.
 
-They replace no task, unless a database's anonymous volume gets a name.
+Protected data first needs a home: the node that has a replica's volumes, and on which the replica
+therefore runs. Several services can share one home, and one of them is then the home's owner. These
+writes replace no task, unless a database's anonymous volume gets a name. This module does no I/O.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -103,7 +105,7 @@ def give_homes(name: str, homes: Sequence[NewHome]) -> Decide:
                     spec, [_make_mount(stack, volume) for volume in named_volumes]
                 )
                 spec = put_at_home(spec, owner if home.is_shared else "")
-                if service.name != owner:  # it may have owned a protected home until now
+                if service.name != owner:  # drop the settings that it had as a former owner
                     spec = replace(spec, labels=strip_added_settings(spec.labels))
                 write.add(list(_relabel(write.view, service, spec, now)))
             for slot, node_id in enumerate(home.nodes, 1):
@@ -206,16 +208,17 @@ def _choose_protection(
 
 
 def _relabel(view: View, service: Service, spec: ServiceSpec, now: Timestamp) -> Iterator[Change]:
+    """Yield the changes that update the service to `spec`, without starting it if it is stopped."""
     check_shared_home(spec)
     check_copies(spec.labels)
-    # The added labels count as coming from a file. As settings made by hand, they would stay with a
-    # service that no longer owns the home.
+    # The added labels are recorded as coming from a Compose file. If they counted as set by hand,
+    # deployments would keep them on a service that no longer owns the home.
     added = {key: text for key, text in spec.labels.items() if key not in view.spec(service).labels}
     update = service_writes.update(
         service.id, service.seen_version, spec, "", auth_from="spec", file_labels=added
     )
     for change in update(view, now):
-        if isinstance(change, PutService):  # a stopped service stays so
+        if isinstance(change, PutService):  # a stopped service must stay stopped
             yield PutService(record=replace(change.record, order=service.order))
         else:
             yield change

@@ -1,8 +1,10 @@
-"""Keeps a limited caller from storing files that somebody with more rights would deploy.  Pure.
+"""Keeps a limited caller from storing Compose files that an administrator would later deploy.
 
-The console can deploy a revision's files again, if they are stored with their inputs.  A deployment
-that changes no object needs no grant, yet it stores its files.  Without this check, a caller could
-store files that it may not deploy, and wait for an administrator to deploy them.
+A limited caller has a token or user with restricted rights, and a grant permits such a caller one
+more thing, such as a bind mount. The web console can deploy the files of a stack's revision again,
+if their `inputs` are stored too. A deployment that changes no object needs no grant, yet it stores
+its files. Without this check, a caller could store files that it may not deploy, and wait for an
+administrator to deploy them. This module does no I/O.
 """
 
 from collections.abc import Iterator, Sequence
@@ -23,8 +25,8 @@ def strip_untrusted_inputs(
 ) -> Iterator[Change]:
     """Yield the changes, and strip the inputs from files that the caller may not deploy.
 
-    That applies to new files of a stack whose services need grants that the caller lacks. Such
-    files also never replace those that the revision already has.
+    Files are stripped if they are new, and the stack's services need grants that the caller lacks.
+    If the revision already has stored files, the stored files are kept instead.
     """
     for change in changes:
         if isinstance(change, PutStackRevision) and _is_untrusted(view, change.record, caller):
@@ -43,7 +45,8 @@ def _is_untrusted(view: View, revision: StackRevision, caller: Caller) -> bool:
         return False
     if any(stored.files == revision.files for stored in revisions(view, revision.stack)):
         return False
-    # Whoever may remove the services has all the grants that they need.
+    # Removing a service needs all the grants that the service needs. So test whether the caller
+    # could remove the stack's services.
     removal = [
         Delete(kind=Kind.SERVICE, id=service.id) for service in view.services_in(revision.stack)
     ]

@@ -1,8 +1,9 @@
-"""The writes by which a Docker swarm's objects arrive with their ids.  Pure.
+"""Imports the objects of a Docker swarm with their ids unchanged, which is called their arrival.
 
-Only a swarm that a take-over has founded accepts them, and only until the arrival is complete.  Its
-nodes are paused until then, so that no task starts in a swarm which may yet be given up.  Each object
-passes the checks of its ordinary creation.  One that exists is skipped, so a request can be repeated.
+Only a swarm that `swarmd node add --take-over` has founded accepts these writes, and only until the
+client marks the arrival as complete. The nodes are paused until then, so that no task starts in a
+swarm which may yet be given up. Each object passes the checks of its ordinary creation. An object
+that exists already is skipped, so a request can be repeated. This module does no I/O.
 """
 
 import re
@@ -74,7 +75,7 @@ from swarmd.wire.payload import Asked
 BuildPayload = Callable[[Kind, str, Asked], Payload]
 
 _ID = re.compile(f"[0-9a-z]{{{ID_LENGTH}}}")
-#: No field of a spec is dropped for being newer than the client.
+#: A version above every real one, so that decoding drops no field of a spec as too new.
 _NEWEST_API = (2, 0)
 _PREVIOUS_VERSION = Version(1)
 _CURRENT_VERSION = Version(2)
@@ -129,7 +130,8 @@ def _invite_node(view: View, arriving: ArrivingObject, now: Timestamp) -> list[C
     assert view.cluster is not None
     spec = replace(spec, availability=limit_availability(view.cluster, spec.availability))
     invited = Node(id=NodeID(arriving.id), spec=spec, status=NodeStatus(since=now), role=spec.role)
-    # Like any node without records of its homes and old copies, it derives them from its labels.
+    # A node's labels say which slots have their data there (homes), and which volumes there are
+    # outdated (old copies). With both records empty, they are derived from the labels again.
     node = replace(view.node(arriving.id) or invited, spec=spec, homes={}, old_copies={})
     return [PutNode(record=node)]
 
@@ -137,7 +139,7 @@ def _invite_node(view: View, arriving: ArrivingObject, now: Timestamp) -> list[C
 def _complete(view: View) -> Iterator[Change]:
     """End the arrival, and activate all paused nodes.
 
-    That includes a node that Docker had paused, because its tasks could not start otherwise.
+    A node that was paused in Docker's swarm is activated too, or its tasks could not start.
     """
     assert view.cluster is not None
     yield PutCluster(record=replace(view.cluster, is_arriving=False, used_invitations={}))
@@ -171,7 +173,7 @@ def _build_network(view: View, arriving: ArrivingNetwork, now: Timestamp) -> Net
     has_ipv6_subnet = any(":" in config.subnet for config in spec.ipam_configs)
     vnis = wished_vnis(spec)
     if spec.is_node_local or len(vnis) != 1 or spec.enable_ipv6 != has_ipv6_subnet:
-        return network  # the leader allocates what it asks for
+        return network  # the leader later allocates what the spec asks for
     subnets = tuple(map(subnet_config, spec.ipam_configs))
     options = {key: text for key, text in spec.options.items() if key != VXLAN_IDS}
     requested = () if arriving.has_assigned_subnet else spec.ipam_configs
@@ -196,7 +198,7 @@ def _add_service(write: Transaction, arriving: ArrivingService) -> None:
     stored = replace(stored, version=_CURRENT_VERSION)
     if is_mutable(spec.image):
         stored = replace(stored, local_images=images)
-        # The administrator has read the id on its host, so it counts on a worker too.
+        # The administrator has read the image's id on the host, so a worker's id is trusted too.
         if may_share(spec):
             stored = replace(stored, shared_image=next(iter(images.values()), ""))
     previous = _build_previous(write, arriving)
@@ -252,7 +254,8 @@ def _build_previous(write: Transaction, arriving: ArrivingService) -> StoredSpec
 def _check_node(view: View, arriving: ArrivingTask) -> None:
     """Refuse an unknown node, and a live slot on a drained node.
 
-    The drain would evict the slot, which would then get a home away from its data.
+    The drain would evict the slot (the replica), which would then be bound to a node that lacks
+    its data.
     """
     node = view.node(arriving.node_id)
     if node is None:

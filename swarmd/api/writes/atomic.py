@@ -1,6 +1,11 @@
-"""Decides what becomes of an atomic deployment: it succeeds, or the stack is taken back.  Pure.
+"""Decides whether an atomic deployment has succeeded, and rolls the stack back if it has failed.
 
-Everything that the decision needs is in the store, so it depends on no client and on no leader.
+An atomic deployment is all or nothing. Its state is stored in the stack's revision, and `atomic.to`
+is the number of the revision to roll back to. The decision therefore depends on no client, and a
+new leader can continue it.
+
+A guarded rollback must not run an old image on data that a new image may have migrated. A service
+has bad answers if its HTTP responses show that the new version fails. This module does no I/O.
 """
 
 from collections.abc import Collection, Sequence
@@ -35,7 +40,7 @@ from swarmd.stacks.recording import Author, recorded
 from swarmd.store.entry import Change, PutStackRevision
 from swarmd.store.view import View
 
-#: A client that sends nothing for this long, and has not reported its end, is gone.
+#: A deployment counts as abandoned if its client has not finished, and sends nothing for this long.
 ABANDONED = 60 * SECOND
 #: The delay between a failure and the rollback. It lets a client read the failed task's log,
 #: because the rollback may remove that task's service.
@@ -61,6 +66,7 @@ def conclude(view: View, stack: str, now: Timestamp) -> Sequence[Change]:
 
 
 def _list_progress(view: View, stack: str, to: int, now: Timestamp) -> list[Progress]:
+    """Return the progress of the stack's services that were changed after revision `to`."""
     changed = written_since(view, stack, to)
     services = [service for service in view.services_in(stack) if service.id in changed]
     return judged(view, services, now, excused=find_bystanders(view, stack, to))
@@ -68,8 +74,8 @@ def _list_progress(view: View, stack: str, to: int, now: Timestamp) -> list[Prog
 
 def _judge(view: View, revision: StackRevision, atomic: Atomic, now: Timestamp) -> list[Change]:
     progress = _list_progress(view, revision.stack, atomic.to, now)
-    # A rollback that follows bad answers, or a timeout while waiting for their verdict, is guarded:
-    # it must not run an old image on the data of a new one.
+    # If the deployment fails by bad answers, or times out while the answers are being checked, the
+    # new image has already run on the data. The rollback must then be guarded.
     guarded = replace(revision, atomic=replace(atomic, is_guarded=True))
     failures = [service for service in progress if service.has_failed]
     if failures and atomic.is_guarded:
@@ -87,7 +93,8 @@ def _judge(view: View, revision: StackRevision, atomic: Atomic, now: Timestamp) 
         )
         return [_put(revision, AtomicState.SUCCEEDED, SUPERSEDED if is_superseded else CONVERGED)]
     if atomic.is_guarded and not any(service.state is State.WORKING for service in unfinished):
-        # The rest is up to the services' own failure actions, or to a user.
+        # No service makes progress any more. Stop watching the deployment, and leave the unfinished
+        # services to their own failure actions or to a user.
         return [PutStackRevision(record=replace(revision, atomic=None))]
     # A power cut may have used up the time.  A new leader gives the services a moment to come back.
     earliest_timeout = view.contact.since + min(PATIENCE, atomic.deadline - revision.created_at)
@@ -114,6 +121,7 @@ class _Rollback(NamedTuple):
 def _roll_back(
     view: View, revision: StackRevision, atomic: Atomic, now: Timestamp
 ) -> Sequence[Change]:
+    """Roll back the whole stack, or else the services whose data is not at risk, or nothing."""
     try:
         full_rollback = _plan_rollback(view, revision, atomic.to, now)
     except ConflictError as error:
@@ -125,7 +133,8 @@ def _roll_back(
         if _follows_label(view, revision.stack, atomic, now):
             full_rollback = full_rollback._replace(notes=[*full_rollback.notes, HOW_TO_KEEP])
         return _record(view, revision, full_rollback, AtomicState.UNDONE, now)
-    atomic = replace(atomic, is_guarded=True)  # clients look for a partial rollback only then
+    # Clients look for a partial rollback only in a guarded deployment.
+    atomic = replace(atomic, is_guarded=True)
     revision = replace(revision, atomic=atomic)
     first_risk = next(iter(risks.values()))
     reason = f"not taken back, because {first_risk[:_OUTCOME_CHARS]}"
@@ -146,7 +155,7 @@ def _roll_back(
 def _follows_label(view: View, stack: str, atomic: Atomic, now: Timestamp) -> bool:
     """Return whether a label has asked for the rollback.
 
-    Bad answers do not count, because their message names the label that applies to them.
+    Failures by bad answers are left out, because their message already names the relevant label.
     """
     if not atomic.is_guarded:
         return False
@@ -206,6 +215,7 @@ def _plan_rollback(
 def _record(
     view: View, revision: StackRevision, rollback: _Rollback, state: AtomicState, now: Timestamp
 ) -> list[Change]:
+    """Return the rollback's changes, a new revision for them, and the deployment's final state."""
     outcome = "; ".join((revision.outcome, *rollback.notes))[: 2 * _OUTCOME_CHARS]
     changes = add_inherited_backups(view, rollback.changes, now)
     return [*recorded(view, changes, now, rollback.author), _put(revision, state, outcome)]

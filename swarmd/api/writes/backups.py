@@ -1,7 +1,10 @@
-"""Lets a shared home keep its node and its backups when a write gives it another owner.  Pure.
+"""Lets a shared home keep its node and its backups when a write gives the home another owner.
 
-This runs after the caller's rights were checked, so it stays within the stack that the caller has
-changed.
+Services that share volumes run on one node, their shared home. The home and its backups are filed
+under the name of one service, the owner, so renaming that service would otherwise lose both.
+
+This code runs after the caller's rights were checked. It must therefore touch only the stack that
+the caller has changed. It does no I/O.
 """
 
 from collections.abc import Iterator, Sequence
@@ -51,6 +54,8 @@ def _list_new_sharers(view: View, changes: Sequence[Change]) -> Iterator[Service
 
 
 def _inherit(view: View, name: str, stack: str, now: Timestamp) -> Iterator[Change]:
+    """Yield the changes that give the owner `name` the backups made under its former names."""
+
     def is_of_stack(former: str) -> bool:
         return stack_of_name(view, former, (stack,)) == stack
 

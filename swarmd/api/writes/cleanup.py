@@ -1,4 +1,8 @@
-"""Decides when saved plans, revisions of removed stacks and retired networks are deleted.  Pure."""
+"""Decides when saved plans, revisions of removed stacks and retired networks are deleted.  Pure.
+
+A retired network is one that a stack's rollback has dropped, but could not remove yet because
+containers were still attached to it.
+"""
 
 from collections.abc import Iterator, Sequence
 
@@ -35,7 +39,8 @@ def cleanup(view: View, now: Timestamp) -> Sequence[Change]:
     )
     expired = [stack for _, stack in removed if revisions(view, stack)[-1].action == EXPIRE]
     if expired and len(removed) > REMOVED_STACKS:
-        return purged(view, expired[0])  # previews must not push out a stack that a user removed
+        # Stacks whose TTL ran out go first, so that they displace no stack that a user removed.
+        return purged(view, expired[0])
     if not removed:
         return ()
     removed_at, oldest_stack = removed[0]
@@ -45,7 +50,7 @@ def cleanup(view: View, now: Timestamp) -> Sequence[Change]:
 
 
 def _list_retired_networks(view: View) -> list[tuple[StackRevision, str]]:
-    """List the networks that rollbacks have yet to remove, each after its stack's last revision."""
+    """List the networks that rollbacks have yet to remove, as (stack's last revision, id)."""
     return [
         (last, network_id)
         for last in _list_last_revisions(view)
@@ -59,5 +64,6 @@ def _list_last_revisions(view: View) -> Iterator[StackRevision]:
 
 
 def _is_empty(view: View, last: StackRevision) -> bool:
+    """Return whether the stack had objects, and its last revision has none left."""
     has_removals = not all(version.object_id for version in view.stack_objects(last.stack).values())
     return has_removals and is_empty_at(view, last.stack, last.number)

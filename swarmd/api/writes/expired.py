@@ -1,4 +1,10 @@
-"""Decides what is deleted together with an expired stack.  Pure.  In doubt, data stays."""
+"""Decides what is deleted together with a stack whose time to live (TTL) has run out.
+
+Data is deleted only if it provably belongs to that stack alone. `Expiry` is the record of the TTL,
+and its id is the stack's name. Nodes have two kinds of records about a stack's data: a home says
+that a replica's volumes are on the node, and an old copy is an outdated volume that was left there.
+This module does no I/O.
+"""
 
 import contextlib
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
@@ -26,7 +32,7 @@ from swarmd.store.node_data import remove_homes, unmark_old
 from swarmd.store.view import View
 from swarmd.volumes.states import node_volumes
 
-#: The volumes of the nodes that have answered.
+#: The volumes on each node.  A node that did not answer the leader's query has no entry.
 Inventory: TypeAlias = Mapping[NodeID, Sequence[Volume]]
 
 PRINCIPAL = "stack expiry"
@@ -79,12 +85,12 @@ def is_disposable(
 ) -> bool:
     """Return whether the stack has created this volume, and nobody else has used it.
 
-    The stack's label is proof on a clean node, which had no volume of an earlier stack with that
-    name, because the engine labels a volume only when it creates it.
+    The engine labels a volume only when it creates the volume. The stack's label is therefore proof
+    on a clean node, which is a node that had no volume of an earlier stack with the same name.
 
-    Two kinds of volume have no label. One is a folder's store, which only `swarmd up` creates. The
-    other is a copy that a mirror or a restore has set aside, which is disposable if its original
-    is.
+    Two kinds of volume have no label. The first holds the uploaded versions of a project's folder
+    (`is_store`), and only `swarmd up` creates it. The second is a copy that a mirror or a restore
+    has set aside under another name. Such a copy is disposable if its original is disposable.
     """
     name = KEPT_SUFFIX.sub("", volume.name)
     is_copy = name != volume.name
@@ -143,16 +149,15 @@ def remove_members(
         for key, member in everything(view)
         if member.stack == stack and key not in kept
     ]
-    for kind, member in sorted(
-        stack_members, key=lambda item: -KINDS.index(item[0])
-    ):  # services first
+    services_first = sorted(stack_members, key=lambda item: -KINDS.index(item[0]))
+    for kind, member in services_first:
         if kind is Kind.SERVICE:
             decide = service.remove(member.id)
         elif kind is Kind.NETWORK:
             decide = network.remove(member.id)
         else:
             decide = payload.remove(kind, member.id, force=not keeps_generated)
-        with contextlib.suppress(InvalidArgumentError, PreconditionError):  # in use, or kept
+        with contextlib.suppress(InvalidArgumentError, PreconditionError):  # in use, or generated
             write.add(decide(write.view, now))
     return write.changes
 
@@ -162,7 +167,8 @@ def finish(
 ) -> Sequence[Change]:
     """Return the last changes of an expired stack, or none while a volume may await deletion.
 
-    `mirrored` are the slots of which the nodes had snapshots before they listed their volumes.
+    `mirrored` names the replicas, such as `db.1`, for which a node still had a mirror's snapshots
+    before it listed its volumes.
     """
     stack = expiry.id
     if view.expiries().get(stack) != expiry:
@@ -230,6 +236,7 @@ def _list_kept(view: View, expiry: Expiry, inventory: Inventory) -> list[str] | 
 
 
 def _forget_homes(view: View, stack: str, now: Timestamp) -> Iterator[Change]:
+    """Yield the changes that delete all records about the data of the stack's removed services."""
     for node in view.nodes().values():
         homes = set(list_data_labels(view, stack, node.homes))
         volumes = {name for name in node.old_copies if _is_removed_service(view, stack, name)}

@@ -1,4 +1,8 @@
-"""What the API refuses, warns of and shows for a service that follows its tag.  Pure."""
+"""Checks and describes the services that follow an image's tag.
+
+For such a service, swarmd watches the registry for a new image under the same tag, and then updates
+the service or sends a notification. This module does no I/O.
+"""
 
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.names import BUILT, STACK_IMAGE_LABEL, short_image, tag_of
@@ -10,7 +14,7 @@ from swarmd.model.spec import ServiceSpec
 def check_followable(spec: ServiceSpec) -> None:
     """Raise InvalidArgumentError if the spec follows an image that cannot change.
 
-    An id passes, because a take-over puts one in place of the file's tag.
+    An image id is accepted, because a take-over from Docker Compose replaces the tag by an id.
     """
     if not spec.labels.get(FOLLOW_IMAGE):
         return

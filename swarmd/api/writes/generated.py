@@ -1,6 +1,7 @@
-"""Decides the data of a secret that a client declares with a generator.
+"""Generates the data of a secret for which a client gives a generator, such as `hex:64`.
 
-It is decided within the write, so no repeated or concurrent request replaces a password.
+The data is generated inside the write, which sees whether the secret exists already. A repeated or
+concurrent request therefore never replaces a password.
 """
 
 import codecs
@@ -24,8 +25,8 @@ def fill_secret(
 ) -> Secret:
     """Return `wanted` with generated data, or without any if the stored data must stay.
 
-    Existing data always stays, except for a JWT that the swarm has generated.  That is signed
-    again, since its key or claims may have changed.
+    Existing data always stays, except for a JWT that the swarm has generated.  Such a JWT is signed
+    again, because its key or claims may have changed.
     """
     generator = parse_generator(wanted.spec.generator)
     stored = find_newest(view, Kind.SECRET, wanted.spec.name)

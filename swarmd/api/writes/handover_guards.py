@@ -1,4 +1,8 @@
-"""What clients may write while a stack moves between Docker Compose and the swarm.  Pure."""
+"""Limits what clients may write while a stack moves between Docker Compose and the swarm.
+
+Such a move is a handover: a take-over moves a project from Compose to the swarm, and a hand-back
+returns it. Tasks must not start while Compose's containers use the data. This module does no I/O.
+"""
 
 from collections.abc import Sequence
 
@@ -28,7 +32,8 @@ def guard_handovers(
 ) -> Sequence[Change]:
     """Keep clients from starting tasks beside Compose.  Raises ConflictError.
 
-    A deployment with a `source` comes from the planner, which has looked for Compose.
+    A deployment with a `source` comes from swarmd's own planner, which has already checked whether
+    Compose runs the project.
     """
     written_service_ids = [change.record.id for change in changes if isinstance(change, PutService)]
     if not (written_service_ids and view.handovers()) or any(
@@ -42,7 +47,7 @@ def guard_handovers(
         if service
     }
     for record in filter(None, map(view.handovers().get, sorted(stacks))):
-        if record.order:
+        if record.order:  # only a take-over has an order
             may_write = record.stage is Stage.STARTING or author.deployment == name_request(record)
         else:
             may_write = record.stage is Stage.REVERTING
@@ -58,5 +63,8 @@ def guard_handovers(
 
 
 def name_request(record: Handover) -> str:
-    """Return the id of a take-over's deployment.  All leaders use it, so it happens only once."""
+    """Return the id of a take-over's deployment.
+
+    Every leader derives the same id, so a change of leader does not repeat the deployment.
+    """
     return f"take-over {record.run}"

@@ -1,4 +1,9 @@
-"""The writes that take a take-over or a hand-back from stage to stage.  Pure."""
+"""Decides the writes that take a handover from one stage to the next.
+
+A handover is either a take-over, which moves a project and its data from Docker Compose to the
+swarm, or a hand-back, which returns them. `record.id` is the stack's name, and only a take-over has
+a `record.order`. docs/design/take-over.md describes the stages. This module does no I/O.
+"""
 
 from collections.abc import Container, Iterator, Sequence
 
@@ -26,6 +31,7 @@ from swarmd.store.volume_records import find_record_on, list_kept_mounts
 from swarmd.volumes.lookups import absence, name_of
 from swarmd.volumes.take_over.records import Ownership
 
+#: The operations that replace a service's volumes.
 _SWITCHING = (Action.MOVE, Action.RESTORE, Action.IMPORT)
 
 
@@ -61,7 +67,7 @@ def abandon(view: View, record: Handover, error: str, now: Timestamp) -> list[Ch
 
 
 def claim_data(view: View, record: Handover, now: Timestamp) -> list[Change]:
-    """Make the volumes that a take-over has filled the current copies, and their node the home."""
+    """Record the volumes that a take-over has filled as current, and bind the services there."""
     assert record.order is not None
     ownership = Ownership(view, record.id, record.node_id, now)
     for copy in record.order.copies:
@@ -72,9 +78,10 @@ def claim_data(view: View, record: Handover, now: Timestamp) -> list[Change]:
 
 
 def _outdate_backups(view: View, record: Handover) -> Iterator[Change]:
-    """Mark the backups from before a hand-back as saying nothing about today's volumes.
+    """Clear the lists of filled and empty volumes in the backups from before a hand-back.
 
-    They hold older data, and a comparison with them must not make the next backup fail.
+    These backups hold older data. The next backup is compared with the lists, and must not fail
+    because the volumes have changed under Compose.
     """
     assert record.order is not None
     names = {copy.volume for copy in record.order.copies}
@@ -126,6 +133,7 @@ def check_unshared(view: View, stack: str, volumes: Container[str]) -> None:
 
 
 def _check_at_rest(view: View, record: Handover, tasks: Sequence[Task]) -> None:
+    """Raise PreconditionError if an operation, canary, command or deployment is under way."""
     services = view.services_in(record.id)
     names = {item.volume for item in record.returns}
     for operation in view.open_operations().values():
@@ -147,7 +155,7 @@ def _check_at_rest(view: View, record: Handover, tasks: Sequence[Task]) -> None:
 
 
 def stop_services(view: View, record: Handover, now: Timestamp) -> list[Change]:
-    """Stop the next group of a hand-back's services, or go on if no task is left."""
+    """Stop the next group of a hand-back's services, or begin the switch if no task is left."""
     running = {task.service_id for task in _list_placed_tasks(view, record.id)}
     all_services = [service.name for service in view.services_in(record.id)]
     for group in (*record.services, all_services):

@@ -1,4 +1,8 @@
-"""Refuse what the cluster's older managers cannot read."""
+"""Refuses a feature while some managers or nodes run a swarmd that is too old for it.
+
+A feature level is a number that grows when a release adds something that older releases cannot
+read. The cluster's level rises once all managers support the higher level.
+"""
 
 from collections.abc import Iterable
 
@@ -10,7 +14,7 @@ from swarmd.store.view import View
 
 
 def check_nodes(view: View, needed: int, what: str) -> None:
-    """Like `check_level`, but for the feature levels that all nodes report."""
+    """Raise PreconditionError unless every node, also each worker, reports the needed level."""
     outdated = sorted(
         node.hostname or node.id for node in view.nodes().values() if node.feature_level < needed
     )
@@ -44,7 +48,7 @@ def check_level(view: View, needed: int, what: str) -> None:
 
 
 def check_stack_patterns(view: View, scopes: Iterable[str]) -> None:
-    """Raise PreconditionError for a pattern while an older manager would read it as a name."""
+    """Raise PreconditionError for a pattern like `pr-*` while a manager would read it as a name."""
     if any(map(is_stack_pattern, scopes)):
         check_level(view, PREVIEWS_LEVEL, "patterns of stacks")
 

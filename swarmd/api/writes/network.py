@@ -1,6 +1,9 @@
-"""Writes of cluster networks, decided against the cluster's state.
+"""Decides the writes of cluster networks against the cluster's state.
 
-A network is stored as it was asked for; its VNI and subnets are given by the leader's next round.
+A network is stored as the client has requested it. The leader allocates its VXLAN id (VNI) and its
+subnets afterwards. An overlay with disjoint subnets has one segment for each subnet, and each
+segment has its own bridge and VNI.
+
 Source: swarmkit manager/controlapi/network.go, moby daemon/cluster/networks.go.
 """
 
@@ -155,14 +158,7 @@ def create(request_id: RequestID, spec: NetworkSpec) -> Decide:
     def decide(view: View, now: Timestamp) -> Sequence[Change]:
         if view.id_by_name("network", spec.name) is not None:
             raise ConflictError(f"network with name {spec.name} already exists")
-        ingress = next(
-            (
-                other_network
-                for other_network in view.networks().values()
-                if other_network.is_ingress
-            ),
-            None,
-        )
+        ingress = next((other for other in view.networks().values() if other.is_ingress), None)
         if spec.ingress and ingress is not None:
             raise OnlyOneError(f"ingress network ({ingress.id}) is already present")
         requested_subnets = [ipaddress.ip_network(config.subnet) for config in spec.ipam_configs]
@@ -190,6 +186,7 @@ def create(request_id: RequestID, spec: NetworkSpec) -> Decide:
 
 
 def _check_extension(view: View, spec: NetworkSpec) -> None:
+    """Check an overlay that extends an existing bridge network of one node to the other nodes."""
     check_level(view, EXTENSIONS_LEVEL, "shared networks")
     bridge = read_extended(spec.labels)
     is_plain = spec.attachable and not spec.is_node_local and len(spec.ipam_configs) <= 1
@@ -284,7 +281,11 @@ def _check_hosts(view: View, subnets: Sequence[_IPNetwork], now: Timestamp) -> N
 
 
 def _advise_on_lost_address(view: View, node: Node, cause: str, now: Timestamp) -> Advice:
-    """Advise on a subnet with the address of a node that is down.  Its data is restored first."""
+    """Return advice for a subnet that contains the address of a node that is down.
+
+    The user can choose another subnet, or restore the node's data elsewhere and then remove the
+    node.
+    """
     name = node.hostname or node.id
     slots = list_stranded_slots(view, node)
     remarks, (first, *restores) = assess_slots(view, slots, node, now, hides_names=True).advice
@@ -365,7 +366,7 @@ def _check_unused(view: View, network: Network) -> None:
     bridge = read_extended(network.spec.labels)
     for container in view.containers().values():
         if bridge and bridge.node_id == container.node_id:
-            continue  # its node disconnects it, and it keeps the bridge
+            continue  # the node disconnects this container, which stays on the extended bridge
         if container.is_running and container.in_network(network.id) is not None:
             # Docker's text ends with the id, which no command shows.
             node = view.node(container.node_id)

@@ -1,4 +1,8 @@
-"""Writes of nodes, decided against the cluster's state.
+"""Decides the writes of nodes against the cluster's state.
+
+A node can be the home of a slot: it has the volumes of that replica, which therefore runs there.
+Node labels show the homes, so changing labels or removing a node can move a slot or give up its
+data. A mirror is a copy of a slot's volumes that is kept up to date on a second node.
 
 Source: swarmkit manager/controlapi/node.go.
 """
@@ -155,8 +159,8 @@ def remove(reference: str, *, force: bool) -> Decide:
 
     def decide(view: View, now: Timestamp) -> Sequence[Change]:
         node = find_unique_node(view, reference)
-        # Until the actual role has followed the spec, the other nodes take its certificates for a
-        # manager's.
+        # After a demotion, `node.role` changes later than the spec. Until then, other nodes still
+        # accept this node's certificates as a manager's.
         if Role.MANAGER in (node.spec.role, node.role) or node.member is not None:
             raise PreconditionError.from_advice(_advise_on_manager(view, node))
         if not force and node.status.state is NodeState.READY:
@@ -176,7 +180,10 @@ def remove(reference: str, *, force: bool) -> Decide:
 
 
 def _advise_on_manager(view: View, node: Node) -> Advice:
-    """Return Docker's refusal to remove a manager.  One that is down gets steps, by its data."""
+    """Return Docker's refusal to remove a manager, with next steps if the manager is down.
+
+    The steps depend on whether the manager has the data of any slot.
+    """
     cause = (
         f"node {node.id} is a cluster manager and is a member of the raft cluster. "
         "It must be demoted to worker before removal"

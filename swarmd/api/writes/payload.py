@@ -1,7 +1,9 @@
-"""Writes of secrets and configs, decided against the cluster's state.
+"""Decides the writes of secrets and configs, which the code jointly calls payloads.
 
-Docker refuses new data under a name that exists.  Here it makes a new revision, which the services
-that use the name then get (`dispatcher.control.revisions`).
+Docker refuses new data under a name that exists. swarmd instead stores the data as a new revision
+of that name, and then updates the services that use the name (`dispatcher.control.revisions`).
+`Asked` is a secret or config as a client has sent it.
+
 Source: swarmkit manager/controlapi/secret.go, config.go, common.go.
 """
 
@@ -85,7 +87,8 @@ def create(kind: Kind, payload: Payload) -> Decide:
 def update(kind: Kind, reference: str, version: int, wanted: Payload, crypto: Crypto) -> Decide:
     """Return the write that relabels the newest revision, or adds one if data or templating differ.
 
-    `wanted` without data keeps the data, and the templating and generator unless it names one.
+    If `wanted` has no data, the stored data stays.  The stored templating and generator then stay
+    too, unless `wanted` sets them.
     An update that changes nothing writes nothing, so the time of the last change stays.
     """
 

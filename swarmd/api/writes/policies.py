@@ -1,4 +1,9 @@
-"""The checks and effects that apply to every write of a client before it is committed."""
+"""Applies the checks and effects that every write of a client passes before it is committed.
+
+The checks enforce quotas, and keep a write from damaging data. The effects suspend a stack's
+following of a Git branch, track stacks with a TTL, let backups follow a renamed service, and add a
+revision to the history of each changed stack.
+"""
 
 from collections.abc import Sequence
 
@@ -21,7 +26,7 @@ _NO_REMARKS = Remarks()
 def check_refusals(view: View, changes: Sequence[Change], now: Timestamp) -> None:
     """Raise SwarmError if a quota or a data guard refuses the changes.
 
-    A plan calls this too, so that no deployment stops half way.
+    A dry run calls this too, so that a deployment is refused before its first write.
     """
     check_quotas(view, changes, now)
     check_data_guards(view, changes)
@@ -40,7 +45,8 @@ def apply_policies(
     changes = guard_handovers(view, changes, now, author, remarks.source)
     changes = add_suspensions(view, changes, author, caller, remarks.source)
     changes = track_expiries(view, changes, author)
-    changes = recorded(view, add_inherited_backups(view, changes, now), now, author)
+    changes = add_inherited_backups(view, changes, now)
+    changes = recorded(view, changes, now, author)  # adds the stacks' revisions
     if caller and not caller.rights.is_root:
         changes = list(strip_untrusted_inputs(view, changes, caller))
     return add_remarks(view, changes, remarks) if any(remarks) else changes

@@ -1,6 +1,9 @@
 """Sets the quota of a stack, and refuses the writes of clients that exceed it.  Pure.
 
 The leader's own writes are not checked, so nothing here blocks an automatic rollback.
+
+A quota's scope is a stack's name, or a pattern such as `pr-*` whose stacks share the quota. A
+service's booking is the CPU, memory and number of tasks that count against the quota.
 """
 
 import math
@@ -42,9 +45,9 @@ from swarmd.stacks.content import forked
 from swarmd.store.entry import Change, PutCluster, PutService
 from swarmd.store.view import View
 
-#: The number is limited because every change of the cluster's record writes all quotas.
+#: The number of quotas is limited, because every change of the cluster's record writes them all.
 MAX_QUOTAS = 1000
-#: The engine starts no container with less.
+#: The smallest limits with which the engine starts a container.
 _MINIMUM = Amount(nano_cpus=10_000_000, memory_bytes=6 << 20, tasks=1)
 _FLAGS = {CPUS: "cpus", MEMORY: "memory", TASKS: "tasks"}
 _LIMITS = {CPUS: ("CPU", "--limit-cpu"), MEMORY: ("memory", "--limit-memory")}
@@ -102,7 +105,7 @@ def _check_form(quota: Quota) -> None:
 def with_default_limits(view: View, spec: ServiceSpec) -> ServiceSpec:
     """Return a client's spec with its missing limits filled in from the stack's defaults.
 
-    A default never cuts below the reservation.
+    If the spec reserves more than the default, the reservation becomes the limit.
     """
     quota = quota_of(view, stack_of(spec))
     service = view.service_named(spec.name)
@@ -173,7 +176,7 @@ def _check_limits(quota: Quota, before: View, spec: ServiceSpec) -> None:
     stack = find_quota_scope(before, stack_of(spec))
     if old and _asks_no_more(before.spec(old), spec):
         return
-    for resource in unlimited(quota, spec):
+    for resource in unlimited(quota, spec):  # report the first resource that lacks a limit
         name, flag = _LIMITS[resource]
         key = _FLAGS[resource]
         raise ConflictError(
@@ -185,11 +188,12 @@ def _check_limits(quota: Quota, before: View, spec: ServiceSpec) -> None:
 
 
 def _check_room(quota: Quota, before: View, after: View, services: Sequence[Service]) -> None:
+    """Raise ConflictError if the write raises the stack's usage, and that exceeds the quota."""
     stack = find_quota_scope(before, stack_of(after.spec(services[0])))
     old_usage = booked(before, stack)
     new_usage = booked(after, stack)
     growth = total([new_usage, old_usage.times(-1)])
-    for resource in exceeded(quota, growth, new_usage):
+    for resource in exceeded(quota, growth, new_usage):  # report the first exceeded resource
         shares = {service.name: booking(after, service) for service in services}
         name = max(shares, key=lambda service_name: shares[service_name][resource])
         is_changing = any(
@@ -208,5 +212,6 @@ def _check_room(quota: Quota, before: View, after: View, services: Sequence[Serv
 
 
 def _compute_steady_usage(view: View, service: Service) -> Amount:
+    """Return what the service uses when no update or run overlaps with older tasks."""
     spec = view.scaled_spec(service)
     return size_of(spec).times(planned_tasks(view, spec))

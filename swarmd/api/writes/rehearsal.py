@@ -1,4 +1,7 @@
-"""Tries the writes of a stack against an empty swarm, for `stack check`."""
+"""Tries the writes of a stack against an empty swarm in memory.
+
+`swarmd stack check` uses this to find what a manager would refuse, without contacting one.
+"""
 
 import json
 from collections.abc import Mapping
@@ -82,6 +85,8 @@ def _decide_service(body: Mapping[str, object]) -> Decide:
         changed = replace(template, container_spec=replace(container, **payloads))
         return replace(spec, task_template=changed)
 
+    # The empty swarm has no secrets or configs. Check the form of the references, with names in
+    # place of the missing ids, and then create the service without the references.
     secrets = tuple(
         replace(reference, secret_id=reference.secret_name) for reference in container.secrets
     )

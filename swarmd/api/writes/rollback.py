@@ -1,7 +1,11 @@
-"""Decides the write that returns a whole stack to one of its revisions.  Pure.
+"""Decides the write that returns a whole stack to one of its revisions.
 
-A secret or config comes back under its former id, as the newest revision of its name.  So the
-restored specs equal the former ones.  A service or network that was removed gets a new id.
+A revision records the stack's objects (its members) after a deployment. A secret or config comes
+back under its former id, as the newest revision of its name, so the restored specs equal the former
+ones. A service or network that was removed gets a new id.
+
+A version of a service's spec is untried until it was seen to work, and the last good version is the
+latest one that did work. This module does no I/O.
 """
 
 from collections.abc import Collection, Iterator, Sequence
@@ -114,12 +118,13 @@ class RollbackDecision:
         self._before = view
         self._view = self._write.view
         self._problems: list[str] = []
-        #: These come last, after the risks to data.
+        #: Warnings about files that the rollback leaves unchanged.  They follow all other warnings.
         self._file_warnings: list[str] = []
         self.retired_networks: list[str] = []
         self.images: list[str] = []
 
     def _avoid_untried(self, view: View, kept: Collection[str]) -> None:
+        """Replace each target version that never worked by the service's last good version."""
         changed = written_since(view, self._target.stack, self._target.number)
         for key, member in self._target_objects.items():
             is_restored = member.object_id in changed and member.name not in kept
@@ -156,9 +161,9 @@ class RollbackDecision:
         return self._write.changes
 
     def _list_migrations(self) -> list[str]:
-        """Describe how the later images may have migrated data.
+        """Describe how the images after the target revision may have migrated data.
 
-        A service that is only a database's client is mentioned if there is no other risk.
+        A service that is only a database's client is mentioned only if there is no other risk.
         """
         risks = find_risks(self._before, self._view, self._target.stack)
         client_risk = ""
@@ -228,7 +233,8 @@ class RollbackDecision:
         payload = view.secret(former.id) if kind is Kind.SECRET else former
         newest = find_newest(view, kind, name)
         if newest and newest.spec.generator and not former.spec.generator:
-            # The secret's file may be gone by now, so it stays generated and `down` keeps it.
+            # The file that the secret came from may be gone by now.  So the secret stays marked as
+            # generated, which keeps `swarmd down` from deleting it.
             former = replace(former, spec=replace(former.spec, generator=newest.spec.generator))
         if payload is None:
             self._note_destroyed_payload(kind, name)
@@ -264,7 +270,7 @@ class RollbackDecision:
         self._problems.append(f"the former data of {kind} {name} was destroyed: {remedy}")
 
     def _list_specs(self) -> list[tuple[StackObject, ServiceSpec]]:
-        """Return the former specs, with the homes and the protection that their data has now."""
+        """Return the former specs, with the present settings for their data's node and backups."""
         former = [member for member in self._target_objects.values() if member.service]
         specs = {member.name: self._restore_spec(member) for member in former}
         replaced = list_last_specs(self._before, self._target.stack)
@@ -275,11 +281,11 @@ class RollbackDecision:
         return [(member, restored[member.name]) for member in former]
 
     def _find_protection(self) -> Protection | None:
-        """Return the protection for the restored specs, or None if they have the right one.
+        """Return the backup and mirror settings for the restored specs, or None to change nothing.
 
-        A user's rollback neither ends a project's protection nor brings it back. An automatic
-        rollback returns to the protection from before the failed deployment. The target revision
-        has that protection, but a last good version may be older.
+        A user's rollback keeps the project's present settings. An automatic rollback returns to the
+        settings from before the failed deployment. The specs of the target revision have those
+        settings already, but a last good version may be older and lack them.
         """
         if not self._is_automatic:
             return find_protection(self._before, self._target.stack)
@@ -309,7 +315,8 @@ class RollbackDecision:
         spec = with_ids(replace(spec, task_template=replace(template, networks=networks)), ids)
         if service and is_compose(spec) and not self._is_automatic:
             spec = self._keep_manual_settings(service, spec)
-        # The revision may be older than the quota.  The leader's own rollback is not held to that.
+        # The revision may be older than the stack's quota, and lack the limits that the quota
+        # requires. An automatic rollback is exempt from the quota.
         return spec if self._is_automatic else with_default_limits(self._view, spec)
 
     def _keep_manual_settings(self, service: Service, spec: ServiceSpec) -> ServiceSpec:
@@ -415,7 +422,7 @@ class RollbackDecision:
         if restored and service is None and level_of(view.cluster) >= PROJECTS_LEVEL:
             # The revision's spec does not tell which of its settings were made by hand.
             self._write.add([PutService(record=replace(restored, file_settings=()))])
-        # Only a user ends a stop.
+        # An automatic rollback must not start a service that is stopped.
         stays_stopped = self._is_automatic and service is not None and service.is_stopped
         if stays_stopped and (restored := view.service_named(member.name)):
             self._write.add([PutService(record=replace(restored, order=Order.STOP))])
@@ -448,11 +455,12 @@ class RollbackDecision:
                 yield change
 
     def _remove_others(self) -> None:
+        """Remove the networks, configs and secrets that the target revision lacks."""
         for (kind, name), member in self._surplus_objects.items():
             if kind == Kind.NETWORK:
                 self._remove_network(member.id, name)
             elif isinstance(member.spec, PayloadSpec) and member.spec.generator:
-                continue  # the volumes stay too
+                continue  # a generated secret stays, because the volumes that may need it stay
             elif kind == Kind.CONFIG or (kind == Kind.SECRET and not self._keeps_secrets):
                 try:
                     self._write.add(
@@ -488,7 +496,7 @@ def _list_used_objects(view: View, names: Collection[str]) -> Iterator[Key]:
 
 
 def _restore_image_and_proof(stored: StoredSpec, former: StoredSpec) -> StoredSpec:
-    """Give a restored version the image that it ran then, and the proof that it worked."""
+    """Give a restored version its former image, and the former record of having worked."""
     if former.digest or former.local_images:
         stored = with_image_of(former, stored)
     stored = replace(stored, has_answered=stored.has_answered or former.has_answered)

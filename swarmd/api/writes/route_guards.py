@@ -1,4 +1,8 @@
-"""Refuses the writes that would leave a route open by mistake."""
+"""Refuses the writes that would leave a route open by mistake.
+
+A route sends HTTP requests for a host name to a service. A guard is a label, or one of Traefik's
+middlewares, that restricts who may use the route, for example by a password.
+"""
 
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.advice import NextStep
@@ -42,7 +46,7 @@ def check_traefik_guards(old: ServiceSpec | None, new: ServiceSpec) -> None:
 
 
 def check_guards_are_kept(view: View, old: ServiceSpec, new: ServiceSpec) -> None:
-    """Raise InvalidArgumentError if a stack's files would remove a guard that they have not set."""
+    """Raise InvalidArgumentError if a deployment would remove a guard that was set by hand."""
     labels = list_lost_guards(old, new)
     middlewares = list_lost_middlewares(old, new)
     if not (labels or middlewares):

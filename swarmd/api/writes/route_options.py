@@ -1,4 +1,4 @@
-"""Refuses the options of routes that could have no effect, or that some node is too old for."""
+"""Refuses options of HTTP routes that could have no effect, or that a node is too old for."""
 
 from collections.abc import Mapping
 
@@ -14,8 +14,8 @@ _NEEDS = {
     routes.FORWARD_AUTH_HEADERS: routes.FORWARD_AUTH,
     routes.PROXY_PROTOCOL: routes.TRUSTED_PROXIES,
 }
-#: All nodes must know these labels. An older node would close the route, or not understand its
-#: balancer.
+#: All nodes must know these labels. An older node would refuse the route's requests, or not
+#: understand its balancer.
 _FOR_ALL_NODES = (
     routes.FORWARD_AUTH,
     routes.RATE,

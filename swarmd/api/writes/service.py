@@ -3,6 +3,9 @@
 `model.validation.validate` has already checked what can be told from the spec alone. The leader's
 passes later allocate addresses and ports, and end a removed service's tasks.
 
+Each update stores a new version of the service's spec. A version is untried until it was seen to
+work, and the last good version is the latest one that did work.
+
 Source: swarmkit manager/controlapi/service.go, moby daemon/cluster/services.go.
 """
 
@@ -106,6 +109,7 @@ def create(request_id: RequestID, spec: ServiceSpec, registry_auth: str) -> Deci
         check_guards_take_effect(None, resolved)
         identity = service_id(request_id)
         _check_ports(view, identity, (), resolved)
+        # Decide which revision of each secret and config the service gets.
         chosen = choose(view, resolved, None, 0, now)
         check_there(view, chosen.spec)
         if view.id_by_name("service", named_spec.name) is not None:
@@ -137,7 +141,10 @@ def update(
     """Return the write that updates a service's spec; the current one becomes the previous spec.
 
     Without new credentials, the service keeps its own or takes those of its previous spec.
-    Credentials for one registry are never sent to another.  A deployment gives `file_labels`.
+    Credentials for one registry are never sent to another.
+
+    A deployment passes the labels from its Compose files as `file_labels`, so that they can be told
+    from labels that were set by hand.
     """
 
     def decide(view: View, now: Timestamp) -> Sequence[Change]:
@@ -165,7 +172,7 @@ def update(
             or _has_new_files(view, old, resolved)
         ):
             chosen = choose(view, resolved, service, version, now)
-        else:  # the run goes on with the files that it has
+        else:  # the job's current run keeps the secrets and configs that it has
             running = msgspec.structs.replace(resolved, task_template=old.task_template)
             chosen = Chosen(spec=running, declined=service.declined)
         check_there(view, chosen.spec)
@@ -206,7 +213,7 @@ def update(
             *scaled,
             PutSpec(record=stored),
             PutService(record=updated_service.resume()),
-            *outlived(view, updated_service),
+            *outlived(view, updated_service),  # deletes the versions that are no longer used
         ]
 
     return decide
@@ -255,7 +262,7 @@ def _check_label_levels(view: View, spec: ServiceSpec) -> None:
         check_nodes(view, CANARY_LEVEL, "canaries")  # each node splits the traffic that it gets
     if spec.labels.get(PRUNE_IMAGES) == "off":
         check_level(view, DISK_LEVEL, f"the label {PRUNE_IMAGES}=off")
-    # A service may have had these two labels before they meant anything, so unchanged values pass.
+    # A service may have had these two labels before swarmd read them, so unchanged values pass.
     old_values = {(label, stored_labels.get(label)) for label in (PREFER, STRATEGY)}
     for setting in turned_on(dict(spec.labels.items() - old_values)):
         check_level(view, setting.level, f"the label {setting.label}")
@@ -331,7 +338,7 @@ def _generate_free_name(view: View, request_id: RequestID) -> str:
 
 
 def _check_mounts(view: View, spec: ServiceSpec) -> None:
-    """Refuse the volumes that open operations fill, or are about to."""
+    """Refuse mounts of the temporary volumes that an unfinished move, restore or import fills."""
     container = spec.task_template.container_spec
     if not (container and container.mounts):
         return

@@ -1,4 +1,8 @@
-"""Writes that steer an update (pause, resume, promote, abort), or stop and start a service.  Pure."""
+"""Decides the writes that pause, resume, promote or abort an update, or stop or start a service.
+
+A canary is an update that replaces only a share of the tasks, and then waits. Promoting it updates
+the other tasks too, and aborting it returns to the last version that worked.
+"""
 
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
@@ -122,6 +126,7 @@ def aborted(
 
 
 def _give_order(order: Order, view: View, service: Service, _now: Timestamp) -> list[Change]:
+    """Return the changes that ask the leader to stop, start or restart the service's tasks."""
     check_level(view, ORDERS_LEVEL, f"`swarmd {order}`")
     if order is not Order.START and canary_share(view, service) is not None:
         promote = ("swarmd", "service", "promote", service.name)

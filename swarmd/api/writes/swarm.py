@@ -1,4 +1,4 @@
-"""Writes of the cluster's own record, decided against its state.
+"""Decides the writes of the swarm's settings, join secrets, unlock key and root certificate.
 
 Source: swarmkit manager/controlapi/cluster.go.
 """
@@ -101,6 +101,7 @@ def update(
         if spec.labels.get(BACKUP_TO):
             check_level(view, OPERATIONS_LEVEL, "backups of volumes")
             credentials_in(view, crypto, spec.labels.get(BACKUP_SECRET, ""))
+        # `wish_in` returns the ACME settings, if the labels ask for certificates.
         if wish_in(view, crypto, spec.labels):
             check_level(view, ROUTES_LEVEL, "certificates by ACME")
         secrets = JoinSecrets(
@@ -124,6 +125,7 @@ def update(
 
 
 def _check_api(view: View, changed: Cluster, crypto: Crypto) -> None:
+    """Raise SwarmError if the new settings ask for a remote API that cannot be served."""
     if (api := wanted(view, changed)) is None:
         return
     check_level(view, RIGHTS_LEVEL, "the remote API")

@@ -1,4 +1,4 @@
-"""The secrets that the swarm's own settings name."""
+"""Finds the secrets that the swarm's settings name, so that they are not removed or misused."""
 
 from swarmd.model.routing.routes import ACME_BINDING, ACME_CA, ACME_DNS, ACME_DNS_SECRET, ACME_EMAIL
 from swarmd.model.settings import API_CERTIFICATE, API_LISTEN, BACKUP_SECRET, BACKUP_TO
@@ -25,8 +25,8 @@ def is_named(view: View, secret: str) -> bool:
 def why_needed(view: View, secret: str) -> str:
     """Return why the secret cannot be removed, or an empty string if no setting uses it."""
     labels = view.cluster.spec.labels if view.cluster else {}
-    for label, (switch, use) in _USES.items():
-        if labels.get(switch) and labels.get(label) == secret:
+    for label, (enabling_label, use) in _USES.items():
+        if labels.get(enabling_label) and labels.get(label) == secret:
             command = f"swarmd swarm update --{label.partition('.')[2]}"
             return f"secret '{secret}' {use}: first name another one with `{command}`"
     for _, branch in list_followed(view.cluster):

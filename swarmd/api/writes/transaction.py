@@ -31,7 +31,8 @@ class Transaction:
 def releasing_ports(view: View, changes: Sequence[Change]) -> Iterator[Change]:
     """Yield the changes of a write, with each service giving up the ports that its spec lacks.
 
-    Otherwise the leader releases them in its next round, too late for the following write.
+    Otherwise the leader would release the ports only after the commit, and a later write in the
+    same transaction could not use them.
     """
     specs = {
         change.record.service_id: change.record.spec

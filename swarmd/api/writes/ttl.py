@@ -1,8 +1,9 @@
-"""Decides which stack may get a TTL, and counts it down.  Pure.
+"""Decides which stack may get a time to live (TTL), and counts the TTL down.
 
-Cluster time can jump when all managers start with a wrong clock. The record therefore stores the
-remaining time instead of a deadline, and an unusually long gap between two counts is not
-subtracted.
+The TTL is stored in an `Expiry` record. The cluster's time can jump when all managers start with a
+wrong clock. The record therefore stores the remaining time instead of a deadline, and an unusually
+long gap between two counts is not subtracted. After the swarm was restored from a backup, a TTL is
+suspended until it is set again. This module does no I/O.
 """
 
 from collections.abc import Iterator, Sequence
@@ -38,7 +39,7 @@ from swarmd.store.entry import Change, PutExpiry, level_of
 from swarmd.store.view import View
 
 _MAX_TTL_DAYS = 3650
-#: The number is limited because each write of a spec is compared with all expiries.
+#: The number of stacks with a TTL is limited, because each written spec is compared with them all.
 _MAX_EXPIRIES = 1000
 _MIN_COUNT_INTERVAL = 30 * SECOND
 _MAX_COUNT_INTERVAL = 600 * SECOND
@@ -48,7 +49,10 @@ _COUNTS_PER_TTL = 20
 def set_ttl(
     view: View, stack: str, ttl: int | None, inventory: Inventory, now: Timestamp
 ) -> Sequence[Change]:
-    """Start a stack's TTL anew.  None keeps its length, and 0 ends it.  Raises SwarmError."""
+    """Return the changes that restart a stack's TTL.  Raises SwarmError.
+
+    If `ttl` is None, the TTL keeps its present length. If it is 0, the stack becomes permanent.
+    """
     assert view.cluster is not None
     expiry = view.expiries().get(stack)
     if ttl == 0:
@@ -64,6 +68,8 @@ def set_ttl(
         expiry = Expiry(id=stack, created_at=now if level_of(view.cluster) >= DISK_LEVEL else 0)
         expiry = note_mounts(expiry, map(view.spec, view.services().values()))
     check_not_expired(expiry)
+    # A node is clean if it was once seen without a volume of this stack's name. Only on clean nodes
+    # are volumes deleted when the stack expires.
     clean_nodes = {*expiry.clean_nodes} | {
         node_id
         for node_id, volumes in inventory.items()

@@ -1,11 +1,14 @@
-"""Rolls a stack back together with its data, which is called an undo.  Pure.
+"""Rolls a stack back together with its data, which is called an undo.
+
+A save is the stack's data as it was before a release, kept as snapshots or backups. It has one part
+for each home, that is, for the volumes that a replica has on its node.
 
 One write stops the stack, gives it the former specs, and queues a restore of each home. The leader
 starts the stack when all restores are done. No home switches to the restored data until all homes
 can, so after a failure the leader usually just returns to the later specs.
 
-The data that the restores set aside becomes the save of the later revision, so one undo can be
-reverted by another.
+The restores keep the data that they replace (they set it aside). That data becomes the save of the
+later revision, so one undo can be reverted by another. This module does no I/O.
 """
 
 import contextlib
@@ -115,6 +118,7 @@ def _format_undo_command(stack: str, revision: int) -> str:
 
 
 def _has_unsaved_release(view: View, stack: str, last: Save) -> bool:
+    """Return whether a service runs an image from neither before nor after the last save."""
     contents = [list_versions(view, stack, number) for number in (last.revision, last.release)]
     known_versions = [stored for content in contents for stored in content.values()]
     return any(
@@ -175,7 +179,7 @@ class UndoDecision(RollbackDecision):
             raise self._refuse_unreachable(home, choice.problem)
         if choice.kind is CopyKind.BACKUP:
             restore = replace(restore, backup=home.backup)
-            planned(view, restore)
+            planned(view, restore)  # raises if the restore could not begin
             if choice.problem:
                 self.warnings.append(
                     f"an earlier backup takes the place of the snapshot of {home.subject}, because "
@@ -262,6 +266,7 @@ class UndoDecision(RollbackDecision):
                 )
 
     def _describe_gaps(self, save: Save) -> Iterator[str]:
+        """Yield warnings about data that the undo does not restore, or that may be inconsistent."""
         view = self._view
         stack = self._target.stack
         members = list_members(view, stack)
@@ -353,7 +358,7 @@ def _sort_saves(view: View, data: StackData, undo: Undo, now: Timestamp) -> Stac
     saves = data.complete
     if undo.set_aside:
         saves.append(Save(revision=undo.former, since=now, homes=undo.set_aside))
-    # What an undo has set aside has no release, and is never the default.
+    # Data that an undo has set aside belongs to no release, and must never become the default.
     earlier = [save for save in saves if save.release and save.revision <= undo.revision]
     later = [save for save in saves if save not in earlier]
     if level_of(view.cluster) < REDO_LEVEL:
@@ -374,6 +379,7 @@ def _forget_lost_copies(view: View, data: StackData, undo: Undo) -> StackData:
 
 
 def _note_restores(view: View, undo: Undo) -> Undo:
+    """Return the undo with the outcomes of its ended restores, listing only the open ones."""
     remaining = {}
     for key, run in undo.restores.items():
         restore = view.operations().get(key)
@@ -383,7 +389,8 @@ def _note_restores(view: View, undo: Undo) -> Undo:
             problem = f"the {restore.title} failed: {restore.problem}"
             undo = replace(undo, problem=undo.problem or problem)
             if undo.has_switched and restore.has_stopped:
-                # It may have switched some volumes, so a repetition sets aside a mix.
+                # The failed restore may have switched some volumes.  A second attempt would set
+                # aside a mix of both states, so record the home now as having no usable copies.
                 undo = _note_set_aside(view, undo, restore, {})
         elif restore.phase is Phase.DONE:
             notes = (*undo.notes, *_describe_kept(view, restore), *restore.warnings)

@@ -75,7 +75,8 @@ def weigh(
         old = replace(old, client_errors=0)
     is_idle = previous_trial.is_overdue and new.requests == previous_trial.new.requests
     if is_idle and previous_trial.old.requests >= max(FEW_REQUESTS, new.requests):
-        # A canary without requests may wait for days, and must not cause writes meanwhile.
+        # A canary without requests may wait for days.  Stop counting the old tasks' requests, so
+        # that the trial is not written again and again meanwhile.
         old = previous_trial.old
     period = value(view.spec(service).labels, CANARY_VERDICT)
     is_due = now >= previous_trial.began_at + period
@@ -116,7 +117,10 @@ def _add_figures(
 def record_check(
     view: View, service: Service, check: AnswerCheck, now: Timestamp
 ) -> Sequence[Change]:
-    """Store what the current version's answers have shown, and apply its failure action."""
+    """Store the verdict on the current version's HTTP responses, and act on a failure.
+
+    Depending on the service's failure action, a failed update is rolled back or paused.
+    """
     current = view.current(service)
     status = service.update_status
     changes: list[Change] = []
