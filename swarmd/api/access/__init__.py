@@ -1,4 +1,7 @@
-"""Who may do what through the API, and what they see.
+"""Decides who may do what through the API, and what each caller sees.
+
+A limited caller is a token or user with a restricted role, or with access to some stacks only.  A
+grant, such as `port=443`, permits such a caller one thing that reaches beyond those stacks.
 
 A limited caller can neither see nor change the objects of other stacks, unless a grant allows it.
 Each request passes several checks that keep this invariant: `gate` identifies the caller, `roles`

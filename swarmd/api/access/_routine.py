@@ -11,7 +11,7 @@ from swarmd.wire.service import with_defaults
 
 
 def is_routine(old: ServiceSpec, new: ServiceSpec) -> bool:
-    """Whether only the replicas differ, or the tasks are to restart with the newest files."""
+    """Whether only the replicas differ, or tasks restart with the newest secrets and configs."""
     return old.mode.kind is new.mode.kind and _normalize(old) == _normalize(new)
 
 

@@ -1,7 +1,9 @@
 """Lists the fields of a spec that reach beyond the caller's stacks, each with the grant it needs.
 
-Such a pair is a `Need`.  `writes` compares the needs with the grants that the caller has.  This
-module is pure.
+A limited caller has rights only to some stacks. A grant is an extra permission, such as `port=443`
+or `privileged`. A `Need` pairs a field with the grant that allows it, and `Need(field, "")` means
+that no grant can allow the field. `writes` compares the needs with the grants that the caller has.
+This module does no I/O.
 """
 
 import re
@@ -185,7 +187,11 @@ def service_needs(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[Nee
 
 
 def _find_socket_needs(view: View, spec: ServiceSpec) -> Iterator[Need]:
-    """Yield the needs of a spec that gets swarmd's socket, by its own mount or a partner's."""
+    """Yield the needs of a spec that gets swarmd's API socket.
+
+    A spec gets the socket by mounting it, or by sharing the volumes or the PID namespace of another
+    service (a partner) that mounts it.
+    """
     container_options = options.options_of(spec)
     if SWARM in (spec.docker_socket, container_options.docker_socket):
         yield Need(f"{_CONTAINER}.Mounts (Docker's socket shows the swarm)", docker_socket.GRANT)
@@ -237,7 +243,10 @@ def _find_host_needs(spec: ServiceSpec) -> Iterator[Need]:
 
 
 def _has_extra_swap(resources: ResourceRequirements) -> bool:
-    """No quota counts swap, so it is free only up to the engine's default: the memory limit."""
+    """Return whether the spec asks for more swap than the engine's default, the memory limit.
+
+    More swap needs a grant, because no quota counts swap.
+    """
     memory_bytes = resources.limits.memory_bytes if resources.limits else 0
     return not 0 <= (resources.swap_bytes or 0) <= memory_bytes
 
@@ -285,7 +294,9 @@ def route_secret_needs(view: View, rights: Rights, spec: ServiceSpec) -> Iterato
         secret = find_secret(view, stack_of(spec), name)
         if not (secret and rights.owns(stack_of(secret.spec))):
             yield Need(
-                f"Labels.{label}", f"secret={secret.spec.name if secret else name}", not secret
+                f"Labels.{label}",
+                f"secret={secret.spec.name if secret else name}",
+                is_dangling=not secret,
             )
 
 
@@ -428,12 +439,13 @@ def _reference_needs(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[
             yield Need(
                 f"{_CONTAINER}.{reference.kind.capitalize()}s",
                 f"{reference.kind}={reference.name}",
-                not member,
+                is_dangling=not member,
             )
     labels = (spec.task_template.container_spec or ContainerSpec()).labels
     sharing_labels = list(filter(labels.get, options.PARTNER_LABELS))
     for name in options.options_of(spec).shared:
-        # `service=` may have been granted for less, such as a dependency.
+        # Sharing with another stack's service also needs `label=`.  The grant `service=` is not
+        # enough, because it may have been given only to allow a dependency.
         member = live(view, (Kind.SERVICE, name))
         partner_stack = member.stack if member else stack_of_name(view, name, (stack_of(spec),))
         if partner_stack != stack_of(spec):
@@ -448,7 +460,8 @@ def _reference_needs(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[
         for name in names:
             if not _is_own_service(view, rights, spec, name):
                 yield Need(field, f"service={name}")
-    # A sharer's volumes and constraints become part of the owner's moves and backups.
+    # A service that shares another service's home (the node with its data) adds its own volumes and
+    # constraints to the moves and backups of that other service.
     if (owner := spec.labels.get(SHARED_HOME)) and not _is_own_service(view, rights, spec, owner):
         yield Need(f"Labels.{SHARED_HOME} (it names a service outside your stacks)", "")
     yield from find_constraint_needs(view, rights, spec)
@@ -475,13 +488,16 @@ def _neighbour_needs(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[
         member = live(view, (Kind.SERVICE, name)) or live(view, (Kind.SERVICE, full_name))
         stack = member.stack if member else stack_of_name(view, name) or stack_of(spec)
         if not rights.owns(stack):
-            yield Need("TaskTemplate.Placement.Constraints", f"service={name}", not member)
+            yield Need(
+                "TaskTemplate.Placement.Constraints", f"service={name}", is_dangling=not member
+            )
 
 
 def _node_label_needs(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[Need]:
-    """Yield the needs of placing by the node label of a home or of an old copy.
+    """Yield the needs of placing tasks by a node label that marks where data is.
 
-    Like NEAR, such a label can lead to another stack's data.
+    Such a label marks the node of a replica's volumes (its home), or an outdated copy of a volume.
+    Like a NEAR constraint, the label can lead to another stack's data.
     """
     texts = (*spec.constraints, *spread_keys(spec), spec.labels.get(settings.PREFER, ""))
     for label in _NODE_LABEL.findall(" ".join(texts)):

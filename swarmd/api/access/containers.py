@@ -43,14 +43,17 @@ from swarmd.store.find import find_container
 
 #: The routes whose answers are passed on as they come.
 STREAMS = frozenset({"container_logs", "container_stats", "exec_start"})
-#: The routes that lead to a task by its id, for root too.
+#: The routes that connect to a task by its id.  This module serves them for root callers too.
 TASK_STREAMS = frozenset({"task_attach", "task_forward", "task_resize"})
 _MAX_EXEC_INSTANCES = 4096
 _JSON = ("Content-Type", "application/json")
 
 
 class _Exec(msgspec.Struct, rename="pascal", forbid_unknown_fields=True, omit_defaults=True):
-    """The body of `POST /containers/{id}/exec`.  The engine gets it as it was understood here."""
+    """The body of `POST /containers/{id}/exec`.
+
+    The engine gets this struct encoded again, so it cannot read a field that was not checked here.
+    """
 
     cmd: list[str] | None = None
     env: list[str] | None = None

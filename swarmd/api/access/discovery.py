@@ -1,10 +1,11 @@
-"""Answers the questions on the socket for tasks, on managers and on workers.
+"""Answers the requests on the read-only API socket that tasks with `--api discover` get.
 
-A node answers for its own engine.  A worker asks a manager about the cluster.  The manager trusts
-the worker no more than the worker trusts its task: it checks the question, and redacts the answer.
+A request is reduced to a `Question`. A node answers questions about its own engine itself, and a
+worker passes questions about the cluster to a manager. The manager does not trust the worker: it
+checks the question again, and redacts the answer.
 
-If the cluster cannot be asked, the answer is an error.  A proxy then keeps its routes, whereas a
-shorter list would make it drop them.
+If no manager can be reached, the answer is an error. A reverse proxy that uses the socket then
+keeps its routes, whereas an incomplete list would make it drop them.
 """
 
 import asyncio
@@ -198,7 +199,7 @@ class Discovery:
             return respond.stream(items, "application/json")
 
     async def _answer_as_manager(self, question: Question) -> Response:
-        """The cluster's part of an answer, and nothing of this manager's engine."""
+        """Answer from the cluster's state alone, revealing nothing about this manager's engine."""
         if question.route == "network_list":
             networks = await self._networks(question.request())
             return await redacted(question.route, networks, with_labels=True)
@@ -261,7 +262,10 @@ def _wants_cluster_events(question: Question) -> bool:
 async def _interleave(
     *streams: AsyncGenerator[bytes, None], is_endless: bool
 ) -> AsyncGenerator[bytes, None]:
-    """The chunks of all streams as they come.  If one breaks off, the client has to ask again."""
+    """Yield the chunks of all streams as they come.
+
+    With `is_endless`, the end of any stream ends the result, so that the client connects again.
+    """
 
     def next_of(stream: AsyncGenerator[bytes, None]) -> "asyncio.Future[bytes]":
         return asyncio.ensure_future(anext(stream, b""))  # noqa: TID251 - no group can span a yield

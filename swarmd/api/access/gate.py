@@ -1,4 +1,8 @@
-"""Finds out who makes a request, and limits the failed logins of an address."""
+"""Authenticates the caller of a request, and limits the failed logins from each address.
+
+A remote caller presents a token or a client certificate. A client of the local socket may instead
+name a user, and then gets that user's rights.
+"""
 
 import asyncio
 import hashlib
@@ -32,7 +36,7 @@ _TOO_MANY = respond.error(429, "too many failed logins from this address: wait a
 
 
 class Records(Protocol):
-    """What the gate needs from the daemon.  Both raise NotManagerError."""
+    """What the gate needs from the daemon.  Both methods raise NotManagerError on a worker."""
 
     def view(self) -> View:
         """Committed state."""
@@ -60,7 +64,10 @@ class Gate:
         self.unnoted: set[str] = set()
 
     def remote(self, authorization: str, certificate: bytes | None, host: str) -> Caller | Response:
-        """Return the caller for the Authorization header, or else the certificate, or a refusal."""
+        """Return the caller that the Authorization header names, or else the client certificate.
+
+        If there is no valid credential, return the response that refuses the request.
+        """
         cluster = self._records.view().cluster
         now = self._records.now()
         if authorization:
@@ -69,7 +76,8 @@ class Gate:
         elif certificate:
             digest = hashlib.sha256(certificate).hexdigest()
         else:
-            # With the roots, a client can verify this server before it sends its token.
+            # With the swarm's root certificates, a client can verify this server before it sends
+            # its token.
             roots = cluster.trusted if cluster else ""
             refusal = respond.json({"message": _NO_CREDENTIAL, "Roots": roots}, status=401)
             return respond.add_code(refusal, ErrorCode.NOT_AUTHENTICATED)

@@ -1,7 +1,8 @@
-"""A caller's grants: what its specs may ask for beyond its own stacks.  Pure.
+"""Parses grants, and decides whether a caller's grants cover what a spec needs.
 
-A grant is `KIND` or `KIND=VALUE`.  What a spec needs is written in the same way, so that a refusal
-can name the flag that would allow it.
+A grant permits a caller with limited rights one thing that reaches beyond its own stacks. It is
+written `KIND` or `KIND=VALUE`, such as `privileged` or `port=8000-8099`. What a spec needs is
+written in the same way, so that a refusal can name the grant to ask for. This module does no I/O.
 """
 
 import posixpath
@@ -14,6 +15,7 @@ from swarmd.model.containers.capabilities import capabilities
 
 BUILD = "build"
 MANAGERS = "managers"
+#: The grants that take no value.
 _PLAIN = (BUILD, "discover", "gpus", MANAGERS, "network-options", "privileged", "unconfined")
 #: The grants that take a name.  A final `*` in the name stands for any text.
 _NAMED = (

@@ -1,8 +1,9 @@
 """Decides which images a limited caller may pull with the swarm's registry logins.  Pure.
 
 A node uses a login for any spec that names an image in the login's scope, whoever wrote the spec.
-Two rules follow.  A limited caller may write such a spec only with the grant `image=REPOSITORY`.
-And a login cannot be added while it would serve a spec whose deployer lacks that grant.
+So a caller with limited rights may write such a spec only with an explicit permission, the grant
+`image=REPOSITORY`.  For the same reason, a login cannot be added while it would serve a stored spec
+whose deployer lacks that grant.
 """
 
 import re
@@ -53,7 +54,10 @@ def usable_login(view: View, rights: Rights, image: str) -> Login | None:
 
 
 def find_project_auth(view: View, rights: Rights, image: str) -> str:
-    """The login that `swarmd up` has stored for this repository, in a project that the caller deploys."""
+    """Return the registry login that `swarmd up` has stored for the image's repository, or "".
+
+    Only the projects that the caller may deploy are searched.
+    """
     from swarmd.dispatcher.control.logins import login_for  # noqa: PLC0415 - manager code
 
     for service in view.services().values():
@@ -64,9 +68,8 @@ def find_project_auth(view: View, rights: Rights, image: str) -> str:
             and (rights.is_root or rights.owns(stack_of(spec)))
         ):
             written_image = spec.labels.get(STACK_IMAGE_LABEL, "") if rights.is_root else ""
-            is_same_repository = repository_of(image) in map(
-                repository_of, filter(None, (spec.image, written_image))
-            )
+            service_images = filter(None, (spec.image, written_image))
+            is_same_repository = repository_of(image) in map(repository_of, service_images)
             if is_same_repository and (auth := login_for(view, service, registry_of(image))):
                 return auth
     return ""

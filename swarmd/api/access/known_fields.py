@@ -1,7 +1,8 @@
-"""Lists the fields of specs that `admission` knows how to check.  Pure.
+"""Lists the fields of specs that `admission`, the check of limited callers' specs, can judge.
 
-`admission` refuses a value in any other field.  So a field that is added to the model is closed to
-limited callers until somebody decides what it needs, and lists it here.
+`admission` refuses a value in any other field. A field that is added to the model is therefore
+closed to callers with limited rights until somebody decides which permission the field needs, and
+lists the field here. This module does no I/O.
 """
 
 from collections.abc import Iterator, Mapping
@@ -12,6 +13,7 @@ from swarmd.model import spec as model
 from swarmd.model.network import IPAMConfig, NetworkSpec
 from swarmd.model.payload import PayloadSpec
 
+#: The names of each struct's known fields, separated by spaces.
 KNOWN: Mapping[type, str] = {
     model.ServiceSpec: (
         "name labels task_template mode update_config rollback_config endpoint_spec reads_traefik "
@@ -71,7 +73,7 @@ KNOWN: Mapping[type, str] = {
 
 
 def unknown_fields(value: object, path: str = "") -> Iterator[str]:
-    """The paths, as in Docker's JSON, of the fields that have a value and were not judged."""
+    """Yield the paths, as in Docker's JSON, of the fields that are set but not in `KNOWN`."""
     if isinstance(value, tuple):
         for index, item in enumerate(value):
             yield from unknown_fields(item, f"{path}[{index}]")
@@ -89,7 +91,10 @@ def unknown_fields(value: object, path: str = "") -> Iterator[str]:
 
 
 def without_empty(value: object) -> object:
-    """JSON without its empty parts, which clients add and drop as they please."""
+    """Return the JSON value without its null, false, zero and empty fields; "" is kept.
+
+    Clients differ in whether they send such fields.
+    """
     if isinstance(value, dict):
         parts = ((key, without_empty(part)) for key, part in value.items())
         return {key: part for key, part in parts if part or part == ""}

@@ -17,8 +17,9 @@ class Wanted(NamedTuple):
 
     #: The host and the port.  An empty host stands for all addresses.
     address: tuple[str, int]
+    #: Further host names for the certificate that the manager signs itself.
     names: tuple[str, ...]
-    #: the operator's certificate and key
+    #: The secret with a certificate and key that the operator has supplied, if any.
     secret: Secret | None
 
 

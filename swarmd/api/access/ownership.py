@@ -1,8 +1,9 @@
-"""Which stack an object belongs to, and whether a caller sees it.  Pure.
+"""Decides which stack an object belongs to, and whether a caller may see the object.
 
-An object belongs to the stack of its label.  Volumes, aliases and what was removed have only a
-name, which belongs to the stack `S` if it begins with `S_`.  An object that a caller does not see
-does not exist for it.
+An object belongs to the stack that its label names. Volumes, aliases and removed objects have only
+a name, which belongs to the stack `S` if it begins with `S_`. A caller that is limited to some
+stacks (`rights.stacks`) gets "not found" for the objects of other stacks, unless it has a grant, an
+explicit permission such as `network=proxy`. This module does no I/O.
 """
 
 from collections.abc import Mapping
@@ -44,9 +45,8 @@ def stack_of_name(view: View, name: str, own: tuple[str, ...] = ()) -> str:
     """
     prefixes = (name[:at] for at in range(min(len(name), 256) - 1, 0, -1) if name[at] == "_")
     known = known_stacks(view).union(own)
-    stack_by_lower_name = {
-        stack.lower(): stack for stack in sorted(known)
-    }  # names conflict in any case
+    # Names that differ only in upper and lower case conflict, so they belong to the same stack.
+    stack_by_lower_name = {stack.lower(): stack for stack in sorted(known)}
     matching_stacks = (
         prefix if prefix in known else stack_by_lower_name.get(prefix.lower())
         for prefix in prefixes
@@ -110,7 +110,7 @@ def sees_event(view: View, rights: Rights, event: Event) -> bool:
 
 
 def seen_node(view: View, rights: Rights, node: Node) -> Node:
-    """The node without the labels that name the slots and volumes of other stacks."""
+    """Return the node without the labels that reveal the services and volumes of other stacks."""
     if not rights.stacks:
         return node
     labels = {
@@ -123,9 +123,10 @@ def seen_node(view: View, rights: Rights, node: Node) -> Node:
 
 
 def scoped(view: View, route: str, request: Request) -> Request:
-    """The request with the id of the object that it names.  Raises NotFoundError if that is hidden.
+    """Return the request with the named object's id in place of its name or id prefix.
 
-    With the id, the handler finds the same object even if the name is given to another meanwhile.
+    With the id, the handler finds the checked object even if another object gets the name
+    meanwhile. Raises NotFoundError if the caller may not see the object.
     """
     rights = request.rights
     scope = BY_NAME[route].scope if rights.stacks and route in BY_NAME else Scope.OWN

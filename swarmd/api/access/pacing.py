@@ -1,7 +1,7 @@
-"""Limits how much of the daemon a client may take.
+"""Limits the rate and the concurrency of a client's requests.
 
-A client that asks too much is slowed down, not refused: Traefik asks once for each task, and would
-drop the routes of those for which it gets an error.
+A client that asks too much is slowed down, and not refused. Traefik sends one request for each
+task, and would drop the route to every task whose request fails.
 """
 
 import asyncio
@@ -12,9 +12,9 @@ from swarmd.api.message import Response
 from swarmd.errors import UnavailableError
 
 REQUESTS_PER_S = 200
-#: A client that has been quiet for this long may use up that time's requests at once.
+#: A client that has been idle may send up to this many seconds' worth of requests at once.
 BURST_S = 10.0
-#: Each such number of bytes in a response counts as one more request.
+#: A response counts as one more request for every this many bytes of its body.
 REQUEST_BYTES = 16 * 1024
 #: How many requests of one client are answered concurrently.
 AT_ONCE = 4
@@ -37,7 +37,7 @@ class Pacer:
         await asyncio.sleep(max(0, self._used_until - now))
 
     async def answer(self, ask: Callable[[], Awaitable[Response]]) -> Response:
-        """Call `ask` when it is due.  A long answer is held back for its size."""
+        """Call `ask` once the rate allows it.  A large response is delayed further, by its size."""
         async with self._concurrency:
             await self.take()
             response = await ask()

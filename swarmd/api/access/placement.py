@@ -1,6 +1,7 @@
-"""Keeps the tasks of limited callers off the managers, which hold the keys of the swarm.  Pure.
+"""Keeps the tasks of callers with limited rights off the managers, which hold the swarm's keys.
 
-Without the grant `managers`, a spec gets one more constraint as it is written.
+Unless the caller has the permission (grant) `managers`, its spec is stored with the additional
+constraint `node.role!=manager`. Such a spec is called confined. This module does no I/O.
 """
 
 from collections.abc import Iterator

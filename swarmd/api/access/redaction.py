@@ -1,11 +1,12 @@
 """Filters responses for read-only callers, keeping only the fields that are listed here.
 
-No list has a command, a mount, an option of a driver, or a previous spec.  A field that a later
+Commands, mounts, options of drivers and previous specs are never shown.  A field that a later
 engine or swarmd adds stays hidden until it is listed.
 
-There are two views.  A person sees why a task failed, and only Docker's own labels.  A proxy is
-configured by labels, so it sees all but swarmd's, which hold commands and URLs.  It does not see
-why a task failed, because such a text can quote a command or a path.
+There are two kinds of reader.  A person (role `read`) sees why a task failed, and only Docker's own
+labels.  A reverse proxy (role `discover`) is configured by labels, so it sees all labels except
+swarmd's, which hold commands and URLs.  A proxy does not see why a task failed, because such a text
+can quote a command or a path.
 """
 
 import contextlib
@@ -256,7 +257,7 @@ def _redact_events(decoder: "msgspec.json.Decoder[Any]", lines: bytes) -> bytes:
         event = _read(decoder, line)
         kind = event.get("Type")
         action = event.get("Action") or ""
-        if kind == TASK:  # swarmd's own, which have no labels
+        if kind == TASK:  # only swarmd emits events of tasks, and they have no labels
             shown.append(line + b"\n")
         elif kind in _EVENT_TYPES and not action.startswith("exec"):
             shown.append(msgspec.json.encode(event) + b"\n")

@@ -1,4 +1,7 @@
-"""Which routes a caller may use, by the table of routes, and how much of their answers it sees."""
+"""Checks that a caller's role may use a route, and hides what that role may not see.
+
+The table in `api.routes` names the role that each route needs.
+"""
 
 from swarmd.api.access.redaction import redacted
 from swarmd.api.message import Request, Response

@@ -1,4 +1,7 @@
-"""Keeps a caller to the slots and volumes of its own stacks."""
+"""Hides the slots and volumes of other stacks from a caller that is limited to some stacks.
+
+A slot is one replica of a service, such as `db.1`.
+"""
 
 import contextlib
 
@@ -15,7 +18,8 @@ def check_slot(view: View, rights: Rights, reference: str) -> None:
     """Raises NotFoundError if the slot, service or volume is one that the caller does not see."""
     if not rights.stacks:
         return
-    # The caller must see the name that it gave, and also the service whose data that leads to.
+    # The reference may lead to another service's data: a service can share its volumes' node with
+    # an owner, and a volume's name leads to its service.  The caller must see both names.
     given_name, _ = split_slot(reference)
     names = [given_name]
     if service := view.service_named(given_name):

@@ -1,6 +1,8 @@
-"""What a plan would give a stack beyond itself, whatever its caller may do.  Pure.
+"""Lists what a planned deployment would newly give a stack beyond the stack's own objects.
 
-An administrator asks for this before deploying a stranger's file.
+Each item is a need: a field of a spec, with the grant (permission) that a token limited to this
+stack would need for the field. The actual caller's rights play no part. An administrator asks for
+this list before deploying a stranger's file. This module does no I/O.
 """
 
 from collections.abc import Iterator
@@ -28,7 +30,7 @@ class StackNeed(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
 
 
 def list_new_needs(before: View, after: View, stack: str) -> list[StackNeed]:
-    """List what a token of this stack would need for it afterwards, and did not need before."""
+    """List the needs that the stack has in `after`, and did not have in `before`."""
     old_needs = set(_list_needs(before, stack))
     granted = {need.grant for need in old_needs if need.grant and "*" not in need.grant}
     if not _is_kept_off_managers(before, after, stack):
@@ -38,7 +40,7 @@ def list_new_needs(before: View, after: View, stack: str) -> list[StackNeed]:
 
 
 def _is_kept_off_managers(before: View, after: View, stack: str) -> bool:
-    """Whether somebody without the grant `managers` may have written what the stack has."""
+    """Whether the stack may be deployed by somebody who lacks the grant `managers`."""
     if specs := [before.spec(service) for service in before.services_in(stack)]:
         return all(map(placement.is_confined, specs))
     return bool(members(before, stack)) and any(

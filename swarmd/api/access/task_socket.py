@@ -1,7 +1,8 @@
-"""Serves the socket that tasks with `--api discover` have.
+"""Serves the read-only API socket that is mounted into tasks with `--api discover`.
 
-Its client may be a proxy that was broken into.  So this server reads as little HTTP as it can: one
-request on each connection, and of that only the first line.  No header or body reaches a handler.
+The client may be a reverse proxy that an attacker controls. This server therefore parses as little
+HTTP as it can: it takes one request on each connection, and uses only the request's first line. No
+header or body reaches a handler.
 """
 
 import asyncio
@@ -36,10 +37,10 @@ _REQUEST_LINE = re.compile(rb"([A-Z]+) (/[!-~]*) HTTP/1\.([01])\r\n")
 
 
 def bind(folder: Path) -> socket.socket:
-    """A listening socket in `folder`, which stays when the daemon ends: containers have mounted it.
+    """Return a listening socket in `folder`.  Raises OSError or StateError.
 
-    Every user of a container may connect.  The folder above keeps the host's users out.
-    Raises OSError, StateError.
+    The folder stays when the daemon ends, because containers have mounted it. Every user in a
+    container may connect, and the mode of the parent folder keeps the host's users out.
     """
     folder.parent.mkdir(mode=0o700, exist_ok=True)
     folder.mkdir(exist_ok=True)
@@ -123,13 +124,13 @@ class TaskSocket:
             route=match.name,
             version=agreed(asked_version, self._upstream.facts),
             id=match.params.get("id", ""),
-            query=dict(reversed(parse_qsl(query))),
+            query=dict(reversed(parse_qsl(query))),  # the first value of each key wins
         )
 
     def _encode_head(self, response: Response, framing: dict[str, str]) -> bytes:
         merged_headers = {**self._upstream.facts.headers, **response.headers, **framing}
         headers = {name.title(): value for name, value in merged_headers.items()}
-        # nginx-proxy's client takes this header on a stream of events for a failure.
+        # nginx-proxy's client treats `Connection: close` on a stream of events as a failure.
         if "Transfer-Encoding" not in headers:
             headers["Connection"] = "close"
         lines = "".join(f"{name}: {value}\r\n" for name, value in headers.items())

@@ -1,10 +1,12 @@
-"""Checks that a caller may make the changes of a write, whichever request produced them.  Pure.
+"""Checks that a caller may make the changes of a write, whichever request produced them.
 
 Updates, rollbacks, runs, plans and restores all end as changes, so none of them can miss the check.
-A kind of change that is not known here is refused.
+A kind of change that is not known here is refused. A grant is a permission beyond the caller's own
+stacks, such as `port=443`, and a need is a field of a spec with the grant that allows it.
 
-A stack's services share volumes, secrets and networks, and the leader rolls them back by itself.  So
-whoever changes one part of a stack must have the grants for all that runs in it, or may run again.
+A stack's services share volumes, secrets and networks, and the leader rolls them back by itself.
+Whoever changes one part of a stack must therefore have the grants for every spec that runs in the
+stack, or that a rollback may run again. This module does no I/O.
 """
 
 import shlex
@@ -157,7 +159,10 @@ def lock_out_warnings(view: View, old: ServiceSpec, new: ServiceSpec) -> list[st
 
 
 def check_kept_login(view: View, spec: ServiceSpec, caller: Caller) -> None:
-    """Raises NotPermittedError if somebody else's login could pull another repository's image."""
+    """Raise NotPermittedError if the service's stored login would pull from a new repository.
+
+    The registry login may be somebody else's, and may reach images that the caller must not get.
+    """
     service = view.service_named(spec.name)
     if service is None or not caller.rights.sees(stack_of(view.spec(service))):
         return
@@ -238,7 +243,7 @@ class _Check:
             ):
                 pass
             case entry.PatchTask(desired_state=None, status=None):
-                pass  # it only records an access
+                pass  # such a change only adds an `exec` to the history
             case _:
                 self._refuse("make this change", UserRole.ADMINISTER)
 
@@ -263,7 +268,7 @@ class _Check:
             *admission.name_needs(view, rights, spec),
             *placement.placement_needs(view, spec),
         ]
-        # The leader runs commands where the data is, or copies it from there.
+        # A backup runs commands on the node with the data, and a mirror copies from that node.
         if spec.labels.get(BACKUP) or spec.labels.get(MIRROR):
             for node_id in self._list_data_nodes(spec):
                 needs += self._node_needs(node_id)
@@ -278,8 +283,8 @@ class _Check:
     def _list_data_nodes(self, spec: ServiceSpec) -> list[NodeID]:
         """Return the nodes that have the service's data.
 
-        A service under a new name gets its homes only after this check, so the ones that it will
-        inherit are included.
+        A renamed service inherits the node of its former name (its home) only after this check, so
+        that node is included too.
         """
         view = self._after
         node_ids = [
@@ -361,9 +366,9 @@ class _Check:
                 *(task.spec_version for task in tasks if not task.is_terminal),
             }
             versions.update(stored.version for stored in list_failed_releases(view, service))
-            for version in sorted(
-                versions | ({last_good_spec.version} if last_good_spec else set())
-            ):
+            if last_good_spec:
+                versions.add(last_good_spec.version)
+            for version in sorted(versions):
                 spec = view.specs_of(service.id)[version].spec
                 needs = [*admission.service_needs(view, self._rights, spec)]
                 if not placement.is_confined(spec):
@@ -393,7 +398,7 @@ class _Check:
         stack = stack_of(spec)
         is_file = is_upload(stack, (kind, spec.name))
         limit = MAX_UPLOADS if is_file else MOST_OBJECTS[kind]
-        if kind is Kind.SERVICE:  # with the one-off ones
+        if kind is Kind.SERVICE:  # services of one-off commands count too
             count = len(self._after.services_in(stack_of(spec)))
         else:
             keys = members(self._after, stack)
@@ -436,7 +441,7 @@ class _Check:
     def _check_secret_users(self, kind: Kind, spec: Spec) -> None:
         """Check a change of a secret against the settings and routes that find it by name.
 
-        This covers those that find it before the write, and those that find it afterwards.
+        A route counts if its name resolves to this secret either before or after the write.
         """
         after = self._after
         if kind is not Kind.SECRET:
@@ -482,7 +487,9 @@ class _Check:
             self._refuse("change more of a node than its availability", UserRole.ADMINISTER)
 
     def _check_operation(self, operation: Operation) -> None:
-        view = self._after if operation.is_undo else self._before  # an undo may restore it
+        view = (
+            self._after if operation.is_undo else self._before
+        )  # an undo may recreate the service
         service = view.service_named(operation.service)
         if service is not None:
             self._require_deploy(Kind.SERVICE, view.spec(service))
@@ -493,7 +500,7 @@ class _Check:
             self._refuse(f"change the {operation.title}", UserRole.ADMINISTER)
         if not operation.has_ended:
             homes = homes_of(self._before, operation.service, operation.slot)
-            # The data of a manager may be moved away, but nothing may run there.
+            # Moving data away from a manager needs no grant.  Other operations there need one.
             nodes = [
                 operation.node_id,
                 *(home.id for home in homes if operation.action is not Action.MOVE),
@@ -540,7 +547,7 @@ class _Check:
     def _check_loss(self, record: SlotRecord | VolumeRecord) -> None:
         """Check that the caller may give data up.
 
-        It must be able to deploy the data's services, in the stack that owns the data.
+        The caller must be able to deploy the data's services, in the stack that owns the data.
         """
         if isinstance(record, VolumeRecord):
             subject = record.name
