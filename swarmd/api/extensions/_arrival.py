@@ -1,4 +1,8 @@
-"""`/swarmd/arrival`: the objects of a Docker swarm, for the swarm that a take-over has founded."""
+"""`/swarmd/arrival`: imports the objects of a Docker swarm, with their ids unchanged.
+
+`swarmd node add --take-over` founds a new swarm and sends it these objects, which is called their
+arrival. `api.writes.arrival` decides the write.
+"""
 
 from collections.abc import Mapping
 
@@ -31,12 +35,12 @@ class ArrivalHandlers:
         return {"arrival_inspect": self._inspect, "arrival_add": self._add}
 
     async def _inspect(self, call: Call) -> Response:
-        """Respond whether objects may still arrive.  If so, no task has started."""
+        """Respond whether objects may still be imported.  Until that ends, no task starts."""
         cluster = call.view.cluster
         return respond.json({"IsOpen": bool(cluster and cluster.is_arriving)})
 
     async def _add(self, call: Call) -> Response:
-        """Add the objects, and respond with an invitation for each of the nodes among them."""
+        """Add the objects, and respond with a join token for each imported node."""
         arrival = read_json(call.request, msgspec.json.Decoder(Arrival).decode, Arrival())
 
         def build(kind: Kind, payload_id: str, asked: Asked) -> Payload:

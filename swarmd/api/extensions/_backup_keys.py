@@ -1,4 +1,7 @@
-"""`/swarmd/backups/keys`.  The manager that is asked checks new keys; the leader stores them."""
+"""`/swarmd/backups/keys`: replaces the access keys of the repository that holds the backups.
+
+The manager that receives the request checks the new keys, and the leader stores them.
+"""
 
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
@@ -133,7 +136,10 @@ async def _compare(crypto: Crypto, call: Call) -> Response:
 
 
 async def _reveal(crypto: Crypto, call: Call) -> Response:
-    """Respond with the file for a rebuild, but only once the history has recorded that."""
+    """Respond with the credentials file that is needed to rebuild the swarm from its backups.
+
+    The access is recorded in the history before the response is sent.
+    """
     await call.time()  # confirms the leadership, so that the view is current
     view = call.view
     new = _read_keys(call.request)

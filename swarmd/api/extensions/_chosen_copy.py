@@ -1,6 +1,8 @@
-"""`volume return` for a sticky slot: one write makes a node its only home, with the copy there.
+"""Implements `volume return` for a sticky slot, which lets a user choose a copy of its data.
 
-It changes the labels of homes as a user could, so it needs the same role.
+A slot is one replica of a service. A sticky slot runs only on its home, the node that has its
+volumes, which a node label marks. One write makes the chosen node the slot's only home. The write
+changes node labels, so it needs the role `administer`.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -140,8 +142,9 @@ def _check_volumes(
 ) -> None:
     """Raise SwarmError unless the node has the slot's volumes, which a prune may have removed.
 
-    Two nodes need no check. The slot's only home keeps whatever it has. A claimant, which is a node
-    that remembers being the home, has to show its volumes' stamps before a task starts.
+    The check is skipped in two cases. If the node is the slot's only home already, the slot keeps
+    whatever is there. If the node is a claimant, which remembers being the home, its volumes are
+    checked anyway before a task starts: each must carry the expected marker on disk (its stamp).
     """
     label = home_label(service.name, slot)
     location = whereabouts(view, label)
@@ -164,15 +167,15 @@ def _check_volumes(
 
 
 def _make_only_home(view: View, label: str, node: Node, now: Timestamp) -> list[Change]:
-    """Give the node the slot's home label, and take it from all others.
+    """Give the node the slot's home label, and take the label from all other nodes.
 
-    The only claimant gets no label. The leader follows its claim instead, and so accepts only
-    volumes with the right stamp.
+    If the node is the only one that claims to be the home, it gets no label here. The leader then
+    acts on the claim, and so accepts only volumes with the expected stamp.
     """
     write = Transaction(view, now)
     location = whereabouts(view, label)
     if node is not location.claimant or isinstance(location, Contest):
-        # Only a changed value of the label counts as a request, so "yes" is not written twice.
+        # Only a changed value counts as a user's choice, so a label that is "yes" becomes "anyway".
         text = "anyway" if node.homes.get(label) == "yes" else "yes"
         labels = unmark_named_copies(view, node, {**node.spec.labels, label: text})
         write.add(put_spec(view, node, replace(node.spec, labels=labels), now))

@@ -1,4 +1,8 @@
-"""`POST /swarmd/stacks/{id}/deploy`: commits a client's plan in one write, if its premises hold."""
+"""`POST /swarmd/stacks/{id}/deploy`: commits all requests of a client's plan in one write.
+
+The plan's premises describe the parts of the state on which the client has based the plan. If one
+of them has changed since, the write is refused and the client has to plan again.
+"""
 
 from collections.abc import Mapping, Sequence
 
@@ -23,12 +27,13 @@ from swarmd.store.view import View
 
 #: The requests of a project's plan that change none of the stack's specs.
 _ROUTES_OUTSIDE_STACK = frozenset({"node_update", "service_start"})
-#: The requests are decided without a pause, which must take far less than an election timeout.
+#: Deciding the requests blocks the event loop, and must take far less than an election timeout.
 _MAX_REQUESTS = 600
 
 
 class _Body(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     requests: tuple[Asked, ...] = ()
+    #: A random text from which the ids of new objects are derived.
     seed: str = ""
     files: tuple[StackFile, ...] = ()
     warnings: tuple[str, ...] = ()
@@ -73,6 +78,7 @@ async def deploy(planning: Planning, call: Call) -> Response:
         if body.premises is not None:
             _check_premises(view, stack, body.premises)
         changes = write(view, now)
+        # If the write makes no new revision, store the files with the current revision.
         if refreshed := refresh_files(view, stack, files):
             recorded_changes = recorded(view, changes, now, call.author)
             if not any(isinstance(change, PutStackRevision) for change in recorded_changes):

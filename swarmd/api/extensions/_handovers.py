@@ -1,4 +1,8 @@
-"""Begins, shows and cancels a stack's take-over or hand-back.  The leader carries it out."""
+"""Begins, shows and cancels a handover of a stack between Docker Compose and the swarm.
+
+A take-over moves a project and its data from Compose to the swarm, and a hand-back returns them.
+The handlers only write the `Handover` record, and the leader then carries the handover out.
+"""
 
 from collections.abc import Callable, Mapping, Sequence
 
@@ -49,7 +53,7 @@ class _Body(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
 class _TakeOverBody(_Body, frozen=True, kw_only=True):
     order: Order = Order()
     homes: Mapping[str, NodeID] = {}
-    #: the body of `POST /deploy`
+    #: The body of `POST /deploy`, for the deployment that follows the copying.
     deployment: msgspec.Raw = msgspec.Raw()
 
 
@@ -153,6 +157,7 @@ class HandoverHandlers:
         def decide(view: View, now: Timestamp) -> Sequence[Change]:
             last = view.handovers().get(call.request.params["id"])
             if last and last.lacks_start and view.node(last.node_id):
+                # Compose has the data already, so only the start of its containers is repeated.
                 record = replace(_begin(call, view, last.node_id, now), hostnames=last.hostnames)
                 return handovers.enter(view, record, Stage.STARTING, now)
             plan, record = _plan_hand_back(call, view, sites, now)
@@ -204,7 +209,8 @@ def _plan_hand_back(
             NextStep("end that first", ("swarmd", "stack", "ttl", stack, "none"))
         )
     last = view.handovers().get(stack)
-    # After a restore of the swarm, only the node knows of a later take-over.
+    # If the swarm was restored from a backup, its record may miss a later take-over.  The node
+    # that was taken over (the origin) still knows of it.
     if last and last.is_returned and not any(site.is_origin for site in sites.values()):
         raise ConflictError(f"{stack} was handed back already: use Docker Compose on its host")
     host = choose_host(view, stack, sites)

@@ -1,6 +1,8 @@
 """`/swarmd/stacks/{id}/homes`: the leader chooses the nodes for a project's data.
 
-The choice uses only data that the caller may read, so the answer reveals nothing of other stacks.
+The node that has a replica's volumes is its home, and an old copy is an outdated volume on another
+node. The choice uses only data that the caller may read, so the answer reveals nothing of other
+stacks.
 """
 
 from collections import defaultdict
@@ -24,7 +26,7 @@ from swarmd.model.user import Rights
 from swarmd.store.entry import Kind
 from swarmd.store.view import View
 
-#: A node that takes longer counts as silent, so that the request ends before it is given up.
+#: A node that takes longer to list its volumes is skipped, so that the request does not time out.
 _LIST_TIMEOUT_S = REQUEST_S - 5
 #: The most names in one query, with its groups and assumptions. A stack has at most 600 objects.
 _MAX_NAMES = 10_000

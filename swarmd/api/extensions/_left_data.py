@@ -1,4 +1,8 @@
-"""A user's decision about data that a slot has left behind: to return to it, or to give it up."""
+"""Lets a user return a slot to data that the slot has left behind on another node.
+
+A slot is one replica of a service. Unless it is sticky (bound to its node), a slot may start on
+another node, while its volumes stay on the former one. `SlotVolumes.left` lists such copies.
+"""
 
 import shlex
 from collections.abc import Mapping, Sequence
@@ -30,9 +34,10 @@ from swarmd.volumes.slots import split_slot
 
 
 def find_left_data(view: View, reference: str) -> SlotVolumes | None:
-    """Return the record of the named slot, or the service's only one, that has left data behind.
+    """Return the record of the named slot if that slot has left data behind, or else None.
 
-    Raises InvalidArgumentError if `reference` names a service with several such slots.
+    `reference` may also name a service that has one such slot. Raises InvalidArgumentError if the
+    service has several.
     """
     name, slot = split_slot(reference)
     if slot:

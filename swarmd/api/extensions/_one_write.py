@@ -47,7 +47,8 @@ async def combine_requests(
     paths = set[str]()
     writes: list[Decide] = []
     for number, planned_request in enumerate(requests):
-        # The first write to an object checks its version, which the later ones cannot know.
+        # The first write to an object checks the client's version.  The client cannot know the
+        # version after that write, so later writes get PROPOSED, the index of uncommitted changes.
         is_repeated = "version" in planned_request.query and planned_request.path in paths
         query = (
             {**planned_request.query, "version": str(PROPOSED)}
@@ -90,6 +91,8 @@ def _check_ids(changes: Sequence[Change]) -> None:
 
 
 def _at_proposed_index(write: Decide) -> Decide:
+    """Wrap the write so that it sees PROPOSED as the state's index, and accepts that version."""
+
     def decide(view: View, now: Timestamp) -> Sequence[Change]:
         fork = Tables.of(view)
         fork.index = PROPOSED
@@ -99,6 +102,8 @@ def _at_proposed_index(write: Decide) -> Decide:
 
 
 def _confine(write: Decide, stack: str) -> Decide:
+    """Wrap the write so that it is refused if its changes do not touch the stack."""
+
     def decide(view: View, now: Timestamp) -> Sequence[Change]:
         changes = write(view, now)
         if changes and all(name != stack for name, _ in touched_stacks(view, changes)):

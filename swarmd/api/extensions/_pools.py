@@ -1,4 +1,7 @@
-"""`/swarmd/pools/{id}/grow`: the manager that receives the request has a node enlarge its pool."""
+"""`/swarmd/pools/{id}/grow`: the manager that receives the request has a node enlarge its pool.
+
+A pool is the btrfs file system in which a node keeps its mirrored volumes.
+"""
 
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Annotated

@@ -1,6 +1,10 @@
-"""`/swarmd/stacks/{id}/protection`: plans, sets and shows a stack's protection.
+"""`/swarmd/stacks/{id}/protection`: plans, sets and shows the backups and mirrors of a stack.
 
-The manager that receives a request surveys the nodes itself.  Only the writes run on the leader.
+Protected data needs a home, the node that has a replica's volumes and on which the replica runs. A
+mirror also needs a pool, the btrfs file system in which a node keeps mirrored volumes.
+
+To plan, the manager that receives the request asks the nodes for their sizes, pools and access to
+the backups (a survey). Only the writes run on the leader.
 """
 
 import asyncio
@@ -106,6 +110,7 @@ class ProtectionHandlers:
         homes = list_homes(view, name)
         probe = None if options.is_dry_run else await self._check_repository(view, options)
         named_volumes = (volume for home in home_plan.new_homes for volume in home.named_volumes)
+        # An anonymous volume that the plan names still has its old name on the node.
         present_names = {
             volume.name: volume.anonymous_name for volume in named_volumes if volume.task
         }
@@ -130,7 +135,11 @@ class ProtectionHandlers:
         )
 
     async def _check_repository(self, view: View, options: Options) -> Repository | None:
-        """Check the repository, and return a probe for the nodes if they may already have its keys."""
+        """Check the backup repository, and return the access that the nodes are to test (a probe).
+
+        Return None if the swarm has no repository yet, because the nodes must not get the new keys
+        before the user has agreed.
+        """
         if location := location_of(view):
             try:
                 await self._count_states(repository_of(view, self._ports.crypto, ""), location)
@@ -142,9 +151,9 @@ class ProtectionHandlers:
         return None
 
     async def _plan_homes(self, name: str, options: Options) -> tuple[View, Plan]:
-        """Plan the homes that the data lacks, and return the state after that with the plan.
+        """Plan homes for the data that has none.  Return the state with those homes, and the plan.
 
-        A whole project has its homes already, so its plan is empty.
+        A whole project of `swarmd up` has its homes already, so its plan is empty.
         """
         view = self._view()
         check_protectable(view, name)

@@ -1,4 +1,8 @@
-"""`/swarmd/stacks/{id}/branch`: starts, suspends and resumes following a git branch."""
+"""`/swarmd/stacks/{id}/branch`: starts, suspends and resumes following a git branch.
+
+A stack that follows a branch is deployed again for each new commit. The branch is stored with a
+token named `git-STACK`, whose grants (extra permissions) limit what a commit may deploy.
+"""
 
 import re
 from collections.abc import Mapping, Sequence
@@ -140,7 +144,8 @@ def _get_grants(token: Token) -> Sequence[str]:
 def _make_digest(call: Call) -> str:
     """Return a random token digest, for which nobody knows a secret.
 
-    Storing it revokes the follower that has the former digest.
+    The follower, which deploys the branch, acts under this digest.  Storing a new digest therefore
+    revokes a follower that still runs with the former one.
     """
     return call.cluster.token(SECRET_BYTES).hex()
 

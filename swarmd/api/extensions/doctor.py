@@ -4,7 +4,7 @@
      "InLine": ["host2"],
      "Findings": [{"Node": "host1", "Severity": "problem", "Text": "…", "Remedy": "ufw allow …"}]}
 
-`InLine` lists the nodes whose part of the swarm's networks is as the managers want it. A manager
+`InLine` lists the nodes that have set up the swarm's networks as the managers have asked. A manager
 asks all nodes, and its report begins with the leader's list of problems. With `?local=1`, the
 report covers only the node that is asked. So does every report of a worker, or of a daemon without
 a swarm.
@@ -140,7 +140,8 @@ async def _fetch_problems(handler: Handler, request: Request) -> list[Row]:
 def _describe_lost_host(view: View, problem: Row, now: Timestamp) -> str:
     """Return the full text for a lost host, or an empty string for any other problem.
 
-    Tenants see the list of problems, so the list names neither the slots nor the removal.
+    Callers with limited rights see the list of problems.  The list's own text therefore names
+    neither the replicas whose data is on the host, nor the command that removes the host.
     """
     node = view.node(problem["NodeID"])
     if node is None or problem["Key"] != node_key(node.id):
@@ -158,7 +159,7 @@ def _list_losses(view: View, now: Timestamp) -> list[Told]:
 
 
 def doubts(view: View) -> list[Told]:
-    """Return a finding for each sticky slot whose home may have old data, even if its task runs."""
+    """Return a finding for each replica whose node may have old data, even if its task runs."""
     return [
         ("", Finding(severity=Severity.PROBLEM, text=f"Service {service.name}: {problem.advice}."))
         for problem in find_doubts(view)
@@ -169,8 +170,8 @@ def doubts(view: View) -> list[Told]:
 def without_route(view: View, nodes: Sequence[Answered]) -> list[Told]:
     """Return a finding for each node whose tasks get mesh clients but have no route to them.
 
-    If no node has a default route, the clients are assumed to be on a local network. So are those
-    of a port that is published on chosen addresses.
+    The clients are assumed to be on a local network if no node has a default route, or if the port
+    is published only on chosen addresses.
     """
     routed = [(node, node.examined.host.has_route_out) for node in nodes if node.examined]
     node_with_route = next((node.hostname for node, has_route in routed if has_route), None)
@@ -231,6 +232,7 @@ def _describe_down(view: View, node: Node, now: Timestamp | None) -> Finding:
 
 
 def _list_unheard(view: View) -> list[Told]:
+    """Return a finding for each node that has joined, but has never reported to a leader."""
     nodes = (node for node in view.nodes().values() if not node.status.has_left)
     return [("", swarm_findings.unheard(node.id)) for node in nodes if not node.hostname]
 

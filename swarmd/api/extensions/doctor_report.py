@@ -29,8 +29,8 @@ def report(
 ) -> Mapping[str, object]:
     """Build the response document, with problems before warnings.
 
-    `more` and `plain` are further findings. Those in `more` may quote records, and those in `plain`
-    do not. `listed` are the leader's problems.
+    `more` holds further findings whose text may quote the swarm's records, and `plain` holds
+    further findings that quote nothing. `listed` holds the problems that the leader has listed.
     """
     node_findings = [
         (node.hostname, finding)
@@ -48,5 +48,6 @@ def report(
 
 
 def _is_in_line(node: Answered) -> bool:
+    """Return whether the node has applied its network configuration without a failure."""
     kept = node.examined.host.kept if node.examined else None
     return kept is not None and not kept.failures

@@ -1,4 +1,7 @@
-"""`/swarmd/expiries` and `/swarmd/stacks/{name}/expiry`: when stacks expire."""
+"""`/swarmd/expiries` and `/swarmd/stacks/{name}/expiry`: shows and sets a stack's time to live.
+
+When the time to live (TTL) runs out, the stack is removed together with its volumes.
+"""
 
 from collections.abc import Mapping, Sequence
 
@@ -48,12 +51,13 @@ class ExpiryHandlers:
         inventory = await self._volumes.collect() if self._volumes and needs_inventory else {}
 
         def decide(view: View, now: Timestamp) -> Sequence[Change]:
-            # A TTL removes the stack, so it needs the rights for that.
+            # A TTL removes the stack, so the caller must be allowed to remove its services.
             services = view.services_in(stack)
             call.permitted(
                 view, [Delete(kind=Kind.SERVICE, id=service.id) for service in services], now
             )
-            if _hastens_expiry(view, stack, ttl):  # volumes outlast their services
+            # The volumes may be left from removed services, so check the rights to them too.
+            if _hastens_expiry(view, stack, ttl):
                 for node in list_data_nodes(view, stack, inventory):
                     check_volume(view, f"{stack}_*", node, call.request.caller)
             is_new = ttl and stack not in view.expiries()

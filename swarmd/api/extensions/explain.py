@@ -1,4 +1,7 @@
-"""`GET /swarmd/services/{id}/explain` and `GET /swarmd/tasks/{id}/explain`."""
+"""Explains the state of a service or a task, and why it does not run.
+
+The routes are `GET /swarmd/services/{id}/explain` and `GET /swarmd/tasks/{id}/explain`.
+"""
 
 from collections.abc import Iterator, Mapping
 

@@ -1,4 +1,8 @@
-"""`GET /swarmd/history`: what happened.  Also past states, a job's runs and a service's timeline."""
+"""`GET /swarmd/history`: lists the swarm's past events.
+
+The module also derives past states, a job's runs and a service's timeline from those events, and
+records the accesses that `api.audit` reports.
+"""
 
 import asyncio
 import heapq
@@ -131,7 +135,7 @@ async def job_runs(call: Call) -> Response:
 
 
 async def _show_timeline(call: Call) -> Response:
-    """Respond with a service's last deployments, and the tasks that ran between its stored ones."""
+    """Respond with a service's last deployments, and its past tasks that are no longer stored."""
     now = await call.time()
     view = _require_history(call.view)
     service = find_service(view, call.request.params["id"])
@@ -184,7 +188,8 @@ async def state(call: Call) -> Response:
     running = _count_running_tasks(objects) if has_tasks else None
     rows: dict[str, list[object]] = {kind: [] for kind in SUMMARIES if kind is not Kind.CLUSTER}
     for count, (subject, summary) in enumerate(objects.values(), 1):
-        # Such a task had no node yet, even if the event that was undone names one.
+        # A task in such a state had no node yet, although the later event from which its state was
+        # reconstructed may name one.
         is_unplaced = isinstance(summary, TaskSummary) and summary.state in UNPLACED_STATES
         placed = (
             msgspec.structs.replace(subject, node_id="", hostname="") if is_unplaced else subject

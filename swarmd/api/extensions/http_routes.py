@@ -58,7 +58,7 @@ class RouteHandlers:
         hosts = certified(view, self._crypto, route_table, self._now())
         rows = [row(view, entry, hosts, reports) for entry in entries]
         problems = list(node_problems(view, reports)) if entries else []
-        if problems and request.rights.stacks:  # they name other stacks' services
+        if problems and request.rights.stacks:  # the problems may name other stacks' services
             problems = ["not every node answers routes: ask an administrator"]
         ca = view.cluster.route_ca if view.cluster else None
         return respond.json(

@@ -124,7 +124,8 @@ class ImageHandlers:
     async def upload(self, request: Request) -> Response:
         """Load the image `name` from an archive, and respond with the nodes that keep it.
 
-        `only` selects one of the two steps, so that a client can deploy during the second.
+        The image is first loaded on this manager, and then copied to other nodes.  `only=load` or
+        `only=copy` selects one step, so that a client can deploy while the copies are made.
         """
         name = self._read_image_name("stack_image", request)
         only = request.query.get("only", "")
@@ -162,7 +163,7 @@ def _read_pull(view: View, request: Request) -> PullRequest:
     pull_request = read_json(request, msgspec.json.Decoder(PullRequest).decode, PullRequest())
     image = pull_request.image
     rights = request.rights
-    has_version = ":" in image.rpartition("/")[2]  # else an engine pulls all tags
+    has_version = ":" in image.rpartition("/")[2]  # without a tag, an engine pulls all tags
     if not (is_image(image) and has_version) or image.startswith(BUILT) or may_be_id(image):
         raise BadRequestError("name an image of a registry, with its tag or digest")
     if rights.is_root:
@@ -205,8 +206,8 @@ def _select_permitted_nodes(
 def _check_grant(request: Request) -> None:
     """Raise NotPermittedError unless the caller may ship images.
 
-    That needs a grant, because the managers' engines unpack each layer, and a small one may unpack
-    to any size.
+    Shipping needs the grant `build`, because the managers' engines unpack each layer, and a small
+    layer may unpack to any size.
     """
     caller = request.caller
     if caller and not (caller.rights.is_root or covers(caller.rights.grants, BUILD)):

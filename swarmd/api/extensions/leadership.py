@@ -1,7 +1,8 @@
 """`POST /swarmd/transfer-leadership`: makes another manager the leader, without downtime.
 
 The old leader's response may be lost, and the request is then retried on the new leader.  So the
-first manager records who was the leader.  If the leader has changed since, the transfer is done.
+manager that receives the request notes the current leader in the query, as `from`.  If the leader
+has changed by the time of a retry, the transfer counts as done.
 """
 
 import asyncio

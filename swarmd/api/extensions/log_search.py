@@ -46,7 +46,7 @@ _MAX_TIMESTAMP = 2**63 - 1
 
 
 async def search_logs(call: Call) -> Response:
-    """Stream the matching lines in frames, and then what is missing."""
+    """Stream the matching lines in frames, and then warnings about logs that were not read."""
     request = call.request
     view = call.view
     log_request = msgspec.structs.replace(read_options(request), until=read_until(request))
@@ -117,6 +117,7 @@ def _resolve_name(
 
 
 def _make_limit(view: View, rights: Rights) -> Limit | None:
+    """Return the stacks and services that the caller may search, or None if it may search all."""
     if not rights.stacks:
         return None
     visible_ids = (
@@ -140,7 +141,11 @@ def _is_log_gone(view: View, query: Query) -> bool:
 
 
 def _list_nodes(view: View, query: Query) -> Sequence[Node]:
-    """Return the nodes that may have a selected log.  The swarm forgets where past tasks ran."""
+    """Return the nodes that may have a selected log.
+
+    That is every node unless one stored task is selected, because the swarm forgets where past
+    tasks ran.
+    """
     task = _find_only_task(view, query)
     nodes = (node for node in view.nodes().values() if not node.status.has_left)
     return [node for node in nodes if task is None or node.id == task.node_id]

@@ -1,4 +1,4 @@
-"""A node's figures as Prometheus metrics.  docs/reference/monitoring.md lists them."""
+"""Builds the Prometheus metrics of a node.  docs/reference/monitoring.md lists them."""
 
 import itertools
 from collections import Counter

@@ -1,4 +1,10 @@
-"""`/swarmd/operations`: lists, queues and cancels moves, backups and restores; accepts losses."""
+"""`/swarmd/operations`: lists, queues and cancels moves, backups and restores of volumes.
+
+An operation concerns a slot, which is one replica of a service, such as `db.1`. A slot's home is
+the node that has its volumes, and a mirror is a copy that is kept up to date on a second node. A
+`Loss` records that a slot has lost its home. The slot then waits for a restore, or for a user to
+accept the loss, which this module also handles.
+"""
 
 import asyncio
 import contextlib
@@ -226,7 +232,9 @@ def _find_unusable(view: View, reference: str) -> tuple[Slot, list[VolumeRecord]
 def _give_up_writes(view: View, reference: str, now: Timestamp) -> Iterator[Change]:
     """Yield the changes that give up the writes which only another copy has.
 
-    `accept` tries these first, because they change no data.
+    That copy may be data that the slot has left behind, the former home after a failover, or a
+    mirror that is ahead of its home.  `accept` tries these changes first, because they leave the
+    slot's current data as it is.
     """
     if left := find_left_data(view, reference):
         yield PutSlotVolumes(record=left.accept())
@@ -287,7 +295,7 @@ async def create(call: Call) -> Response:
     request = read_json(call.request, msgspec.json.Decoder(Request).decode, None)
     if request is None:
         raise BadRequestError("the request has no body: name an Action and a Slot")
-    if request.start and not call.rights.is_root:  # no quota counts its services
+    if request.start and not call.rights.is_root:  # no quota counts a trial's services
         raise NotPermittedError("a trial that starts services needs the role administer")
     run = id_from("operation", call.request_id)
     for slot in (request.slot, *request.after):

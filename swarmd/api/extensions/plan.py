@@ -1,7 +1,8 @@
-"""`POST /swarmd/plan`: what requests would do, without carrying them out.
+"""`POST /swarmd/plan`: predicts what requests would do, without carrying them out.
 
-The regular handlers run on a fork of the state, and each request sees the effects of the earlier
-ones.  Then the control passes run on the fork until it converges.
+The regular handlers run on a fork, a private copy of the state, and each request sees the effects
+of the earlier ones. The leader's orchestrator and scheduler then run on the fork until nothing
+changes any more.
 """
 
 import asyncio
@@ -105,7 +106,8 @@ class _PlannedCall(Call):
 class _OwnNeedsCall(_PlannedCall):
     """A call that tells a caller which grants its own request needs.
 
-    It is for a caller who is refused anyway because of the stack's deployed services.
+    A caller that lacks grants for the stack's deployed services is refused before its own request
+    is checked.  This call skips that refusal.
     """
 
     def permitted(self, view: View, changes: Sequence[Change], now: Timestamp) -> Sequence[Change]:

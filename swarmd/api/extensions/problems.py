@@ -1,4 +1,4 @@
-"""`GET /swarmd/problems`: what is wrong now."""
+"""`GET /swarmd/problems`: lists the swarm's current problems."""
 
 from collections.abc import Container, Mapping
 

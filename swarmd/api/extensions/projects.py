@@ -1,4 +1,9 @@
-"""`/swarmd/stacks/{id}/project`: what a client has to know before it deploys a stack."""
+"""`/swarmd/stacks/{id}/project`: what a client has to know before it deploys a stack.
+
+A project is a stack that `swarmd up` has deployed with the semantics of Docker Compose. Manual
+settings are labels that were set by hand, and that a deployment keeps. The premises describe the
+state on which the client bases its plan, so that `/deploy` can refuse an outdated plan.
+"""
 
 from msgspec.structs import replace
 

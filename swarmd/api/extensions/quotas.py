@@ -1,4 +1,7 @@
-"""`/swarmd/quotas` and `/swarmd/stacks/{name}/quota`: what stacks may take, and what they have booked."""
+"""`/swarmd/quotas` and `/swarmd/stacks/{name}/quota`: shows and sets the quotas of stacks.
+
+A quota limits a stack's CPU, memory and tasks. The amount that counts against it is called booked.
+"""
 
 from collections.abc import Mapping
 from typing import Annotated

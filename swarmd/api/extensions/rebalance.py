@@ -45,8 +45,8 @@ async def rebalance(call: Call) -> Response:
 
     requested = {service.name for service in services} - skipped.keys()
     forecast = Forecast(view, now)
-    # The services are simulated one after the other, as the budget would order them. Simulating
-    # their waits would take quadratic time.
+    # The leader limits how much it moves at once, so services wait for their turn. They are
+    # simulated one after the other, because simulating their waits would take quadratic time.
     for service in services:
         if service.name in requested:
             forecast.change(_request_rebalancing(service))

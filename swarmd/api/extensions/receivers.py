@@ -1,4 +1,8 @@
-"""`/swarmd/receivers`: who is told of problems.  No response has an address."""
+"""`/swarmd/receivers`: manages the addresses that are notified of the swarm's problems.
+
+An address is a URL that may contain a credential, so no response includes it. A receiver with a
+`heartbeat` gets a message at that interval, so that an outside monitor notices the swarm's silence.
+"""
 
 import asyncio
 import re

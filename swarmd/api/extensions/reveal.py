@@ -13,7 +13,7 @@ from swarmd.store.find import find_node, find_payload
 
 
 async def reveal_secret(crypto: Crypto, call: Call) -> Response:
-    """Respond with the value, but only once the history has recorded that."""
+    """Record the access in the history, and then respond with the secret's value."""
     await call.time()  # confirms the leadership, so that the view is current
     secret = find_payload(call.view, Kind.SECRET, call.request.params["id"])
     if not (isinstance(secret, Secret) and secret.is_generated):
@@ -29,5 +29,6 @@ async def record_reveal(call: Call, secret_name: str) -> None:
     """Write into the history that the caller gets the data of this secret."""
     node_id = call.cluster.standing().node_id
     reason = Reason(Cause.REVEAL, secret_name)
-    call.request_id = RequestID("")  # a repeated id would be answered without a record
+    # The store skips a write whose request id it has seen, so a repeated id would leave no record.
+    call.request_id = RequestID("")
     await call.write(lambda view, _now: [PutNode(record=find_node(view, node_id), reason=reason)])

@@ -1,7 +1,7 @@
-"""Saved plans: the requests of a deployment, kept for an hour and then applied in one write.
+"""Saves the requests of a deployment as a plan for an hour, and applies a plan in one write.
 
-The requests hold secrets and credentials.  So a plan is sealed with a key of its own, which every
-manager destroys when the plan is deleted.
+The requests hold secrets and credentials. Each plan is therefore encrypted (sealed) with its own
+key, which every manager destroys when the plan is deleted.
 """
 
 from collections.abc import Mapping, Sequence
@@ -55,10 +55,11 @@ class _Sealed(msgspec.Struct, frozen=True, kw_only=True):
     body: msgspec.Raw
     #: The API version that the body was sent with.
     version: tuple[int, int]
+    #: The state on which the plan depends.  If that changes, the plan is out of date.
     basis: Basis
     #: For each service, how many of its tasks the plan showed without a node.
     waiting: Mapping[str, int]
-    #: The author, if its rights are limited. Those limits hold whoever applies the plan.
+    #: The author, if its rights are limited. These limits apply no matter who applies the plan.
     author: Caller | None = None
 
 
@@ -177,9 +178,9 @@ def _decode(body: bytes) -> _Body:
 
 
 def _with_current_versions(body: _Body, view: View) -> _Body:
-    """Return the body with current versions.
+    """Return the body with the state's current index as the version in each request.
 
-    An update that changed no field then does not make the plan outdated.
+    Otherwise an update since the plan was saved would fail the plan, even if it changed no field.
     """
     version = {"version": str(view.index)}
     requests = tuple(

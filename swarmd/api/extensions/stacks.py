@@ -1,4 +1,9 @@
-"""`/swarmd/stacks`: the revisions of stacks, their differences, and rollback."""
+"""`/swarmd/stacks`: shows the revisions and the progress of stacks, and rolls a stack back.
+
+A revision records a stack's objects after a deployment. An atomic deployment is one that the leader
+rolls back if it fails. An upload is a secret or config that `swarmd up` has made from a project's
+file.
+"""
 
 import asyncio
 import contextlib
@@ -60,7 +65,8 @@ from swarmd.wire.times import rfc3339
 _MAX_FILES_BYTES = 256 * 1024
 _MAX_ERROR_CHARS = 300
 _MAX_NUMBER_DIGITS = 18
-#: The longest wait for a change.  Time alone changes some verdicts, and clients have deadlines.
+#: The longest wait for a change.  It is short, because a service can time out without any write,
+#: and because clients have deadlines.
 _LONG_POLL_S: Seconds = 0.5
 #: Judging costs the leader time for each task, so a poll waits this long per task to batch changes.
 _BATCH_PER_TASK_S: Seconds = 0.001
@@ -80,9 +86,7 @@ async def list_(call: Call) -> Response:
     view = call.view
     present = {member.stack for _, member in everything(view)} - {""}
     names = sorted(filter(call.rights.sees, {*present, *view.stacks()}))
-    newest = {
-        name: revision.created_at for name in names for revision in revisions(view, name)[-1:]
-    }
+    newest = {name: kept[-1].created_at for name in names if (kept := revisions(view, name))}
     return respond.json(
         [
             {
@@ -202,8 +206,8 @@ def _prepare_rollback(
 def _find_previous(view: View, stack: str) -> StackRevision:
     """Return the revision before a client's last change, which is a rollback's default.
 
-    That is never a deployment that has just failed. Revisions at which the stack was removed are
-    skipped, because a rollback must not remove it again.
+    The result is never a deployment that has just failed. Revisions at which the stack was removed
+    are skipped, because a rollback must not remove the stack again.
     """
     candidates = revisions(view, stack)
     while candidates and (
@@ -332,8 +336,9 @@ async def progress(call: Call) -> Response:
         base = revision.number
     else:
         base = newest
-    atomic = revision.atomic if revision else None  # if set, the leader's verdict counts
+    atomic = revision.atomic if revision else None  # the leader times an atomic one out itself
     before = atomic.to if atomic else base - 1
+    # These are the services whose tasks the deployment has not changed.
     excused = find_bystanders(view, stack, before) if revision else ()
     services = judged(view, view.services_in(stack), now, 0 if atomic else int(timeout), excused)
     failures = [service.name for service in services if service.has_failed]

@@ -1,4 +1,7 @@
-"""`POST /swarmd/services/{id}/pause`, `resume`, `promote`, `abort`, `stop`, `start` and `restart`."""
+"""Pauses, resumes, promotes or aborts a service's update, and stops or starts a service.
+
+The routes are `POST /swarmd/services/{id}/VERB`. `api.writes.steering` decides the writes.
+"""
 
 from collections.abc import Mapping
 from functools import partial

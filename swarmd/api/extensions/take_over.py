@@ -1,4 +1,8 @@
-"""Shows where Docker Compose runs a stack's project, and passes the orders of a take-over on."""
+"""Shows where Docker Compose runs a stack's project, and passes a take-over's orders to a node.
+
+A take-over moves a project and its data from Compose to the swarm. An installation is what Compose
+has of the project on one node. An order tells that node which phase of the take-over to reach.
+"""
 
 import logging
 import re

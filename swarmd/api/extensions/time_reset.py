@@ -1,4 +1,8 @@
-"""`/swarmd/reset-time`: sets cluster time to the managers' clocks.  `GET` only tells the step."""
+"""`/swarmd/reset-time`: sets the cluster's time to the managers' clocks.
+
+The cluster keeps its own time, which can be far off if the managers once had wrong clocks. `POST`
+corrects it by one step, and `GET` only reports the size of that step.
+"""
 
 import asyncio
 from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, Sequence
@@ -86,9 +90,11 @@ class TimeResets:
 async def _find_right_until(view: View, now: Timestamp, step: int) -> Timestamp:
     """Return the last stored time that the reset leaves unchanged.
 
-    A jump ahead has left a gap in which nothing happened, and a step back closes the newest gap
-    that is wide enough. A step forward also shifts the times of what may be under way, so that no
-    lease ends early.
+    A step back undoes an earlier jump ahead. That jump has left a gap between the times of stored
+    events, so the newest gap that is as wide as the step is closed.
+
+    A step forward also shifts the times of whatever may be under way, so that no lease ends early.
+    A lease is how long a node may run a replica without hearing from the leader.
     """
     if step > 0:
         down = (node for node in view.nodes().values() if node.status.state is NodeState.DOWN)

@@ -35,7 +35,7 @@ class _Body(msgspec.Struct, frozen=True, rename="pascal", forbid_unknown_fields=
     name: str = ""
     digest: str = ""
     certificate: str = ""
-    #: in nanoseconds
+    #: How long the token is valid, in nanoseconds.
     lifetime: int = 0
     user: str = ""
     role: UserRole | None = None

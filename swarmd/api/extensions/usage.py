@@ -21,8 +21,8 @@ from swarmd.ports.proxy import ANSWER_TIMES_MS
 from swarmd.store.find import find_service
 from swarmd.store.view import View
 
-#: The upper bounds of the classes of answer times. The last class has none, and is given as twice
-#: its start.
+#: The upper bounds of the buckets in the histogram of response times. The last bucket has no bound,
+#: so twice its lower bound is reported.
 _CLASS_ENDS_MS = (*ANSWER_TIMES_MS, 2 * ANSWER_TIMES_MS[-1])
 
 

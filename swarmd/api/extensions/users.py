@@ -186,6 +186,6 @@ def _split_off_user(view: View, name: str) -> tuple[User, Iterable[User]]:
 def _store_users(view: View, users: Iterable[User]) -> Sequence[Change]:
     assert view.cluster is not None
     ordered = tuple(sorted(users, key=lambda user: user.name))
-    names = {"", *(user.name for user in ordered)}
+    names = {"", *(user.name for user in ordered)}  # "" keeps the tokens that belong to no user
     tokens = tuple(token for token in view.cluster.tokens if token.user in names)
     return [PutCluster(record=msgspec.structs.replace(view.cluster, users=ordered, tokens=tokens))]

@@ -1,6 +1,8 @@
 """`/swarmd/volumes` and `/swarmd/backups`: the volumes of all nodes, and their backups.
 
-The manager that receives a request asks the nodes, or restic, itself.
+The manager that receives a request asks the nodes or runs restic itself, without the leader. A slot
+is one replica of a service, and its home is the node that has its volumes. A foreign writer is a
+container that is no task, and that can write to a volume or a host's directory.
 """
 
 import asyncio
@@ -97,7 +99,10 @@ class VolumeHandlers:
         return inventory
 
     async def of_nodes(self, request: Request) -> Response:
-        """Respond with each node's volumes; with their `sizes` and foreign `writers` if those are set."""
+        """Respond with each node's volumes.
+
+        The query's flag `sizes` adds their sizes, and `writers` adds each node's foreign writers.
+        """
         view = self._view()
         rights = request.rights
         inventory, errors = await self._reports().collect(view, with_sizes=request.flag("sizes"))
@@ -189,7 +194,10 @@ class VolumeHandlers:
         return respond.empty()
 
     async def name_anonymous(self, request: Request) -> Response:
-        """Move the files of a task's anonymous volume into one of its stack, and respond with its name."""
+        """Move the files of a task's anonymous volume into a named volume of the task's stack.
+
+        Respond with the name of that volume.
+        """
         view = self._view()
         task_id = request.params["id"]
         task = view.task(task_id)
@@ -226,7 +234,7 @@ class VolumeHandlers:
         return respond.json(await self._reports().inspect_folder(node, name, query))
 
     async def download(self, request: Request) -> Response:
-        """Respond with the archive of an export.  The response breaks off unless that is complete."""
+        """Stream the archive of an export.  The response is cut off if the archive is incomplete."""
         chunks = archives.receive_chunks(await self._connect(request, Action.EXPORT))
         return Response(headers={"Content-Type": "application/x-tar"}, body=chunks)
 
@@ -267,8 +275,8 @@ class VolumeHandlers:
     async def backups(self, request: Request) -> Response:
         """Respond with the backups of the service or slot in `of`; without it, of the swarm's state.
 
-        A twin is another swarm that descends from the same state.  Its backups are listed only
-        with `all`, so that no client takes one of them for this swarm's latest.
+        Another swarm that was restored from the same state may write to the same repository.  Its
+        backups are listed only with `all`, so that no client mistakes them for this swarm's.
         """
         view = self._view()
         reference = request.query.get("of", "")

@@ -1,4 +1,7 @@
-"""`/swarmd/whatif`: where tasks would run after hypothetical changes."""
+"""`/swarmd/whatif`: predicts where tasks would run after hypothetical changes.
+
+The changes are applied to a private copy of the state, on which the leader's scheduling then runs.
+"""
 
 import asyncio
 import itertools
@@ -31,12 +34,12 @@ from swarmd.store.view import View
 from swarmd.volumes.failover import list_failover_slots
 from swarmd.volumes.recovery import Method, forecast_recovery
 
-#: The number is limited because the forked state has a record for each task.
+#: The replicas are limited, because the copy of the state has a record for each task.
 _MAX_REPLICAS = 100_000
 _MAX_ADDED_NODES = 1_000
 #: A response to `any-down` covers at most this many hosts.
 _PAGE_HOSTS = 100
-#: It also ends after this time, long before its request times out.
+#: A response to `any-down` also ends after this time, long before the request times out.
 _PAGE_S = 2.0
 
 
@@ -189,7 +192,7 @@ def _add_nodes(view: View, text: str, now: Timestamp) -> Sequence[Change]:
     template = find_node(view, match[1])
     if template.description is None:
         raise BadRequestError(f"node {match[1]} has not reported its resources: name another one")
-    # A new node has no data, so it is no slot's home.
+    # A new node has no data, so drop the labels that say which volumes the template has.
     labels = without_data_labels(template.spec.labels)
     used_names = {node.hostname for node in view.nodes().values()}
     names = (name for number in itertools.count(1) if (name := f"new-{number}") not in used_names)
