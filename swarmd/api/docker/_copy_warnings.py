@@ -1,4 +1,9 @@
-"""The warnings about a service's backups and mirrors, for whoever creates or updates it."""
+"""Builds the warnings about a service's backups and mirrors, for whoever creates or updates it.
+
+A mirror is a copy of a replica's volumes that is kept up to date on a second node, in that node's
+pool (a btrfs file system). Services with a shared home keep their volumes on one node, and the
+labels of one of them, the owner, decide the backups for all.
+"""
 
 from collections.abc import Iterator
 
@@ -36,7 +41,7 @@ def describe_copies(view: View, old: ServiceSpec | None, new: ServiceSpec) -> It
         yield from _list_sharers_gaps(view, new)
     yield from _describe_mirror(view, old, new)
     enables_failover = failover_max_loss(new.labels) and not (old and failover_max_loss(old.labels))
-    if enables_failover and PROTECTED not in new.labels:  # else `protect` has warned already
+    if enables_failover and PROTECTED not in new.labels:  # `swarmd protect` warns by itself
         yield describe_failover_cost(new.name)
 
 

@@ -63,7 +63,9 @@ async def check_dns_settings(
             f"the DNS providers did not answer within {_TIMEOUT_S:g} seconds: check that the "
             "managers can reach them, and try again"
         ) from None
-    if settings.problem:  # only now, because a mistyped provider also lacks credentials
+    # This check comes last.  A mistyped provider also lacks credentials, and the error about its
+    # name is the more useful one.
+    if settings.problem:
         raise InvalidArgumentError(settings.problem)
 
 

@@ -1,8 +1,8 @@
-"""The cluster's recent events on this manager, and their subscribers.
+"""Keeps the cluster's recent events on this manager, and passes new ones to subscribers.
 
 `EventLog` follows the store's changes and keeps each object's event attributes, so that an update
-can report the old values.  Each manager sees all changes in log order.  Changes from before it
-subscribed, replayed at start or while catching up, produce no events.
+can report the old values.  Each manager sees all changes in log order.  Changes that are older
+than `follow` produce no events, although a manager replays them at start or while catching up.
 
 Source: moby daemon/events.go, daemon/events/events.go (the last 256 are remembered).
 """
@@ -37,13 +37,13 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     """The fields of an object that its events report."""
 
     name: str
-    #: attributes that an update may change, by name
+    #: The attributes whose old and new values an update event reports, by name.
     changing: Labels = NO_LABELS
-    #: the part that users can inspect; a write that leaves it unchanged makes no event
+    #: A value that changes whenever users could see a difference.  Other writes make no event.
     seen: object
     #: The revision of a secret or config, from 1 on.  A later revision is reported as an update.
     revision: int = 0
-    #: ids of the revisions that this one supersedes
+    #: The ids of the revisions that this one supersedes.
     older: tuple[str, ...] = ()
     stack: str = ""
 
@@ -60,7 +60,10 @@ class Followed(Protocol):
         ...
 
     def watch(self, watcher: Callable[[Sequence[Touched] | None], None], /) -> Callable[[], None]:
-        """Call `watcher` with what each batch touched; None = everything may have changed."""
+        """Call `watcher` with the records that each batch of changes has touched.
+
+        The watcher gets None if any record may have changed. Return a function that ends the calls.
+        """
         ...
 
 
@@ -68,7 +71,7 @@ class EventLog:
     """The events of whichever swarm this daemon is currently in."""
 
     def __init__(self) -> None:
-        #: oldest first, at most REMEMBERED
+        #: The most recent events, oldest first.
         self._past: deque[Event] = deque(maxlen=REMEMBERED)
         #: The functions to call with each event.  The dict serves as an ordered set.
         self._listeners: dict[Listener, None] = {}
@@ -77,7 +80,7 @@ class EventLog:
         self._stop_following: Callable[[], None] = _no_op
         self._store: Followed | None = None
         self._task_listeners: dict[Listener, None] = {}
-        #: None while nobody listens to tasks
+        #: Derives the events of tasks.  It is None while nobody listens for them.
         self._task_events: TaskEvents | None = None
 
     # ---- feeding it

@@ -1,5 +1,7 @@
 """Checks external CAs before a settings change, so that the swarm always has a signer.
 
+A `Wish` is the change of the root certificate that an update of the settings requests.
+
 Source: swarmkit manager/controlapi/ca_rotation.go (validateCAConfig, newRootRotationObject).
 """
 
@@ -21,7 +23,8 @@ async def prepared(call: Call, cluster: Cluster, wish: Wish, crypto: Crypto) -> 
     `cluster` has the new settings.  Raises InvalidArgumentError with Docker's message if a required
     CA does not answer.
     """
-    # The user may have made the certificate after the swarm's last change.
+    # The view's time is that of the swarm's last change.  The user may have made the certificate
+    # since then, so its validity is checked against the current time.
     now = await call.time() if wish.certificate else call.view.time
     root = crypto.own_root(wish.certificate, wish.key, now) if wish.certificate else ("", "")
     certificate, key = root

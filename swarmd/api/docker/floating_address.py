@@ -1,4 +1,8 @@
-"""Refuses a new floating address that could not work."""
+"""Refuses a new floating address that could not work.
+
+A floating address is an IP address that one node holds at a time, and that moves to another node
+when its holder fails.
+"""
 
 from collections.abc import Callable, Iterable, Mapping
 from ipaddress import ip_network
@@ -22,7 +26,7 @@ async def check_floating_address(
 ) -> None:
     """Raise PreconditionError if the labels set a new floating address that could not work.
 
-    A node that does not answer makes its checks when it is back.
+    A node that does not answer is skipped.  It checks the address itself when it is back.
     """
     nodes = view.nodes()
     before = view.cluster.spec.labels if view.cluster else {}

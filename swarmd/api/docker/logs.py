@@ -1,4 +1,6 @@
-"""The logs of services, tasks, slots and stacks: lines from the agents, through the leader's broker.
+"""Streams the logs of a service, a task, a slot (one replica's successive tasks) or a stack.
+
+The nodes' agents send the lines to the leader's log broker, from which this module reads them.
 
 Without `follow`, the logs of the tasks that had run when the request came are read to their end.
 Tasks whose nodes cannot be asked are named at the end of the stream.  With `follow`, later tasks
@@ -49,7 +51,7 @@ class Asked(msgspec.Struct, frozen=True, kw_only=True):
 
     options: LogOptions
     timestamps: bool
-    #: later lines are left out
+    #: Lines that were written after this time are left out.
     until: Timestamp | None = None
 
 
@@ -57,7 +59,7 @@ class _Source(msgspec.Struct, frozen=True):
     """The tasks whose logs are read."""
 
     select: SelectTasks
-    #: whether more tasks may join
+    #: Returns whether more tasks may still appear.  It is None if a single task is read.
     may_grow: Callable[[View], bool] | None = None
     #: For a single task, the reason that the client gets if the task's node is gone.
     if_gone: str = ""
@@ -292,7 +294,8 @@ class _LogReader:
             if task is None or _had_container(task) or not task.is_terminal:
                 self._reasons[error] = None
         if self._log_request.options.follow and not (batch.messages or batch.ended):
-            # No node is asked for a removed task, and after this pause its last lines are here.
+            # No node reports the end of a removed task.  An empty batch means that no lines came
+            # for a while, so the last lines of such a task have arrived.
             view = self._cluster.view()
             self._ended.update(task_id for task_id in self._tasks if view.task(task_id) is None)
 

@@ -1,4 +1,4 @@
-"""The members of a cluster network, as `docker network inspect` shows them.  Pure.
+"""Lists the members of a cluster network, as `docker network inspect` shows them.  Pure.
 
 In Docker's Swarm an engine learns them by gossip, only for networks in which it has tasks.  Here a
 manager knows them for all networks.  Source: moby daemon/libnetwork/agent.go (Peers, Services).
@@ -51,7 +51,7 @@ def members(view: View, network_id: NetworkID, *, is_verbose: bool) -> dict[str,
 def build_status(view: View, network: Network) -> dict[str, Any]:
     """A network's `Status`: the counts of addresses in each subnet that the swarm manages.
 
-    An IPv6 address is derived from an IPv4 address, so just as many are left.
+    An IPv6 address is derived from an IPv4 address, so as many IPv6 as IPv4 addresses are free.
     """
     used_addresses = view.holders(network.id)
     ipv4 = [config for config in network.subnets if ":" not in config.subnet]
@@ -59,7 +59,7 @@ def build_status(view: View, network: Network) -> dict[str, Any]:
     available = sum(left for _, left in counts.values())
     for config in network.subnets:
         if config not in ipv4:
-            reserved = 1 + bool(config.gateway) + len(config.auxiliary)  # with its first address
+            reserved = 1 + bool(config.gateway) + len(config.auxiliary)  # 1 is its first address
             is_used = network.spec.enable_ipv6 and config.subnet in network.bridge_subnets
             counts[config.subnet] = (
                 (reserved + len(used_addresses), available) if is_used else (reserved, 0)

@@ -1,4 +1,8 @@
-"""The cluster's part of `/networks`, behind `api.proxy.networks`."""
+"""Lists, creates and removes the cluster's networks.
+
+`api.proxy.networks` answers `/networks`. It combines the engine's networks with the cluster's, and
+gets the latter from this module.
+"""
 
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
@@ -49,7 +53,7 @@ def _members(call: Call, network: Network) -> Mapping[str, Any]:
     reference = call.request.params.get("id", "")
     if not reference or not (network.spec.name == reference or network.id.startswith(reference)):
         return {}
-    if not call.rights.sees(stack_of(network.spec)):  # it is shared with other stacks
+    if not call.rights.sees(stack_of(network.spec)):  # its members belong to other stacks
         return {}
     is_verbose = call.request.flag("verbose") and not call.rights.stacks
     shown = members(call.view, network.id, is_verbose=is_verbose)
@@ -132,7 +136,10 @@ def _without_body(request: Request) -> Request:
 
 
 def as_told(network: PlaneNetwork) -> Network:
-    """Build a network record from the data plane, which lacks the user's labels and most options."""
+    """Build a network record from the network configuration that the leader has sent this node.
+
+    That configuration lacks the user's labels and most options.
+    """
     further_subnets = (segment.subnets[0] for segment in network.segments[1:])
     return Network(
         id=network.id,

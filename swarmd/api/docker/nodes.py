@@ -45,7 +45,7 @@ async def inspect(call: Call) -> Response:
     """One node, by id, host name or prefix of an id.
 
     Clients inspect a node by its name and then change it by its id, so a shared name is refused,
-    as in Docker.  With `prefer-living`, it means the only node of that name that is not down.
+    as in Docker.  With `prefer-living`, a shared name means its only node that is not down.
     """
     find = find_node if call.request.flag("prefer-living") else find_unique_node
     node = seen_node(call.view, call.rights, find(call.view, call.request.params["id"]))
@@ -98,7 +98,10 @@ async def _await_demotion(call: Call) -> None:
 
 
 async def leave(call: Call) -> Response:
-    """Record that the node in the query has moved its mirrored slots and left.  Only for plans."""
+    """Simulate that the node in the query leaves the swarm.  Only plans (dry runs) call this.
+
+    The node first moves the replicas that have a mirror to other nodes, as a real leave does.
+    """
     node = find_node(call.view, call.request.query.get("node", ""))
     await call.write(lambda view, now: forecast_moves(view, node, now))
     await call.write(lambda view, now: left(view, node.id, now))

@@ -1,4 +1,8 @@
-"""`/secrets` and `/configs`: create, list, inspect, update, remove."""
+"""`/secrets` and `/configs`: create, list, inspect, update, remove.
+
+The code calls both kinds payloads. Unlike in Docker, an update may bring new data, which is stored
+as a new revision under the same name.
+"""
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial

@@ -1,4 +1,9 @@
-"""`/services`: create, list, inspect, update, remove."""
+"""`/services`: create, list, inspect, update, remove.
+
+Besides checking and writing a spec, the handlers collect warnings for the client. A service's
+protection is the backups and mirrors that `swarmd protect` has set up. Its last good version is the
+latest version of its spec that was seen to work.
+"""
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
@@ -98,6 +103,7 @@ async def create(call: Call) -> Response:
     # known.
     invented = invented_name(call.request_id, 0)
     _check_spec(msgspec.structs.replace(spec, name=spec.name or invented))
+    # This is set if the spec returns to an older image, whose data a newer one may have migrated.
     image_return = judge_image_return(call.view, None, spec)
     await call.write(decide_service.create(call.request_id, spec, _registry_auth(request)))
     identity = decide_service.service_id(call.request_id)
@@ -169,7 +175,7 @@ def _keep_protection(call: Call, stored: ServiceSpec | None, sent: ServiceSpec) 
 
 
 def _list_socket_warnings(call: Call, old: ServiceSpec | None, new: ServiceSpec) -> list[str]:
-    """Return the warnings about mounts of an API's socket.
+    """Return the warnings about mounts of Docker's or swarmd's socket.
 
     `swarmd stack deploy` warns of new mounts itself, with their line numbers.
     """

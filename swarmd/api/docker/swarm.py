@@ -70,8 +70,9 @@ _DEMOTION_TIMEOUT_S = 15.0
 _MISSED_DEMOTION_TIMEOUT_S = 3.0
 _POLL_INTERVAL_S = 0.1
 
-#: Returns what becomes of this node's data if it leaves.  Given the id of a forced leave instead of
-#: an empty text, it first moves the mirrored slots to other nodes.
+#: Returns what becomes of this node's data if the node leaves.  With "" as its argument, it only
+#: reports.  With the id of a forced leave, it first moves the replicas that have a mirror (a copy
+#: of their volumes) to other nodes.
 Depart = Callable[[str], Awaitable[Departure]]
 
 
@@ -81,7 +82,7 @@ class SwarmHandlers:
     def __init__(self, cluster: Cluster, update: Handler, depart: Depart | None = None) -> None:
         self._cluster = cluster
         self._depart = depart
-        #: answers `POST /swarm/update`
+        #: The handler of `POST /swarm/update`.
         self._update = update
 
     def handlers(self) -> Mapping[str, Handler]:
@@ -141,7 +142,10 @@ class SwarmHandlers:
         return respond.empty()
 
     async def leave(self, request: Request) -> Response:
-        """Leave the swarm.  A manager and a slot's home need `force`, since data may be lost."""
+        """Leave the swarm.
+
+        A manager needs `force`, and so does a node that has a replica's data, which may be lost.
+        """
         departure = await self._prepare_leave(request, id_of(self._cluster.token(16)))
         await self._cluster.leave()
         if departure.warnings:

@@ -77,7 +77,8 @@ class Settings:
         """Respond with the unlock key, which is empty if autolock is off."""
         lock = call.cluster.standing().lock
         cluster = call.view.cluster
-        # After a restart without a majority the store is older than the key that unlocked it.
+        # Prefer the store's lock, unless this node's own is newer.  That happens after a restart
+        # without a majority, when the store is older than the key that unlocked the node.
         if not lock.key or (cluster is not None and cluster.lock.number >= lock.number):
             lock = _cluster(call).lock
         return respond.json({"UnlockKey": unlock_key(lock)})

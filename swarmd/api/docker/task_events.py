@@ -1,6 +1,7 @@
 """Turns the changes of tasks into events.  This runs only while a caller asks for them.
 
-Every role that may list a task sees all of its events' attributes, so these hold no error text.
+Every role that may list a task sees all attributes of the task's events.  The attributes therefore
+include no error text, which could quote a command.
 """
 
 from collections.abc import Iterator, Sequence

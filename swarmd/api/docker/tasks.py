@@ -1,4 +1,4 @@
-"""`/tasks`: list and inspect, and the record of terminals."""
+"""`/tasks`: lists and inspects tasks, and records in the history who opens a terminal in one."""
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
