@@ -1,4 +1,4 @@
-"""Requests that reach an engine.
+"""Handles the requests that the Docker engine answers, alone or together with swarmd.
 
 The engine's answers reach the client unchanged, except where the swarm adds to them or hides its
 own bridges.  To keep that invariant, passed requests are streamed and never parsed, and merged

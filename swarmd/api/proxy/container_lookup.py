@@ -2,7 +2,7 @@
 
 Only the managers assign the names of tasks.  Ids and all other names are reported by nodes, and a
 node may lie.  So if the reports of two nodes match one reference, neither wins, and the reference
-is refused.
+is refused.  A node is called silent if it has not reported its containers.
 """
 
 import contextlib

@@ -1,4 +1,8 @@
-"""The engine's containers, with tasks identified and cluster networks under their own names."""
+"""Lists and inspects the engine's containers as Docker's Swarm would show them.
+
+The engine knows neither tasks nor cluster networks. So this module applies the filter `is-task`,
+and shows cluster networks in place of the local bridges that implement them.
+"""
 
 from collections.abc import Callable, Mapping, Sequence
 from http import HTTPStatus
@@ -54,6 +58,7 @@ class MergedContainers:
         """List containers.  `is-task` uses swarmd's label, because the engine knows no tasks."""
         client_filters = parse_filters(request.query.get("filters", ""))
         filters = dict(self._networks.asked(client_filters))
+        # True selects only tasks, False only other containers, and None both.
         is_task = _parse_task_filter(client_filters.get("is-task", ()))
         if is_task is not None:
             del filters["is-task"]
@@ -90,7 +95,8 @@ class MergedContainers:
     async def _refuse_compose(self, request: Request, labels: Sequence[str]) -> None:
         """Raises ConflictError if Compose looks for a project that only `swarmd up` has deployed.
 
-        Compose would find nothing, and report success.  It can still list its own containers.
+        Compose would otherwise find nothing, and report success.  The request is not refused if
+        Compose has containers of its own in that project.
         """
         label = next((text for text in labels if text.startswith(f"{COMPOSE_PROJECT_LABEL}=")), "")
         _, _, project = label.partition("=")

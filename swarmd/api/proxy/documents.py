@@ -1,4 +1,8 @@
-"""The engine's JSON, kept raw per key: what swarmd does not know goes through untouched."""
+"""Reads and extends the engine's JSON documents.
+
+A `Document` keeps the value of each key undecoded, so that fields which swarmd does not know reach
+the client unchanged.
+"""
 
 from collections.abc import Mapping
 from typing import TypeVar

@@ -145,7 +145,7 @@ class MergedEvents:
         yield (b"" if request.rights.stacks else rest) + inbox.take()
 
     def _filter_engine_events(self, request: Request, lines: bytes) -> bytes:
-        """Return the engine's events for a caller.  One that is limited to stacks sees none."""
+        """Return the engine's events, or nothing if the caller is limited to some stacks."""
         return b"" if request.rights.stacks else self._networks.events(lines)
 
 

@@ -1,4 +1,4 @@
-"""Connections that turn into raw streams: attach, exec, session, grpc.
+"""Proxies the connections that turn into raw streams: attach, exec, session and grpc.
 
 The client's socket and a fresh one to the engine are spliced byte for byte, from the request on: the
 engine's `101` or raw `200` reaches the client as it is.  Each direction ends by itself (`docker exec
@@ -8,8 +8,8 @@ aiohttp does not release the connection: its parser does not switch protocols af
 request with a body (exec start has one), and it closes on a half-close.  So the transport moves to
 swarmd's own protocol, and aiohttp gets a response that writes nothing.
 
-The request asks the engine to close the connection afterwards.  Otherwise it would stay open after
-an error (no such container), and the client's next request would bypass swarmd.
+The request asks the engine to close the connection afterwards.  Otherwise the connection would stay
+open after an error (no such container), and the client's next request would bypass swarmd.
 """
 
 import asyncio
@@ -56,13 +56,13 @@ class _Side(asyncio.Protocol):
 
     #: This end's transport, set by `connection_made`.
     transport: asyncio.Transport
-    #: the other end; set before anything is received
+    #: The other end.  It is set before anything is received.
     peer: "_Side"
 
     def __init__(self) -> None:
         #: Whether this end has received EOF.
         self.has_ended = False
-        #: set when the connection is gone
+        #: Set when this end's connection is gone.
         self.lost = asyncio.Event()
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -96,7 +96,7 @@ class _Side(asyncio.Protocol):
 
 
 class _Front(_Side):
-    """The client's end, taken over from aiohttp, which must learn when it is gone."""
+    """The client's end.  It is taken over from aiohttp, and tells aiohttp when it closes."""
 
     def __init__(self, taken_from: asyncio.Protocol, transport: asyncio.Transport) -> None:
         super().__init__()

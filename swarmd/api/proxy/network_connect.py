@@ -1,7 +1,9 @@
-"""Standalone containers that join and leave networks: `docker run --network`, `docker network connect`.
+"""Connects standalone containers to networks: `docker run --network`, `docker network connect`.
 
-The engine handles its own networks.  For a cluster network, the node first gets an address from a
-manager.  It then asks the engine to connect the container to that network's local bridge.
+A standalone (plain) container is one that is no task. The engine handles its own networks. For a
+cluster network, the node first gets an address from a manager. The node then asks the engine to
+connect the container to the local bridge that implements the network. The `wishes` are the network
+settings that the client's request contains.
 """
 
 import re
@@ -100,7 +102,7 @@ class _Inspected(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
         return list(self.network_settings.networks or ())
 
 
-#: Changes a network's members.
+#: Connects the container to a cluster network, or disconnects it.
 _Change = Callable[[Request, PlainNode, _Inspected, ConnectWishes], Awaitable[Response]]
 
 
@@ -148,7 +150,7 @@ class Attaching:
                 try:
                     attached[name] = await node.attach(name, identity=identity, address=address)
                 except NotFoundError as error:
-                    # With 404 clients would pull the image.
+                    # A client would read a 404 as a missing image, and pull it.
                     return respond.error(500, f"{_NOT_SET_UP}: {_describe_not_found(name, error)}")
                 except NotPermittedError as error:
                     raise NotPermittedError(f"{_NOT_SET_UP}: {error}") from error
@@ -289,6 +291,7 @@ class Attaching:
         return node.networks if node else ()
 
     def _encrypted_segments(self) -> list[PlaneNetwork]:
+        """Return this node's encrypted networks that have segments (a bridge for each subnet)."""
         return [
             network
             for network in self._cluster_networks()

@@ -55,7 +55,7 @@ class KnownNetworks:
         return self._bridges
 
     def asked(self, filters: Filters) -> Filters:
-        """The filters for the engine, with the bridge added for each cluster network named."""
+        """Return the filters for the engine, with the bridges of the named cluster networks added."""
         requested = filters.get("network", ())
         bridges = self.bridges().items() if requested else ()
         extra_bridges = [
@@ -76,6 +76,7 @@ class KnownNetworks:
         ]
 
     def _is_resolver(self, address: str) -> bool:
+        """Whether the address is that of swarmd's DNS resolver in one of this node's networks."""
         return any(
             endpoint.task_id == NO_TASK and address in endpoint.addresses
             for network in self._local_networks()

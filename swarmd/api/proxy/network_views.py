@@ -1,8 +1,8 @@
-"""Networks as clients see them: the cluster's and the engine's in one list, without our bridges.
+"""Finds and filters networks in one list of the cluster's and the engine's networks.
 
-In an engine, a cluster network is a bridge network with a label.  swarmd hides that bridge from
-lists and refuses to delete it.  Only its exact id or name finds it, so it never makes another
-reference ambiguous.
+In an engine, a cluster network is a bridge network with a label. swarmd hides that bridge from
+lists and refuses to delete it. Only the bridge's exact id or name finds it, so the bridge never
+makes another reference ambiguous.
 """
 
 from collections.abc import Sequence

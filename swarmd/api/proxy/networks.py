@@ -1,6 +1,7 @@
-"""Networks of the cluster and of the engine behind one set of paths.
+"""Serves `/networks` for both the cluster's networks and the local engine's.
 
-`ClusterNetworks` provides the cluster's networks.  Requests for the others go to the engine.
+`ClusterNetworks` provides the cluster's networks.  Requests for the others go to the engine.  In
+the engine, each cluster network is a bridge, which clients do not see in lists.
 """
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -255,7 +256,7 @@ class MergedNetworks:
         removed = []
         for seen in prunable(await self._list_engine_networks(request), filters, self._now()):
             answer = await self._upstream.ask("DELETE", f"/v{request.version}/networks/{seen.id}")
-            if answer.status == HTTPStatus.NO_CONTENT:  # It refuses a network in use.
+            if answer.status == HTTPStatus.NO_CONTENT:  # the engine refuses a network in use
                 removed.append(seen.name)
         return removed
 
@@ -284,12 +285,14 @@ class MergedNetworks:
                 raise
             if local_network := resolve(request.params["id"], local):
                 return local_network
-            # Still 404: Compose creates its local networks only after that status.
+            # Answer 404 although the manager is locked: Compose creates its local networks only
+            # after that status.
             raise NotFoundError("network", request.params["id"], hint=str(error)) from error
         except NotManagerError:
             cluster = []
         except UnavailableError:
-            # The engine's networks need no leader.  A short prefix may be a cluster network's name.
+            # The engine's networks can be found without a leader, but only by an exact name or id.
+            # A short prefix of an id could also be the name of a cluster network.
             reference = request.params["id"]
             local_network = resolve(reference, local)
             if local_network is None or reference not in _list_exact_names(local_network):
@@ -298,7 +301,10 @@ class MergedNetworks:
         return resolve(request.params["id"], [*cluster, *local])
 
     async def _find_outside_swarm(self, request: Request, local: Sequence[Listed]) -> Listed | None:
-        """In another scope Docker finds a network of the cluster by its id, but not by its name."""
+        """Find a network for a request whose `scope` is not `swarm`.
+
+        As in Docker, such a request finds a cluster network by its id, but not by its name.
+        """
         reference = request.params["id"]
         return resolve(reference, local) or resolve(
             reference,

@@ -1,4 +1,4 @@
-"""Containers on whatever node they are: `docker exec web.2 sh` on any manager.
+"""Routes requests to a container's node, so that `docker exec web.2 sh` works on any manager.
 
 The local engine is asked first, so a local container's name wins over all others.  A request for a
 remote container goes to that node's swarmd, and the response is returned unchanged.  Start, stop
@@ -68,9 +68,10 @@ class Target(msgspec.Struct, frozen=True, kw_only=True):
 
     #: The path without version and query.  It names the container by its id.
     path: str
-    #: the other node's swarmd; None: the container is on this node
+    #: The API of the container's node, or None if the container is on this node.
     upstream: Upstream | None = None
-    #: the container's node, if the response has an exec id that later requests refer to
+    #: The container's node, if the request creates an exec instance there.  Later requests give
+    #: only the exec id, so the node has to be remembered.
     command_at: NodeID | None = None
     #: The task's id, if the request creates an exec instance in a task on another node.
     task_id: str = ""
@@ -192,7 +193,8 @@ class RemoteContainers:
     async def _connect_to_node(self, node_id: NodeID, release: str = "") -> Upstream:
         """Return a node's API.
 
-        Its versions are refreshed if its engine has another `release` now.
+        `release` is the engine version that the node has last reported.  If it differs from the one
+        that was seen on this API, the supported API versions are fetched again.
         """
         async with self._opening:
             upstream = self._nodes.get(node_id)

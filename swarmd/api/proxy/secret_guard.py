@@ -50,9 +50,10 @@ class SecretGuard:
         self._root = root
 
     async def checked(self, reference: str, query: str) -> str:
-        """The query to send for `GET archive`.  Raises EngineError if a secret would be copied.
+        """Return the query for `GET archive`.  Raises EngineError if a secret would be copied.
 
-        The query is written anew, so that the engine cannot read another path in it.
+        The query is encoded again, so that the engine cannot read another path in it than was
+        checked.
         """
         path = parse_qs(query, True, errors="surrogateescape").get("path", [""])[0]
         answer = await self._engine.ask("GET", f"/containers/{quote(reference, safe='')}/json")
@@ -71,7 +72,10 @@ class SecretGuard:
         return _encode_query(path)
 
     def _is_secret(self, mount: _Mount) -> bool:
-        """A config's template can include the secrets of its task, so configs count too."""
+        """Whether the mount is a secret or config of a task that has secrets.
+
+        Configs count too, because a config's template can include the task's secrets.
+        """
         root, task_id = posixpath.split(posixpath.dirname(mount.source))
         return root == self._root and self._has_secrets(TaskID(task_id))
 

@@ -1,8 +1,11 @@
-"""Endpoints that both the engine and swarmd handle: ping, version, info, volumes.
+"""Answers the endpoints that both the engine and swarmd handle: ping, version, info and volumes.
 
-The engine's documents are kept as raw JSON per key, so that fields which swarmd does not know, now
-or in a later version, go through untouched.  While the engine is away, the last document that was
-seen is shown, with a warning that says so.
+The engine's documents are kept as raw JSON per key, so that fields which swarmd does not know pass
+through untouched. While the engine is down, the last document that was seen is shown with a
+warning.
+
+A kept volume has a service's data. swarmd protects it from prunes by mounting it in a stopped
+container, its holder.
 """
 
 from collections.abc import Callable, Mapping
@@ -62,11 +65,11 @@ class Merged:
         get_kept: Callable[[], _KeptVolumes | None] = lambda: None,
     ) -> None:
         self._get_kept = get_kept
-        #: reads how close the host is to its limits
+        #: Reads how close the host is to its limits.
         self._limits = limits
         self._upstream = upstream
         self._swarm = swarm
-        #: swarmd's own version, shown as a component of the server
+        #: swarmd's own version, which `/version` shows as a component of the server.
         self._release = release
         #: The last seen documents of "info" and "version".
         self._seen: dict[str, Document] = {}

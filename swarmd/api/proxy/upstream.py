@@ -1,4 +1,4 @@
-"""The HTTP client for the engine behind the API, with the facts last seen about that engine.
+"""Sends HTTP requests to the Docker engine, and remembers its last seen versions (`facts`).
 
 Every request opens a connection of its own: a unix socket costs a tenth of a millisecond, and a
 connection that was kept over an engine's restart would fail a POST that cannot be repeated.
