@@ -32,7 +32,7 @@ _LOG_MESSAGE_BY_ROUTE = {
     "swarm_unlock_key": "a client read the unlock key",
     "user_list": "a client read the users and their password hashes",
 }
-#: The console reads the users every few seconds.
+#: The web console calls this route every few seconds, so repeated calls are not logged.
 _POLLED_ROUTE = "user_list"
 #: Matches the paths that give access to a container.  The engine allows slashes in its name.
 _CONTAINER_ACCESS_PATH = re.compile(
@@ -41,7 +41,7 @@ _CONTAINER_ACCESS_PATH = re.compile(
 #: A client that repeats itself is recorded once in this time, so that its events do not push all
 #: others out of the history.
 _REPEAT_INTERVAL_S: Seconds = 3600.0
-#: The same interval for the commands of a token, which belongs to one person or job.
+#: The repeat interval for `exec` by an authenticated caller, which is a single person or job.
 _TOKEN_REPEAT_INTERVAL_S: Seconds = 10.0
 #: The history gets at most this many different refusals of one caller per repeat interval.
 _MAX_REFUSALS = 20
@@ -62,7 +62,8 @@ class _Planned(msgspec.Struct, rename="pascal"):
 def planned_refusal(route: str, response: Response) -> Response | None:
     """Return the first refusal among the answers of a plan, or None.
 
-    A limited client plans each deployment first, and does not send one that would be refused.
+    A client with limited rights asks for a plan (a dry run) of each deployment first, and does not
+    send a deployment that would be refused.  So the plan is the only trace of that refusal.
     """
     if route != "plan" or response.status != HTTPStatus.OK:
         return None
@@ -99,7 +100,7 @@ class Trace:
         self._recorded_at: dict[tuple[str, str], Seconds] = {}
 
     async def answered(self, route: str, request: Request) -> None:
-        """Note a request that a handler has granted."""
+        """Record a successful request, if its route can reveal secrets."""
         if route not in _LOG_MESSAGE_BY_ROUTE:
             return
         client = _describe_client(request)

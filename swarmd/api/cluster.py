@@ -195,7 +195,10 @@ class Call:
         return check_changes(view, changes, now, self.request.caller)
 
     async def write(self, decide: Decide) -> None:
-        """Commit the changes from `decide`.  Only once per call: the request id identifies them."""
+        """Commit the changes from `decide`.
+
+        A call may write only once, because its request id identifies the write.
+        """
         from swarmd.api.writes.policies import apply_policies  # noqa: PLC0415 - manager code
 
         assert not self.index, "a request is one write"

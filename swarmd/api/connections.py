@@ -1,4 +1,4 @@
-"""The API's connections: aiohttp's protocol, and who is at the other end."""
+"""Implements the API's HTTP connections on aiohttp, and identifies the client of each."""
 
 import asyncio
 import contextlib
@@ -143,7 +143,7 @@ class Protocols(web.Server):
         return protocol
 
     def for_token(self, digest: str) -> web.RequestHandler:
-        """Make a connection that has the rights of this token, whatever its client sends."""
+        """Create a connection whose requests all have the rights of the token with this digest."""
         protocol = cast("_Protocol", self())
         protocol.token_digest = digest
         return protocol

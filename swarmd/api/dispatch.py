@@ -1,6 +1,6 @@
 """Dispatches a request to its handler by name, and turns errors into responses.
 
-This is the API below HTTP: the server calls it, and so can the simulator.
+Nothing here depends on HTTP, so the simulator can call the handlers just as the server does.
 """
 
 import logging
@@ -39,13 +39,13 @@ class RequestRouter:
         try:
             check_role(name, request)
             response = await self._handlers[name](request.with_user())
-            return await shown(name, request, response)
+            return await shown(name, request, response)  # removes what the caller may not see
         except SwarmError as error:
             if error.advice.steps and not request.rights.is_root:
                 error.with_steps(*name_administrator(error.advice.steps))
             return respond.refusal(error)
         except Exception:
-            # A handler's bug fails its request and no other; the trace is for us, not the client.
+            # A bug in a handler fails only this request.  The traceback is logged, and not sent.
             log.exception(
                 "internal error in a request", extra={"route": name, "target": request.target}
             )

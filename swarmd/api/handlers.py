@@ -57,6 +57,7 @@ async def _answer_branch(name: str, call: Call) -> Response:
     return await branches.HANDLERS[name](call)
 
 
+#: The handlers that run on the leader and need nothing but the `Call`, by route name.
 _ROUTED: Mapping[str, CallHandler] = {
     **nodes.HANDLERS,
     **services.HANDLERS,
@@ -108,6 +109,7 @@ class ClusterHandlers:
             **Payloads(Kind.SECRET, crypto).handlers(),
             **Payloads(Kind.CONFIG, crypto).handlers(),
         }
+        # The handlers that a dry run may call.
         planned = {**nodes.HANDLERS, **services.HANDLERS, **payloads, **networks.PLANNED}
         planning = Planning({**planned, **nodes.PLANNED, **job_runs.HANDLERS, **steering.HANDLERS})
         self._routed: dict[str, CallHandler] = {
@@ -145,7 +147,7 @@ class ClusterHandlers:
         return self._routed.keys() - ALONE
 
     def handlers(self) -> Mapping[str, Handler]:
-        """The handlers for `RequestRouter` by route name, for routes of the kind OURS."""
+        """Return the handlers for the routes that swarmd answers without the engine, by name."""
         forwarded = self.forwarder.handlers()
         return {
             **{name: forwarded[name] for name in self._routed},

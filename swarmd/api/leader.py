@@ -167,7 +167,10 @@ class Leadership(Protocol):
         ...
 
     def is_confirmed_by(self, witness: Witness) -> bool:
-        """Whether this leader may answer the witness's read without asking other managers."""
+        """Whether this leader may answer a forwarded read without asking other managers.
+
+        `witness` is the Raft id and term of the manager that has forwarded the read.
+        """
         ...
 
     def announce_commit(self) -> None:
@@ -207,6 +210,7 @@ class Forwarder:
         except UnavailableError:
             if name not in ALONE or request.caller is not None:
                 raise
+            # No leader has answered, so answer from this manager's own state.
             return await self._call_handlers[name](Call(self._cluster, request, RequestID("")))
 
     async def _run_on_leader(self, name: str, request: Request) -> Response:
@@ -273,11 +277,11 @@ class Forwarder:
             answered = await self._forward_to_leader(name, request, request_id)
         except NotFoundError as error:
             if error.kind == _HANDLER_KIND:
-                error.args = (_OLD_LEADER,)  # still a 404, on which clients fall back
+                error.args = (_OLD_LEADER,)  # stays a 404, so clients try an older call
                 error.code = ErrorCode.TOO_OLD
             raise
         except NotPermittedError as error:
-            if error.code is ErrorCode.NODE_DEMOTED:  # not the handler's refusal
+            if error.code is ErrorCode.NODE_DEMOTED:  # this manager was refused, not its client
                 raise NotManagerError(_DEMOTED) from error
             raise
         if answered.index:

@@ -67,7 +67,10 @@ def is_inside(host: str) -> bool:
 
 
 def is_same(one: str, other: str) -> bool:
-    """Whether two hosts name the same socket.  Links are followed, as from /var/run to /run."""
+    """Whether two `--host` values name the same socket.
+
+    Symbolic links are followed, such as the link from /var/run to /run.
+    """
     paths = [host.removeprefix("unix://") for host in (one, other) if host.startswith("unix://")]
     return one == other or (
         len(paths) == 2 and os.path.realpath(paths[0]) == os.path.realpath(paths[1])

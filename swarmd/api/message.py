@@ -1,7 +1,8 @@
-"""A request and its answer, as handlers see them: no sockets, no framework.
+"""Defines a request and its response as handlers see them, without sockets or a web framework.
 
-The server makes a `Request` out of HTTP and writes the `Response` back; the simulator makes them
-itself.  A handler is a coroutine from one to the other and raises SwarmError for every refusal.
+The server builds a `Request` from HTTP and writes the `Response` back. The simulator builds
+requests directly. A handler is a coroutine that takes a request and returns a response, and raises
+SwarmError for every refusal.
 """
 
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
@@ -23,13 +24,14 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     """One request to a path that swarmd answers itself."""
 
     method: str
-    #: path and query as sent, percent-encoded, without the version: "/networks/web?scope=swarm"
+    #: The percent-encoded path and query without the API version, such as
+    #: "/networks/web?scope=swarm"
     target: str
     #: The decoded values of the route's `{names}`.
     params: Mapping[str, str] = {}
     #: The client's API version, or the default if it names none.
     version: ApiVersion
-    #: the first value of each key, decoded
+    #: The decoded first value of each key in the query.
     query: Mapping[str, str] = {}
     #: The names are in lower case.
     headers: Mapping[str, str] = {}

@@ -1,4 +1,4 @@
-"""Parses requests as Docker's front end does, with the same error messages.
+"""Parses requests as dockerd's HTTP API does, with the same error messages.
 
 Source: moby api/server/httputils/httputils.go, api/types/filters/parse.go.
 """
@@ -28,9 +28,9 @@ _MAX_TIMESTAMP = (1 << 63) - 1
 
 
 def read_json(request: Request, decode: Callable[[bytes], T], absent: T) -> T:
-    """Decode the JSON body; `absent` for an empty one, which Docker reads as zero values.
+    """Decode the JSON body.  Return `absent` if it is empty, which Docker reads as zero values.
 
-    `decode` raises msgspec.DecodeError (or a subclass) for what it cannot read.
+    `decode` raises msgspec.DecodeError (or a subclass) for a body that it cannot read.
     """
     body = request.body.strip()
     if not body:

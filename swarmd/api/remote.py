@@ -1,8 +1,8 @@
-"""The remote API: a manager's TLS listener, which follows the swarm's settings.
+"""Serves the remote API, a TLS listener that each manager opens if the swarm's settings ask so.
 
-The loop polls the cluster's state four times a second while it listens.  It binds or closes the
-port, renews the certificates, and ends the connections whose token was revoked, has expired or has
-other rights.
+While the listener is open, a loop polls the cluster's state four times a second. The loop binds or
+closes the port, and renews the certificates. It also ends each connection whose token was revoked,
+has expired or has been given other rights.
 """
 
 import asyncio
@@ -201,7 +201,7 @@ class RemoteApi:
             advertised,
             now.date(),
         )
-        # After a step back in time, the certificate would not be valid yet.
+        # If the clock has stepped back, the certificate is not valid yet and must be replaced.
         if inputs == self._context_inputs and now >= self._context_created_at:
             return
         self._context_created_at = now
@@ -256,7 +256,8 @@ class RemoteApi:
         """
         while True:
             await asyncio.sleep(1.0)
-            for name in tuple(self.gate.unnoted):
+            unrecorded_token_names = tuple(self.gate.unnoted)
+            for name in unrecorded_token_names:
                 request = Request(
                     method="POST",
                     target=f"/swarmd/tokens/{name}/used",

@@ -1,4 +1,4 @@
-"""Answers in Docker's form: JSON with a newline at its end, errors as `{"message": ...}`."""
+"""Builds responses in Docker's form: JSON that ends in a newline, and `{"message": ...}` errors."""
 
 from collections.abc import AsyncGenerator
 from urllib.parse import quote

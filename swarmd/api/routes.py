@@ -1,4 +1,4 @@
-"""The one table of paths, each with its handler, the role that it needs, and its scope.
+"""Lists every path of the API with its handler, the role that it needs, and its scope.
 
 Routes form a tree of path segments, so a lookup does not depend on their number.  Under the paths
 of cluster objects, an unknown path or method gets Docker's 404.  All other unknown requests go to
@@ -70,6 +70,7 @@ class Match(msgspec.Struct, frozen=True):
     params: Mapping[str, str] = {}
 
 
+#: The columns of each table are method, path pattern, handler's name, role and `Scope`.
 _OURS = """
     POST   /swarm/init                             swarm_init           administer  swarm
     POST   /swarm/join                             swarm_join           administer  swarm

@@ -14,7 +14,7 @@ from swarmd.api.proxy.hijack import Spent
 from swarmd.api.respond import JSON_HEADERS
 from swarmd.api.versions import EngineFacts
 
-#: A longer body is not worth copying behind its head.
+#: A body up to this size is joined to the cached head.  Copying a longer one would cost too much.
 _MAX_SHORT_BYTES = 64 * 1024
 
 
@@ -52,7 +52,10 @@ async def send_response(
 
 @lru_cache(maxsize=1)
 def _encode_head(facts: EngineFacts, date: str) -> bytes | None:
-    """Encode the head up to its length.  Return None if a header's value needs aiohttp's check."""
+    """Encode the status line and all headers except Content-Length.
+
+    Return None if a header's value is not printable, so that aiohttp checks the value.
+    """
     headers = {**facts.headers, **JSON_HEADERS, "Date": date}
     if not all(value.isprintable() for value in headers.values()):
         return None

@@ -3,6 +3,10 @@
 aiohttp only parses and frames.  Routing uses swarmd's own table, because aiohttp's router tries
 every route of a path that begins with a variable.  A lost connection cancels its handler, so a
 client that disconnects also ends its request at the engine.
+
+A caller is a client that has identified itself as a token or a user. The caller is None for the
+owner of a local socket, who has all rights. The upstream is the local Docker engine, or the API of
+another node.
 """
 
 import asyncio
@@ -68,7 +72,7 @@ class Guards(NamedTuple):
     """The parts that authenticate callers and watch the requests that can reveal secrets."""
 
     trace: Trace
-    #: None if the daemon runs with `--allow-secret-copies`.
+    #: Refuses `docker cp` of secrets.  None if the daemon runs with `--allow-secret-copies`.
     copies: SecretGuard | None
     gate: Gate
     containers: CallerContainers
@@ -107,7 +111,7 @@ class Server:
         #: The tasks that stream.  At shutdown they get no grace period of their own.
         self._streams: set[asyncio.Task[object]] = set()
         self._cleanup = contextlib.AsyncExitStack()
-        #: makes the HTTP protocol of a connection; the remote API uses it too
+        #: Creates the HTTP protocol of each connection.  The remote API uses it too.
         self.protocols = Protocols(
             self._serve,
             handler_cancellation=True,
@@ -151,8 +155,8 @@ class Server:
     async def _serve(self, request: web.BaseRequest) -> web.StreamResponse:
         """Answer one request of one connection."""
         try:
-            if reason := foreign(request):
-                return await self._send(request, respond.error(403, reason))
+            if browser_refusal := foreign(request):
+                return await self._send(request, respond.error(403, browser_refusal))
             caller = self._authenticate(request)
             if isinstance(caller, Response):
                 return await self._send(request, caller, is_last=True)
@@ -329,7 +333,9 @@ class Server:
                 request, match.name, self._with_handler_version(match, asked_version, call)
             )
         if (request.method, path) == ("POST", "/images/prune") and self._before_image_prune:
-            await self._before_image_prune()  # `system prune` has just removed the holders
+            # `docker system prune` has just removed the stopped containers by which swarmd keeps
+            # needed images from being pruned.
+            await self._before_image_prune()
         target = f"/v{version}{path}{mark}{query}"
         return await self._pass_through(request, match.kind, target, self._upstream)
 
@@ -367,7 +373,7 @@ class Server:
         assert target.upstream is not None
         upstream = target.upstream
         path = f"/v{upstream.facts.nearest(version)}{target.path}{query}"
-        if target.command_at is None:
+        if target.command_at is None:  # the request creates no exec instance
             return await self._pass_through(request, kind, path, upstream)
         with _TrackedTask(self._short_requests):
             body = await _read_body(request, MAX_BODY_BYTES)

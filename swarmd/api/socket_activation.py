@@ -1,4 +1,4 @@
-"""Listening sockets that systemd holds, and hands over at each start: sd_listen_fds(3).
+"""Adopts the listening sockets that systemd passes in at each start.  See sd_listen_fds(3).
 
 Such a socket outlives the daemon.  A client that connects during a restart waits for the next
 daemon, and a container that mounts the socket's file keeps its access.  Each socket is named by the
@@ -86,7 +86,7 @@ def _host_of(listener: socket.socket, name: str) -> str:
 
 
 def find_held_socket(held: Iterable[Inherited]) -> HeldSocket | None:
-    """The socket that tasks can mount: the usual one, or else another file.
+    """Return the inherited socket that tasks can mount, preferring the one at the default path.
 
     The socket of `swarmd front` is the last choice, because `swarmd front off` removes it.
     """

@@ -1,4 +1,4 @@
-"""Which API versions are offered, and how a path names one.
+"""Negotiates the version of Docker's API with a client, and reads the version from a path.
 
 Every version that the engine accepts is accepted: a client may have agreed on one with the engine
 itself.  Clients that ask are offered the newest that both the engine and swarmd know.  Until the
@@ -29,16 +29,16 @@ class EngineFacts(msgspec.Struct, frozen=True, kw_only=True):
 
     newest: ApiVersion = NEWEST_API
     oldest: ApiVersion = _OLDEST_OFFERED
-    #: its `Server` header; empty before it was seen
+    #: The engine's `Server` header.  It is empty until the engine has answered once.
     server: str = ""
     os: str = "linux"
     experimental: str = "false"
-    #: "1" or "2" (BuildKit); empty before it was seen
+    #: The default builder: "1", or "2" for BuildKit.  It is empty until the engine has answered.
     builder: str = ""
 
     @property
     def offered(self) -> ApiVersion:
-        """The version for clients that ask."""
+        """The version that swarmd announces to clients that negotiate one."""
         return min(self.newest, NEWEST_OFFERED_API)
 
     @property
