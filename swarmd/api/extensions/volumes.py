@@ -234,7 +234,7 @@ class VolumeHandlers:
         return respond.json(await self._reports().inspect_folder(node, name, query))
 
     async def download(self, request: Request) -> Response:
-        """Stream the archive of an export.  The response is cut off if the archive is incomplete."""
+        """Stream the archive of an export.  The response is cut off if it is incomplete."""
         chunks = archives.receive_chunks(await self._connect(request, Action.EXPORT))
         return Response(headers={"Content-Type": "application/x-tar"}, body=chunks)
 

@@ -55,7 +55,7 @@ class KnownNetworks:
         return self._bridges
 
     def asked(self, filters: Filters) -> Filters:
-        """Return the filters for the engine, with the bridges of the named cluster networks added."""
+        """Return the engine's filters, which add the bridge of each named cluster network."""
         requested = filters.get("network", ())
         bridges = self.bridges().items() if requested else ()
         extra_bridges = [
