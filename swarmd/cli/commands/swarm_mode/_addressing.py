@@ -1,7 +1,7 @@
-"""Keeps what this machine knows of the swarm in step with a take-over.
+"""Stores, on the user's machine, how to reach the swarm that a take-over moves to swarmd.
 
-The swarm's address is stored before anything changes, so that a hand-back finds the hosts after any
-interruption.
+The swarm's address is stored before anything changes, so that `swarm hand-back`, which undoes the
+move, finds the hosts after any interruption.
 """
 
 from pathlib import Path
@@ -13,7 +13,7 @@ from swarmd.errors import PreconditionError
 
 
 def check_name(name: str, swarm_id: str) -> None:
-    """Raises PreconditionError if the name leads to another swarm."""
+    """Raise PreconditionError if this machine already uses `name` for another swarm."""
     stored_swarm = remembered.read(named_swarms.record_name(name))
     if stored_swarm and stored_swarm.get("ClusterID") != swarm_id:
         raise PreconditionError(
@@ -23,7 +23,7 @@ def check_name(name: str, swarm_id: str) -> None:
 
 
 def remember(record: Record, name: str) -> str:
-    """Store the logins and the managers.  Returns a sentence on where commands go."""
+    """Store the ssh logins and the managers.  Return a sentence that says where commands now go."""
     logins = {node.id: node.login for node in record.nodes}
     remembered.keep("logins", remembered.read("logins") | logins)
     swarm_address = manager_choice.Record(
@@ -36,7 +36,7 @@ def remember(record: Record, name: str) -> str:
 
 
 def forget(record: Record) -> None:
-    """Delete the names of a swarm that is Docker's again."""
+    """Delete this machine's names for the swarm, after the hosts have returned to Docker."""
     for name in (named_swarms.DEFAULT, *named_swarms.list_names()):
         record_name = named_swarms.record_name(name)
         if remembered.read(record_name).get("ClusterID") == record.swarm_id:

@@ -1,4 +1,9 @@
-"""Plans the way back to Docker's swarm: where each slot has its data now, and what has changed.  Pure."""
+"""Plans a hand-back: the return of the hosts from swarmd to Docker's former swarm.  Pure.
+
+It finds the node that now has the data of each slot (one replica, such as `db.1`), what has changed
+since the move to swarmd, and any reasons to refuse.  "Former" means as it was in Docker's swarm
+before that move.
+"""
 
 import hashlib
 import json
@@ -141,6 +146,7 @@ def _advise_removal(name: str, purpose: str, change: str) -> NextStep:
 
 
 def _advise_on_file(placed: PlacedService) -> Iterator[str]:
+    """Yield advice on adding the formerly anonymous volumes to the service's stack file."""
     for mount in placed.formerly_anonymous_mounts:
         source = mount["Source"]
         name = source.removesuffix(REPLICA_SUFFIX) if placed.replicas == 1 else source
@@ -169,11 +175,11 @@ class _Planner:
                 f"Docker's certificates have expired on {format_date(record.expires_at)}. See "
                 "'Going back by hand' in docs/reference/from-swarm.md."
             )
-        by_hostname = {
+        inventories_by_hostname = {
             self._hostnames[key]: node_inventory
             for key, node_inventory in self._inventories.items()
         }
-        self._refusals += _refusals.check_containers(by_hostname)
+        self._refusals += _refusals.check_containers(inventories_by_hostname)
         current_services = {
             placed.name: self._follow_homes(placed)
             for placed in _slots.place_services(self._lists, self._inventories)
@@ -188,7 +194,7 @@ class _Planner:
             )
             for node_id, inventory in self._inventories.items()
         }
-        running = {
+        running_counts = {
             former.id: current_services[former.name].count_running()
             for former in record.services
             if former.name in current_services
@@ -198,7 +204,7 @@ class _Planner:
             nodes=tuple(self._list_nodes([placement for placement in placements if placement])),
             shutdowns=shutdowns,
             placements=tuple(filter(None, placements)),
-            running=running,
+            running=running_counts,
         )
         return BackPlan(planned_record, list(self._describe(swarm, planned_record)), self._refusals)
 
@@ -213,7 +219,7 @@ class _Planner:
         ]
 
     def _list_nodes(self, placements: Sequence[Placement]) -> Iterator[FormerNode]:
-        """Yield the nodes that return.  A drained one becomes active if a slot's data is on it."""
+        """Yield the nodes that return.  A formerly drained node becomes active if a slot needs it."""
         needed_node_ids = {node_id for placement in placements for node_id in placement.node_ids}
         for node in self._record.nodes:
             if node.id in needed_node_ids and node.availability == "drain":
@@ -225,7 +231,10 @@ class _Planner:
                 yield node
 
     def _follow_homes(self, placed: PlacedService) -> PlacedService:
-        """Put each sticky slot at its home, where its data is even if no task has run there yet."""
+        """Return the service with each sticky slot on its home, the node to which it is pinned.
+
+        The home has the slot's data, even if no task has run there yet.
+        """
         if not is_sticky(placed.labels):
             return placed
         slots_by_former_number = {slot.former_number: slot for slot in placed.slots}
@@ -235,15 +244,21 @@ class _Planner:
                 slots_by_former_number.get(number) or Slot(number, number), number=number
             )
             label = home_label(*home_slot(placed.labels, placed.name, number))
-            homes = [
+            home_node_ids = [
                 node["ID"]
                 for node in self._lists["nodes"]
                 if label in node["Spec"].get("Labels", {})
             ]
-            slots.append(replace(slot, node_id=homes[0]) if len(homes) == 1 else slot)
+            slots.append(
+                replace(slot, node_id=home_node_ids[0]) if len(home_node_ids) == 1 else slot
+            )
         return replace(placed, slots=slots)
 
     def _place(self, former: FormerService, placed: PlacedService | None) -> Placement | None:
+        """Return how a former service restarts in Docker's swarm, or None if Docker needs no help.
+
+        `placed` is the service as it is now under swarmd, or None if it was removed.
+        """
         if placed is None:
             return self._place_removed(former)
         if former.is_global != ("Global" in placed.spec["Mode"]):
@@ -266,7 +281,7 @@ class _Planner:
     def _place_removed(self, former: FormerService, why: str = "was removed") -> Placement | None:
         """Let a removed or changed service return without tasks.
 
-        Nobody knows whether its former spec still fits the data.
+        Its former spec may no longer fit the data, so the user has to start the service.
         """
         candidates = (
             recorded for recorded in self._record.placements if recorded.service_id == former.id
@@ -314,6 +329,7 @@ class _Planner:
         return msgspec.structs.replace(placement, node_ids=tuple(node_ids))
 
     def _check_image(self, former: FormerService, placed: PlacedService) -> None:
+        """Refuse if the service has run another image on its data than Docker would start."""
         image = _slots.get_container_spec(placed.spec)["Image"]
         image_ids = {slot.image_id for slot in placed.slots} - {""}
         if image == former.image or (image_ids and image_ids.issubset(former.image_ids)):

@@ -1,4 +1,9 @@
-"""Sets Docker's swarm aside, and brings it back."""
+"""Sets Docker's swarm aside for a take-over by swarmd, and brings it back for a hand-back.
+
+To set the swarm aside is to rename its state folder on each host while the engine is stopped.  The
+engine then starts as if it were in no swarm.  A `Site` is the set of hosts, with the stored record
+of the stage that the move has reached.
+"""
 
 from swarmd.cli.command import SeveralError
 from swarmd.cli.commands.hosts import remote
@@ -34,20 +39,22 @@ def set_aside(site: Site) -> None:
 def _release_local_networks(site: Site) -> None:
     """Drain the nodes that use a macvlan or similar network, and stop the others' tasks meanwhile.
 
-    An engine removes such a network only when its swarm stops the tasks.  Otherwise the driver keeps
-    the parent interface for good, where no command can free it.
+    An engine removes such a network only when Docker's swarm itself stops the tasks.  Otherwise the
+    network's driver keeps the parent interface reserved, and no command can free the interface.
     """
     shutdowns = site.record.shutdowns
-    drained = [node for node in site.record.nodes if shutdowns[node.id].has_local_networks]
-    if not drained:
+    nodes_to_drain = [node for node in site.record.nodes if shutdowns[node.id].has_local_networks]
+    if not nodes_to_drain:
         return
     manager = connect_engine(site.record.managers[0].login)
-    site.run(_scripts.name_volumes, drained)
-    run_on_each(lambda node: set_availability(manager, node.id, "drain"), drained)
-    site.run(_scripts.stop_tasks, [node for node in site.record.nodes if node not in drained])
+    site.run(_scripts.name_volumes, nodes_to_drain)
+    run_on_each(lambda node: set_availability(manager, node.id, "drain"), nodes_to_drain)
+    site.run(
+        _scripts.stop_tasks, [node for node in site.record.nodes if node not in nodes_to_drain]
+    )
 
     def describe_trouble() -> str:
-        tasks = manager.list("/tasks", filters({"node": [node.id for node in drained]}))
+        tasks = manager.list("/tasks", filters({"node": [node.id for node in nodes_to_drain]}))
         running = [
             task for task in tasks if task["Status"]["State"] == "running" and task.get("ServiceID")
         ]
@@ -110,12 +117,12 @@ def _start_engines(site: Site) -> None:
     manager = connect_engine(managers[0].login)
     retry(lambda: manager.list("/nodes"), advice="See `journalctl -u docker` on the managers.")
     site.run(lambda node, _shutdown: _scripts.bring_back(site.record, node), workers)
-    ids = {node.id for node in site.record.nodes}
+    node_ids = {node.id for node in site.record.nodes}
 
     def describe_trouble() -> str:
-        nodes = (node for node in manager.list("/nodes") if node["ID"] in ids)
-        absent = [name_of(node) for node in nodes if node["Status"]["State"] != "ready"]
-        return f"Docker's node {absent[0]} is not ready" if absent else ""
+        nodes = (node for node in manager.list("/nodes") if node["ID"] in node_ids)
+        unready_names = [name_of(node) for node in nodes if node["Status"]["State"] != "ready"]
+        return f"Docker's node {unready_names[0]} is not ready" if unready_names else ""
 
     wait(describe_trouble)
 

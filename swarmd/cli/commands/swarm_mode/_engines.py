@@ -1,7 +1,7 @@
-"""API clients that reach a host's engine, or its swarmd, as root.
+"""API clients that reach a host's Docker Engine, or its swarmd, through ssh as root.
 
-A forwarded socket would need a login of its own, and a user in the group docker.  So each request
-goes through `docker system dial-stdio`, on the connection that the command's scripts share.
+Forwarding the socket would need a second ssh login, by a user in the group docker.  So each request
+goes through `docker system dial-stdio`, on the ssh connection that the command's scripts share.
 """
 
 import base64
@@ -23,7 +23,8 @@ from swarmd.errors import UnavailableError
 
 #: Marks the start of the API's stream, because a login script may print something first.
 _READY = b"swarmd-ready\n"
-#: This is longer than `swarm init`, `join` and `unlock` wait.
+#: The timeout of a request.  It is longer than the daemon's waits in `swarm init`, `join` and
+#: `unlock`.
 _TIMEOUT_S = 120.0
 
 
@@ -40,26 +41,26 @@ class _RootClient(Client):
         self._processes: list[subprocess.Popen[bytes]] = []
 
     def _connect(self) -> socket.socket:
-        ours, theirs = socket.socketpair()
-        with theirs:
+        client_socket, ssh_socket = socket.socketpair()
+        with ssh_socket:
             process = subprocess.Popen(
                 remote.build_argv(self._login, self._script),
-                stdin=theirs.fileno(),
-                stdout=theirs.fileno(),
+                stdin=ssh_socket.fileno(),
+                stdout=ssh_socket.fileno(),
                 stderr=subprocess.DEVNULL,
             )
         self._processes = [process, *(other for other in self._processes if other.poll() is None)]
-        ours.settimeout(_TIMEOUT_S)
+        client_socket.settimeout(_TIMEOUT_S)
         greeting = b""
         try:
             while not greeting.endswith(_READY):
-                if not (byte := ours.recv(1)):
+                if not (byte := client_socket.recv(1)):
                     raise ConnectionResetError("it has no such socket, or ssh has failed")
                 greeting += byte
         except OSError as error:
-            ours.close()
+            client_socket.close()
             raise UnavailableError(f"the API on {self._login} does not answer: {error}") from error
-        return ours
+        return client_socket
 
 
 def connect_engine(login: str) -> Client:

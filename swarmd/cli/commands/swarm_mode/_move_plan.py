@@ -1,7 +1,9 @@
-"""Plans the move of a Docker swarm, and rehearses it against an empty swarm.  Pure.
+"""Plans the move of a Docker swarm to swarmd, and rehearses the move in memory.  Pure.
 
-The rehearsal runs the managers' real writes and the leader's real passes.  Whatever they would
-refuse, or could not place, is therefore known before anything stops.
+The plan holds an `Arrival`: Docker's nodes, networks, secrets, configs and services, which the new
+swarm creates with the same ids.  The rehearsal adds them to an empty store, and runs the real
+validation and scheduling code.  So an object that swarmd would refuse, or a slot (one replica) that
+it could not place, is known before anything stops.
 """
 
 import ipaddress
@@ -50,7 +52,7 @@ from swarmd.wire.swarm import decode_init
 
 #: The data of each secret in the rehearsal: one byte in base64.
 _STAND_IN_DATA = "AA=="
-#: A round of the leader places 256 tasks of a service, and the supported size is 10,000.
+#: One pass of the control loop places 256 tasks of a service, and the supported size is 10,000.
 _MAX_ROUNDS = 100
 
 
@@ -109,7 +111,7 @@ def plan_move(swarm: Json, lists: Lists, hosts: Sequence[DockerHost], now: Times
 
 
 def describe_outage(record: Record) -> str:
-    """Say what stops, in either direction."""
+    """Return a sentence on what stops during a take-over or a hand-back."""
     units = {unit for shutdown in record.shutdowns.values() for unit in shutdown.dependent_units}
     others = f", and with {', '.join(sorted(units))}" if units else ""
     return f"All services stop for the move, and each engine restarts with its other containers{others}."
@@ -132,7 +134,7 @@ def _build_settings(swarm: Json) -> Json:
 
 
 def _build_arrival(settings: Json, lists: Lists, services: Sequence[PlacedService]) -> Arrival:
-    predefined = {
+    predefined_names = {
         network["Id"]: network["Name"]
         for network in lists["networks"]
         if _slots.is_predefined(network)
@@ -151,7 +153,7 @@ def _build_arrival(settings: Json, lists: Lists, services: Sequence[PlacedServic
             and _is_from_pool(network, settings),
         )
         for network in sorted(lists["networks"], key=lambda network: network["Name"])
-        if network["Scope"] == "swarm" and network["Id"] not in predefined
+        if network["Scope"] == "swarm" and network["Id"] not in predefined_names
     )
     paused_node_ids = [
         node["ID"] for node in lists["nodes"] if node["Spec"]["Availability"] == "pause"
@@ -161,7 +163,9 @@ def _build_arrival(settings: Json, lists: Lists, services: Sequence[PlacedServic
         networks=tuple(networks),
         secrets=tuple(map(_without_template, _list_objects(lists["secrets"]))),
         configs=_list_objects(lists["configs"]),
-        services=tuple(_build_service(placed, predefined, paused_node_ids) for placed in services),
+        services=tuple(
+            _build_service(placed, predefined_names, paused_node_ids) for placed in services
+        ),
     )
 
 
@@ -176,7 +180,7 @@ def _without_template(secret: ArrivingObject) -> ArrivingObject:
 
 
 def _is_from_pool(network: Json, settings: Json) -> bool:
-    """Whether the network has just one subnet, and Docker could have chosen that."""
+    """Whether the network has one subnet, which Docker could have taken from its address pool."""
     configs = network["IPAM"].get("Config") or []
     if len(configs) != 1 or any(configs[0].get(key) for key in ("IPRange", "AuxiliaryAddresses")):
         return False
@@ -224,7 +228,10 @@ def _name_predefined(spec: Json, predefined: Mapping[str, str]) -> Json:
 
 
 def _has_task(placed: PlacedService, slot: Slot) -> bool:
-    """Whether the slot has ended or is tied to a node.  The scheduler takes care of the others."""
+    """Whether the slot arrives with a task, because it has ended or must stay on its node.
+
+    The new swarm creates the tasks of all other slots itself.
+    """
     if slot.end:
         return bool(slot.number or slot.node_id)
     return slot.is_running or (slot.has_local_data and placed.replicas is not None)
@@ -244,6 +251,10 @@ def _becomes_sticky(placed: PlacedService) -> bool:
 
 
 def _needs_home(placed: PlacedService) -> bool:
+    """Whether the service has one replica with local data, and no label that decides stickiness.
+
+    A sticky replica is pinned to its home, the node that has its data.
+    """
     has_data = any(slot.has_local_data and not slot.end for slot in placed.slots)
     return has_data and placed.replicas == 1 and STICKY not in placed.labels
 
@@ -279,10 +290,10 @@ class _Rehearsal:
             self._create_cluster(settings)
         except (SwarmError, msgspec.DecodeError) as error:
             return [f"swarmd refuses the swarm's settings: {error}."]
-        nodes = {
+        node_arrivals = {
             f"node {name_of(node)}": Arrival(nodes=_list_objects([node])) for node in self._nodes
         }
-        if refusals := self._add_each(nodes):
+        if refusals := self._add_each(node_arrivals):
             return refusals
         self._describe_nodes()
         # Each object arrives alone, so that a refusal names it.
@@ -290,8 +301,8 @@ class _Rehearsal:
         for network in arrival.networks:
             dependencies[f"network {network.spec['Name']}"] = Arrival(networks=(network,))
         for secret in arrival.secrets:
-            filled = replace(secret, spec={**secret.spec, "Data": _STAND_IN_DATA})
-            dependencies[f"secret {secret.spec['Name']}"] = Arrival(secrets=(filled,))
+            secret_with_data = replace(secret, spec={**secret.spec, "Data": _STAND_IN_DATA})
+            dependencies[f"secret {secret.spec['Name']}"] = Arrival(secrets=(secret_with_data,))
         for config in arrival.configs:
             dependencies[f"config {config.spec['Name']}"] = Arrival(configs=(config,))
         refusals = self._add_each(dependencies)
@@ -363,6 +374,7 @@ class _Rehearsal:
         self._write.add(add_objects(arrival, _build_payload)(self._write.view, self._write.now))
 
     def _place(self) -> list[str]:
+        """Run the control loop, and return a refusal for each service that its node cannot run."""
         view = self._write.view
         tied_task_ids = [
             task.id for service_id in view.services() for task in view.tasks_of(service_id).values()

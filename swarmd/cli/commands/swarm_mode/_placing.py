@@ -1,8 +1,9 @@
-"""Starts each slot of Docker's swarm on the node with its data.
+"""Starts each slot (one replica) of Docker's swarm on the node with its data, in a hand-back.
 
-Docker's API cannot assign a task to a node.  A service with one replica therefore gets a constraint
-until it runs.  A service with several grows slot by slot, while only that slot's node is active.  A
-task that fails meanwhile may restart on any node, so these services are checked at the end.
+Docker's API cannot assign a task to a node.  A service with one replica therefore gets a node
+constraint until it runs.  A service with several replicas is scaled up in *rounds*: in each round
+only one node is active, so the new slots must go there.  A task that fails meanwhile may *stray*,
+that is, restart on another node, so these services are checked at the end.
 """
 
 from collections import Counter
@@ -22,7 +23,8 @@ from swarmd.client.http import ApiError, Json, path
 from swarmd.client.polling import retry
 from swarmd.errors import ErrorCode, UnavailableError
 
-#: How long Docker gets to spread the tasks without data.  Any later ones may all go to one node.
+#: How long Docker gets to spread the tasks without data, before the rounds begin.  Tasks that are
+#: still pending afterwards may all go to one node.
 _SPREAD_TIMEOUT_S = 10.0
 _PLACEMENT_TIMEOUT_S = 30.0
 _LIVE_DESIRED_STATES = ("ready", "running")
@@ -48,20 +50,23 @@ def plan_rounds(
         node_ids += [""] * ((placement.replicas or 0) - len(node_ids))
         slots = list(enumerate(node_ids, 1))
         queues[placement.service_id] = slots[max(0, counts[placement.service_id] - 1) :]
-    while next_node_ids := [queue[0][1] for queue in queues.values() if queue]:
-        node_id = next_node_ids[0]
+    while next_slots := [queue[0] for queue in queues.values() if queue]:
+        _, node_id = next_slots[0]
         replicas = {}
         for service_id, queue in queues.items():
             while queue and queue[0][1] == node_id:
-                replicas[service_id] = queue.pop(0)[0]
+                slot_number, _ = queue.pop(0)
+                replicas[service_id] = slot_number
         yield node_id, replicas
 
 
 def has_strayed(placement: Placement, tasks: Sequence[Json]) -> bool:
     """Whether Docker has assigned a slot to another node than the one with its data."""
-    nodes = {slot: node_id for slot, node_id in enumerate(placement.node_ids, 1) if node_id}
+    node_ids_by_slot = {
+        slot: node_id for slot, node_id in enumerate(placement.node_ids, 1) if node_id
+    }
     return placement.has_local_data and any(
-        task["NodeID"] != nodes.get(task["Slot"], task["NodeID"])
+        task["NodeID"] != node_ids_by_slot.get(task["Slot"], task["NodeID"])
         for task in tasks
         if task.get("ServiceID") == placement.service_id and task.get("NodeID")
     )
@@ -94,7 +99,10 @@ class Placer:
         self._problems: dict[str, str] = {}
 
     def activate(self, node_ids: Collection[str] | None = None) -> None:
-        """Let only these nodes take tasks, or with None those that did before the move."""
+        """Let only the nodes in `node_ids` take new tasks, and pause the other active nodes.
+
+        With None, each node gets back the availability that it had before the move.
+        """
         nodes = retry(lambda: self._manager.list("/nodes"))
         current_availabilities = {node["ID"]: node["Spec"]["Availability"] for node in nodes}
         changes = {}
@@ -111,7 +119,7 @@ class Placer:
         )
 
     def hold(self) -> None:
-        """Give each service with a placement its mounts, and remove its slots."""
+        """Set the mounts of each service with a placement, and scale it to 0 if it is replicated."""
 
         def hold_service(placement: Placement) -> None:
             def change(spec: Json) -> None:
@@ -158,7 +166,7 @@ class Placer:
     def finish(self) -> list[str]:
         """Wait for the tasks, then restore the nodes and constraints.  Returns why services lack slots."""
         if strayed := self._stop_strayed():
-            self._run_rounds(strayed)  # Whatever their tasks were waiting for runs by now.
+            self._run_rounds(strayed)  # Try again: the services that they depend on now run.
             for placement in self._stop_strayed():
                 self._problems[placement.service_id] = (
                     f"{self._read_name(placement.service_id)} has 0 replicas, because its tasks fail, "
@@ -239,7 +247,11 @@ class Placer:
         self._activate_all()
 
     def _await_assignment(self, service_id: str, count: int) -> None:
-        """Wait until `count` slots have a node.  Remove any that stay pending, or they would stray."""
+        """Wait until `count` slots of the service have a node.
+
+        On a timeout, scale the pending slots away.  Otherwise Docker would start them on the node
+        of a later round, without their data.
+        """
         tasks: list[Json] = []
 
         def count_assigned() -> int:
@@ -261,7 +273,10 @@ class Placer:
             self._problems[service_id] = f"Docker does not place {name} at its data: {error}."
 
     def _stop_strayed(self) -> list[Placement]:
-        """Wait until the tasks have settled, and at once stop each service that leaves its data."""
+        """Wait until the tasks have settled, and return the placements of the services that strayed.
+
+        A service is scaled to 0 as soon as one of its tasks is assigned to a node without its data.
+        """
         strayed: list[Placement] = []
 
         def watch(tasks: list[Json]) -> None:

@@ -1,6 +1,8 @@
-"""The record of a take-over, which each manager of Docker's swarm keeps until the hand-back has ended.
+"""The record of a take-over (the move from Docker's swarm to swarmd), stored on each manager.
 
-It holds none of the swarm's secrets.  Later versions must read it: the way back stays open across upgrades.
+The record says which stage the move has reached, and how to return to Docker's swarm.  It is kept
+until that return, the hand-back, has ended.  It holds none of the swarm's secrets.  Later versions
+of swarmd must be able to read it, so that a hand-back stays possible after an upgrade.
 """
 
 import hashlib
@@ -22,7 +24,7 @@ _FORMAT = 1
 
 
 class Stage(StrEnum):
-    """The stage that may have begun.  All steps of a stage can be repeated."""
+    """The latest stage that may have begun.  All steps of a stage can be repeated."""
 
     #: Docker's nodes are being paused.  Its tasks still run.
     PAUSING = "pausing"
@@ -30,7 +32,8 @@ class Stage(StrEnum):
     STOPPING = "stopping"
     #: The new swarm is being formed.  It runs no task.
     FORMING = "forming"
-    #: The new swarm may have started its tasks.  Only it knows whether it has.
+    #: The new swarm may have started its tasks.  `_swarmd.has_started` asks the swarm whether it
+    #: has.
     STARTING = "starting"
     #: The move is complete.
     MOVED = "moved"
@@ -103,7 +106,8 @@ class Placement(msgspec.Struct, frozen=True, kw_only=True):
     service_id: str
     #: The number of replicas, or None for a global service.
     replicas: int | None
-    #: The nodes of the first slots.  Docker chooses those of the others.
+    #: The node of each slot (replica), from slot 1 on.  Docker chooses the node of any further
+    #: slot, and of a slot whose entry is empty.
     node_ids: tuple[str, ...] = ()
     mounts: tuple[dict[str, Any], ...] = ()
     #: Whether a global service gets the constraint `NOWHERE`, since it cannot be scaled to 0.
@@ -127,7 +131,8 @@ class Record(msgspec.Struct, frozen=True, kw_only=True):
     data_path_port: int
     nodes: tuple[FormerNode, ...]
     services: tuple[FormerService, ...]
-    #: The shutdown of each node by its id, for the direction that is under way.
+    #: The shutdown of each node by its id, for the take-over or the hand-back, whichever is under
+    #: way.
     shutdowns: dict[str, Shutdown]
     placements: tuple[Placement, ...]
     #: For each service's id, how many tasks ran when they were stopped.
@@ -168,10 +173,10 @@ def parse_record(text: str, login: str) -> Record:
 
 
 def choose_record(answers: Mapping[str, Mapping[str, str]]) -> Record | None:
-    """Return the newest record among the hosts' answers, which are by login.  Raises StateError.
+    """Return the newest record among the hosts' answers, keyed by login.  Raises StateError.
 
-    A record controls all hosts.  It is therefore accepted only from a host that every other one
-    lists as a keeper, so that a worker cannot forge it.
+    A record decides what runs as root on all hosts.  It is therefore accepted only from a host that
+    every other host lists in its `KEEPERS_FILE`, so that a worker cannot forge a record.
     """
     records = []
     for login, answer in answers.items():

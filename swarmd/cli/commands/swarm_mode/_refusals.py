@@ -1,6 +1,7 @@
-"""Says why a Docker swarm cannot move now, each time with the remedy.  Pure.
+"""Finds the reasons why a Docker swarm cannot move to swarmd now, each with its remedy.  Pure.
 
-`_move_plan` finds what swarmd itself would refuse, by a rehearsal.
+Each `check_*` function yields sentences for the user.  A slot is one replica, such as `db.1`.  The
+objects that swarmd itself would refuse are found elsewhere, by the rehearsal in `_move_plan`.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -61,7 +62,7 @@ class DockerHost:
 
 def check_hosts(hosts: Sequence[DockerHost]) -> Iterator[str]:
     """Yield why these hosts are not the working nodes of one Docker swarm."""
-    logins: dict[str, str] = {}
+    logins_by_node_id: dict[str, str] = {}
     for host in hosts:
         state = host.info["Swarm"]["LocalNodeState"]
         if state == "locked":
@@ -73,8 +74,8 @@ def check_hosts(hosts: Sequence[DockerHost]) -> Iterator[str]:
             )
         elif state != "active":
             yield f"Docker's swarm does not work on {host.login}: see `docker info` there."
-        elif (other := logins.setdefault(host.node_id, host.login)) != host.login:
-            yield f"{other} and {host.login} are the same node: name it once."
+        elif (other_login := logins_by_node_id.setdefault(host.node_id, host.login)) != host.login:
+            yield f"{other_login} and {host.login} are the same node: name it once."
         if host.has_set_aside_swarm:
             yield (
                 f"{host.login} has another swarm in {host.info['DockerRootDir']}/swarm.set-aside: "
@@ -86,7 +87,7 @@ def check_hosts(hosts: Sequence[DockerHost]) -> Iterator[str]:
                 "renamed: mount that disk elsewhere, and leave a symbolic link to it. Keep all "
                 "nodes paused while that engine is stopped, or its tasks start away from their data."
             )
-    if len(logins) == len(hosts) and choose_manager(hosts) is None:
+    if len(logins_by_node_id) == len(hosts) and choose_manager(hosts) is None:
         yield "No named host is a manager of all the others: name all hosts of one Docker swarm."
 
 
@@ -104,7 +105,7 @@ def choose_manager(hosts: Sequence[DockerHost]) -> DockerHost | None:
 
 
 def check_swarm(swarm: Json, lists: Lists, hosts: Sequence[DockerHost]) -> Iterator[str]:
-    """Yield the nodes that are down, unnamed or removed, and a CA rotation that is under way."""
+    """Yield a refusal for each node that is down, not named or removed, and for a CA rotation."""
     named_node_ids = {host.node_id for host in hosts}
     for node in lists["nodes"]:
         name = name_of(node)
@@ -132,7 +133,7 @@ def _advise_removal(node: Json) -> NextStep:
 
 
 def check_services(services: Sequence[PlacedService], lists: Lists) -> Iterator[str]:
-    """Yield the updates and jobs that are under way, and the slots that could not go back."""
+    """Yield a refusal for each update or job under way, and for slots that Docker cannot restore."""
     started_tasks: dict[str, list[Json]] = {}
     for task in lists["tasks"]:
         if task["Status"]["State"] in _STARTED and task["DesiredState"] in ("running", "complete"):
@@ -168,7 +169,10 @@ def check_gaps(placed: PlacedService, program: str) -> Iterator[str]:
 
 
 def check_containers(inventories: Mapping[str, Inventory]) -> Iterator[str]:
-    """Yield the containers that a restart of their engine would delete.  The keys name the hosts."""
+    """Yield a refusal for each container that an engine's restart would delete.
+
+    The keys of `inventories` name the hosts.
+    """
     for host, inventory in inventories.items():
         for container in list_standalone(inventory):
             if container["HostConfig"].get("AutoRemove"):

@@ -1,4 +1,9 @@
-"""Builds the shell scripts of a take-over and a hand-back.  They run as root, and are repeatable."""
+"""Builds the shell scripts that move a host from Docker's swarm to swarmd, and back.
+
+Each function returns a script, and its docstring says what that script does.  The scripts run as
+root, and can be repeated.  Docker's swarm is "set aside" by renaming its state folder to
+`swarm.set-aside`.  A standalone container is one that is not a task of the swarm.
+"""
 
 import shlex
 from collections.abc import Sequence
@@ -19,7 +24,8 @@ from swarmd.model.names import NAMESPACE_LABEL
 NOT_STARTED = "swarmd-not-started="
 PORT_IN_USE = "swarmd-port-in-use"
 
-#: Starts a script.  The lock makes it wait for one that an interrupted command has left running.
+#: The start of a script.  The lock makes the script wait for an earlier script that an interrupted
+#: command has left running.
 _HEAD = f"""set -e
 umask 077; exec 9>/run/swarmd-take-over.lock; flock 9; umask 022
 docker() {{ command docker -H {ENGINE_HOST} "$@"; }}
@@ -118,8 +124,9 @@ _REMOVE_TASKS = f"""docker ps --all --filter label={TASK_ID_LABEL} --format '{{{
   while read -r name id; do case $name in *."$id") echo "$name" ;; esac; done |
   xargs -r docker -H {ENGINE_HOST} rm --force >/dev/null || true
 """
-#: Deletes the volumes' stamps and the record of homes.  Both say which copy was current in a swarm
-#: that is gone, and the next swarm, which has the same id, would trust them.
+#: Deletes swarmd's marker file in each volume, and its file of the slots whose data is on this
+#: host. Both say which copy of the data was current in a swarm that is gone.  The next swarm has
+#: the same id, and would trust these outdated files.
 _FORGET_HOMES = """find "$root/volumes" -mindepth 2 -maxdepth 2 -name swarmd-stamp -delete
 rm -f "/var/lib/swarmd/homes/$swarm_id"
 """
@@ -130,19 +137,22 @@ def _begin(engine_root: str) -> str:
 
 
 def name_keepers(record: Record) -> str:
-    """Store the logins of the managers."""
+    """Store on a host the logins of the managers, which keep the record of the take-over."""
     logins = shlex.quote(" ".join(node.login for node in record.managers))
     return f"""set -e; umask 077; mkdir -p {FOLDER}
 printf '%s\\n' {logins} >{KEEPERS_FILE}; sync {KEEPERS_FILE} {FOLDER} {FOLDER}/.."""
 
 
 def survey(engine_root: str) -> str:
-    """Print what the API does not tell of a host, and change nothing."""
+    """Print the facts about a host that Docker's API does not report, and change nothing."""
     return f"root={shlex.quote(engine_root)}{_SURVEY}"
 
 
 def probe_tunnel_port(address: str, others: Sequence[str]) -> str:
-    """Print the addresses of the hosts that reach this one's WireGuard port.  All run it at once."""
+    """Print the addresses of the hosts that reach this host's WireGuard port.
+
+    All hosts must run this script at the same time, because each both sends and listens.
+    """
     return shlex.join(
         ("perl", "-MIO::Socket::IP", "-MIO::Select", "-e", _UDP_PROBE, address, *others)
     )
@@ -173,12 +183,12 @@ def stop_tasks(node: FormerNode, shutdown: Shutdown) -> str:
 
     Stopping the engine would ignore those periods.
     """
-    groups: dict[int, list[str]] = {}
+    ids_by_grace_period: dict[int, list[str]] = {}
     for container_id, seconds in shutdown.grace_periods.items():
-        groups.setdefault(seconds, []).append(container_id)
+        ids_by_grace_period.setdefault(seconds, []).append(container_id)
     stops = "".join(
         f"docker stop -t {seconds} {shlex.join(ids)} >/dev/null 2>&1 &\n"
-        for seconds, ids in groups.items()
+        for seconds, ids in ids_by_grace_period.items()
     )
     return f"{name_volumes(node, shutdown)}{stops}wait"
 
@@ -232,7 +242,10 @@ done; wait"""
 
 
 def leave_swarmd(node: FormerNode, shutdown: Shutdown) -> str:
-    """Erase this node of swarmd, and stop the engine.  It does nothing once Docker's swarm is back."""
+    """Make this host leave swarmd's swarm, and stop the engine.
+
+    The script does nothing if Docker's swarm is already back on the host.
+    """
     return f"""{_begin(node.engine_root)}[ -e "$root/swarm.set-aside" ] || exit 0
 is_node() {{ grep -qs {shlex.quote(f'"node_id": "{node.id}"')} /var/lib/swarmd/node.json; }}
 if is_node; then

@@ -1,7 +1,8 @@
-"""Reads the data of Docker's secrets, which its API never shows.
+"""Reads the data of Docker's secrets for the move to swarmd, since Docker's API never shows it.
 
-A task on a manager mounts them.  Its image is empty, and it runs the host's own `sleep`, so nothing
-is pulled.  The data goes from the engine's memory through ssh into this process's memory.
+A temporary service on a manager, the *reader*, mounts the secrets.  Its image is empty, and it runs
+the host's own `sleep`, so nothing is pulled.  The data goes from the engine's memory through ssh
+into this process's memory.
 """
 
 import io
@@ -25,7 +26,7 @@ _LINKS = ("bin", "lib", "lib64")
 
 
 def check_templates(lists: Lists) -> Iterator[str]:
-    """Yield the secrets whose template no running task has rendered."""
+    """Yield a refusal for each templated secret that no running task has rendered."""
     for secret in lists["secrets"]:
         if secret["Spec"].get("Templating") and not _list_users(lists, secret["ID"]):
             name = secret["Spec"]["Name"]
@@ -36,6 +37,7 @@ def check_templates(lists: Lists) -> Iterator[str]:
 
 
 def _list_users(lists: Lists, secret_id: str) -> list[Json]:
+    """Return the running tasks that mount the secret."""
     return [
         task
         for task in lists["tasks"]
@@ -79,7 +81,10 @@ def _read_files(node: FormerNode, task: Json, secret_ids: Sequence[str]) -> dict
 
 
 def choose_reader_node(record: Record) -> FormerNode:
-    """Choose a manager, preferably an active one.  A worker must not get other tasks' secrets."""
+    """Choose the node for the reader: a manager, preferably an active one.
+
+    A worker is never chosen, because it must not get the secrets of other nodes' tasks.
+    """
     return max(record.managers, key=lambda node: node.availability == "active")
 
 

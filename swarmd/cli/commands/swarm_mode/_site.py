@@ -1,4 +1,8 @@
-"""Runs the steps of a take-over or a hand-back on all hosts at once, and keeps its record."""
+"""Runs the steps of a take-over or a hand-back on all hosts at once, and stores the progress.
+
+A take-over moves the hosts from Docker's swarm to swarmd, and a hand-back returns them.  The
+progress is a `Record` on each manager's disk, from which an interrupted command can resume.
+"""
 
 import contextlib
 import sys
@@ -47,7 +51,10 @@ _TASKS_INTERVAL_S = 1.0
 
 
 def run_on_each(action: Callable[[_T], _R], items: Iterable[_T]) -> list[_R]:
-    """Act on all items at once.  When all have ended, raises SwarmError with each failure."""
+    """Call `action` on all items in parallel, and return the results once all calls have ended.
+
+    Raises SwarmError with a line for each distinct failure.
+    """
     with ThreadPoolExecutor(_MAX_PARALLEL_HOSTS) as threads:
         futures = [threads.submit(action, item) for item in items]
     errors = [error for future in futures if (error := future.exception())]
@@ -61,7 +68,10 @@ def wait(
     patience_s: float = _DEFAULT_TIMEOUT_S,
     interval_s: float = _POLL_INTERVAL_S,
 ) -> None:
-    """Wait until the description is empty.  Raises UnavailableError with the last one."""
+    """Poll `describe_trouble` until it returns "", which means that the wait is over.
+
+    After `patience_s` seconds, raises UnavailableError with the last description.
+    """
     for trouble in poll(describe_trouble, interval_s=interval_s, timeout_s=patience_s):
         if not trouble:
             return
@@ -169,9 +179,11 @@ class Site:
     def settle(
         self, manager: Client, program: str, watch: Callable[[list[Json]], None] = lambda _: None
     ) -> None:
-        """Wait a limited time until as many tasks run as before, and until they keep running.
+        """Wait a limited time until as many tasks run as before the move, and keep running.
 
-        Many tasks exit until their database is up.  `watch` is called with the tasks at each poll.
+        The second wait is needed because many tasks exit and restart until their database is up.
+        `program` is "docker" or "swarmd", for advice.  `watch` is called with the tasks at each
+        poll.
         """
         started_at = time.perf_counter()
         changed_at = started_at

@@ -1,6 +1,8 @@
-"""Finds where each slot of a swarm runs, and on which volumes.  Pure.
+"""Finds the node on which each slot of a swarm runs, and the volumes that it uses.  Pure.
 
-It reads Docker's JSON, so it serves both directions: Docker's swarm, and swarmd's.
+A slot is one replica of a service, such as `db.1`, whichever task currently fills it.  A standalone
+container is one that is not a task.  Docker's swarm and swarmd answer with the same JSON, so this
+module serves both the move to swarmd and the move back.
 """
 
 import itertools
@@ -29,6 +31,7 @@ from swarmd.model.storage.writers import (
 )
 from swarmd.wire.times import parse_rfc3339
 
+#: A swarm's objects as the API lists them, by kind: "nodes", "services", "tasks" and so on.
 Lists = Mapping[str, Sequence[Json]]
 
 _FINAL_DESIRED_STATES = ("shutdown", "remove", "orphaned")
@@ -72,7 +75,10 @@ class Inventory:
         return path.startswith("/") and not (is_shared or is_system_path(path))
 
     def list_other_writers(self, sources: Sequence[str]) -> list[str]:
-        """Return the standalone writers of this data.  A sticky task would wait for them."""
+        """Return the names of the standalone containers that write to any of these volumes or paths.
+
+        A sticky task, which is pinned to its data, would not start while such a container runs.
+        """
         return [
             get_name(container)
             for container in list_standalone(self)
@@ -93,7 +99,8 @@ class Slot:
     node_id: str = ""
     has_run: bool = False
     is_running: bool = False
-    #: The state in which it has ended, if its restart policy leaves it so.  Otherwise it is empty.
+    #: The last task's final state, such as "complete", if the task will not be restarted, or else
+    #: "".
     end: str = ""
     image_id: str = ""
     #: The local anonymous volumes that it writes to, by their path in the container.
@@ -149,7 +156,10 @@ class PlacedService:
 
     @property
     def formerly_anonymous_mounts(self) -> list[Json]:
-        """Its mounts that this move or an earlier one has named, and that its file may lack."""
+        """The mounts of anonymous volumes that this move or an earlier move has given a name.
+
+        The service's stack file may lack these mounts.
+        """
         prefix = f"{self.labels.get(NAMESPACE_LABEL, self.name)}_{UNNAMED}"
         return [mount for mount in self.mounts if mount.get("Source", "").startswith(prefix)]
 
@@ -160,7 +170,7 @@ class PlacedService:
 
     @property
     def has_numbered_gaps(self) -> bool:
-        """Whether its slot numbers have gaps that Docker would close, although its spec uses them."""
+        """Whether the spec uses `.Task.Slot`, and the move would renumber slots to close gaps."""
         has_gaps = any(slot.number != slot.former_number for slot in self.slots)
         return has_gaps and ".Task.Slot" in json.dumps(self.spec["TaskTemplate"])
 
@@ -223,7 +233,8 @@ def _find_slots(
     for task in tasks:
         is_current = task.get("JobIteration", {}).get("Index", 0) == iteration
         if is_current and task["DesiredState"] != "remove":
-            histories[task.get("NodeID", "") if is_global else task.get("Slot", 0)].append(task)
+            node_or_slot = task.get("NodeID", "") if is_global else task.get("Slot", 0)
+            histories[node_or_slot].append(task)
     if is_global:
         for node_id in filter(histories.__contains__, inventories):
             yield _describe_slot(service["Spec"], 0, 0, histories[node_id], inventories)
@@ -257,32 +268,36 @@ def _describe_slot(
     history: Sequence[Json],
     inventories: Mapping[str, Inventory],
 ) -> Slot:
-    running = [
+    running_tasks = [
         task for task in history if _is_wanted(task) and task["Status"]["State"] == "running"
     ]
-    started = running or list(filter(_may_have_run, history))
-    end = _find_final_state(spec, history)
-    if not (running or (started and started[-1]["Container"])):
-        node_id = history[-1].get("NodeID", "") if end else ""
+    started_tasks = running_tasks or list(filter(_may_have_run, history))
+    final_state = _find_final_state(spec, history)
+    if not (running_tasks or (started_tasks and started_tasks[-1]["Container"])):
+        node_id = history[-1].get("NodeID", "") if final_state else ""
         node_id = node_id if node_id in inventories else ""
-        return Slot(number, former_number, node_id, has_run=bool(started), end=end)
-    task = started[-1]
+        return Slot(number, former_number, node_id, has_run=bool(started_tasks), end=final_state)
+    task = started_tasks[-1]
     container = task["Container"] or {}
     inventory = inventories.get(task["NodeID"], Inventory())
-    anonymous = find_anonymous_volumes(spec, task, container)
+    anonymous_volumes_by_path = find_anonymous_volumes(spec, task, container)
     local_data = [name for name in inventory.list_local_data(container) if task["ID"] not in name]
     return Slot(
         number=number,
         former_number=former_number,
         node_id=task["NodeID"],
         has_run=True,
-        is_running=bool(running),
-        end=end,
+        is_running=bool(running_tasks),
+        end=final_state,
         image_id=container.get("ImageID", ""),
         anonymous_volumes={
-            path: name for path, name in anonymous.items() if inventory.is_local(name)
+            path: name
+            for path, name in anonymous_volumes_by_path.items()
+            if inventory.is_local(name)
         },
-        lost_paths=[path for path, name in anonymous.items() if not inventory.is_local(name)],
+        lost_paths=[
+            path for path, name in anonymous_volumes_by_path.items() if not inventory.is_local(name)
+        ],
         has_local_data=bool(local_data),
         other_writers=inventory.list_other_writers(local_data),
     )
@@ -359,7 +374,10 @@ def list_standalone(inventory: Inventory) -> list[Json]:
 
 
 def _get_task_id(container: Json) -> str:
-    """Return a container's task id, or "" for a standalone one, even if committed from a task."""
+    """Return a container's task id, or "" for a standalone container.
+
+    The label is not enough: an image that was committed from a task passes the label on.
+    """
     task_id = str((container.get("Labels") or {}).get(TASK_ID_LABEL, ""))
     return task_id if get_name(container).endswith(f".{task_id}") else ""
 
@@ -429,5 +447,5 @@ def list_overlay_users(inventory: Inventory, lists: Lists) -> list[str]:
 
 
 def is_predefined(network: Json) -> bool:
-    """Whether this is the swarm's stand-in for each engine's `host` or `bridge`."""
+    """Whether the network is `host`, `bridge` or `none`, which each engine has by itself."""
     return network["Name"] in ("host", "bridge", "none")

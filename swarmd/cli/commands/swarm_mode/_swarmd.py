@@ -1,4 +1,9 @@
-"""Forms the new swarm on the hosts of Docker's, and hands it the objects."""
+"""The steps of a take-over and a hand-back that act on swarmd's swarm.
+
+A take-over forms the swarm on the hosts of Docker's swarm, and sends it Docker's objects in
+requests called *arrivals*.  No task starts until the last arrival is marked as complete.  A
+hand-back stops the swarm's services before the hosts return to Docker.
+"""
 
 from collections.abc import Iterator, Mapping, Sequence
 
@@ -36,22 +41,22 @@ _JOIN_TIMEOUT_S = 60.0
 
 def connect_manager(site: Site) -> Client:
     """Return a client of a node that is a manager now, as roles may change.  Raises SwarmError."""
-    troubles = []
+    errors = []
     for node in sorted(site.record.nodes, key=lambda node: not node.is_manager):
         client = connect_swarmd(node.login)
         try:
             info = client.get("/info")["Swarm"]
         except SwarmError as error:
-            troubles.append(str(error))
+            errors.append(str(error))
             continue
         if (info.get("Cluster") or {}).get("ID") == site.record.swarm_id:
             return client
         if info["LocalNodeState"] == "locked":
-            troubles.append(f"{node.login} is locked: run `swarmd -H {client.host} swarm unlock`")
+            errors.append(f"{node.login} is locked: run `swarmd -H {client.host} swarm unlock`")
     raise PreconditionError(
         "\n".join(
             [
-                *troubles,
+                *errors,
                 (
                     "No manager of swarmd answers, so nobody knows where the data is now. Start "
                     "them, or see 'Going back by hand' in docs/reference/from-swarm.md."
@@ -108,7 +113,7 @@ def form(
 
 
 def _build_addresses(host: DockerHost) -> dict[str, str]:
-    """Return the host's addresses for `swarm init` or `join`, which are those that it had.
+    """Return the addresses for `swarm init` or `join`: those the host had in Docker's swarm.
 
     A worker of Docker's swarm may never have been given an address to listen on.
     """

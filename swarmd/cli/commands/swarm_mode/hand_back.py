@@ -1,4 +1,9 @@
-"""`swarmd swarm hand-back`: returns the hosts to the Docker swarm that a take-over has set aside."""
+"""`swarmd swarm hand-back`: returns the hosts to the Docker swarm that a take-over has set aside.
+
+A take-over (`node add --take-over`) moves the hosts to swarmd, and keeps the state of Docker's
+swarm in a renamed folder.  It also leaves a `Record` on each manager, with the stage that was
+reached.  This command continues from that stage, and starts each replica on the node with its data.
+"""
 
 import time
 from collections.abc import Iterator
@@ -31,7 +36,8 @@ from swarmd.model.storage.operation import Action
 
 #: These operations change no volume, so the hand-back may end them.
 _HARMLESS_ACTIONS = (Action.BACKUP, Action.PRUNE)
-#: This wait is short, because placing the slots has already waited for the tasks.
+#: The timeout of the final wait for Docker's tasks.  It is short, because `_docker.bring_back` has
+#: already waited for them.
 _LAST_WAIT_S = 30.0
 _NO_RECORD = (
     "no Docker swarm was set aside here by `swarmd node add --take-over`. If that has run on another "
@@ -49,7 +55,7 @@ def hand_back(session: Session, args: list[str], *, dry_run: bool, yes: bool) ->
     `swarmd down --hand-back`.
     """
     del args
-    site = Site(_find_record(session), "")
+    site = Site(_find_record(session), unlock_key="")
     if _swarmd.has_started(site):
         plan = _plan(site)
         remote.refuse(plan.refusals)
@@ -89,7 +95,7 @@ def return_to_docker(site: Site) -> None:
 
 
 def _halt(site: Site) -> None:
-    """Stop the services and plan again, because only then does the data stay where it is."""
+    """Stop the services, and plan again: only after they have stopped can the data no longer move."""
     _swarmd.halt(site)
     plan = _plan(site)
     if plan.refusals:

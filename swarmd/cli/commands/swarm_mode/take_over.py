@@ -1,4 +1,9 @@
-"""`swarmd node add --take-over`: moves a running Docker swarm to swarmd, on the same hosts."""
+"""`swarmd node add --take-over`: moves a running Docker swarm to swarmd, on the same hosts.
+
+The command checks the hosts, shows a plan, stops Docker's swarm, and forms swarmd's swarm with the
+same objects and ids.  A `Record` on each manager holds the stage that was reached.  If the move
+fails before swarmd has started any task, Docker's swarm is brought back.
+"""
 
 import time
 from collections.abc import Iterator, Sequence
@@ -59,7 +64,7 @@ class _Survey(NamedTuple):
 
 def take_over(session: Session, logins: Sequence[str], flags: Json) -> int:
     """Move the swarm, or go on with a move that was interrupted.  Returns the exit status."""
-    for flag in filter(flags.get, _EXCLUDED_FLAGS):
+    if flag := next(filter(flags.get, _EXCLUDED_FLAGS), None):
         raise InvalidArgumentError(
             f"--take-over keeps the engines, addresses and roles: leave --{flag.replace('_', '-')} out"
         )
@@ -69,7 +74,7 @@ def take_over(session: Session, logins: Sequence[str], flags: Json) -> int:
     unlock_key = ""
     if record := read_newest_record(logins):
         _check_resumption(record, logins, name)
-        site = Site(record, "")
+        site = Site(record, unlock_key="")
         has_started = record.stage is not Stage.HALTING and _swarmd.has_started(site)
         remote.say(
             "The swarm has moved already."
@@ -134,8 +139,8 @@ def _choose_packages(hosts: Sequence[Facts], files: Sequence[str]) -> dict[str, 
     for host in hosts:
         offered = available_packages if host in hosts_to_install else []
         # Check the host as it will be without Docker's swarm, and without another version of
-        # swarmd.  A host with the snap keeps its swarm state, on which the advice of its refusal
-        # depends.
+        # swarmd.  If Docker is installed as a snap, the host is refused, and the advice depends on
+        # the engine's real swarm state, so that state is kept.
         future_host = host if host.snap_root else replace(host, engine=host.engine and "inactive")
         if host in hosts_to_install:
             future_host = replace(future_host, version="")
@@ -154,7 +159,9 @@ def _choose_packages(hosts: Sequence[Facts], files: Sequence[str]) -> dict[str, 
 
 
 def _is_own_version(package_version: str) -> bool:
-    return package_version.partition("+")[0].partition("~")[0] == swarmd.__version__
+    """Whether the package has this command's version, ignoring a suffix after `+` or `~`."""
+    base_version = package_version.partition("+")[0].partition("~")[0]
+    return base_version == swarmd.__version__
 
 
 def _survey(logins: Sequence[str]) -> _Survey:
@@ -176,7 +183,7 @@ def _read_key_digest(manager: Client, plan: MovePlan) -> str:
 
 
 def _check_ports(survey: _Survey) -> Iterator[str]:
-    """Yield the closed ports among those that only swarmd needs."""
+    """Yield a refusal for each closed port that swarmd needs, and that Docker's swarm did not."""
     hosts = survey.hosts
 
     def list_others(host: DockerHost) -> list[str]:
@@ -186,8 +193,10 @@ def _check_ports(survey: _Survey) -> Iterator[str]:
         script = _scripts.probe_tunnel_port(host.address, list_others(host))
         return remote.run(host.login, script).split()
 
-    reached = run_on_each(lambda host: remote.reached(host.login, list_others(host)), hosts)
-    for host, addresses in zip(hosts, reached, strict=True):
+    reachable_addresses = run_on_each(
+        lambda host: remote.reached(host.login, list_others(host)), hosts
+    )
+    for host, addresses in zip(hosts, reachable_addresses, strict=True):
         for address in sorted(set(list_others(host)) - set(addresses)):
             yield (
                 f"{host.login} does not reach {address} on {NODE_PORT}/tcp: open that port between "
@@ -260,6 +269,7 @@ def _move(site: Site, shown_survey: _Survey) -> None:
 
 
 def _as_before_pause(lists: Lists, record: Record) -> Lists:
+    """Return the objects with each node's availability as it was before `_docker.pause`."""
     former_settings = {node.id: {"Availability": node.availability} for node in record.nodes}
     nodes = [
         {**node, "Spec": node["Spec"] | former_settings.get(node["ID"], {})}
@@ -269,17 +279,17 @@ def _as_before_pause(lists: Lists, record: Record) -> Lists:
 
 
 def _finish(site: Site, name: str) -> int:
-    destination = _addressing.remember(site.record, name)
+    destination_note = _addressing.remember(site.record, name)
     manager = _swarmd.connect_manager(site)
-    is_new = site.record.stage is Stage.STARTING
-    if is_new:
+    has_just_moved = site.record.stage is Stage.STARTING
+    if has_just_moved:
         _swarmd.finish(site)
-    troubles = _swarmd.list_left_data(manager)
+    problems = _swarmd.list_left_data(manager)
     if shortage := retry(lambda: site.describe_shortage(manager, "swarmd")):
-        troubles.append(f"{shortage}.")
-    if troubles:
-        raise SeveralError([f"The swarm has moved. {destination}", *troubles])
+        problems.append(f"{shortage}.")
+    if problems:
+        raise SeveralError([f"The swarm has moved. {destination_note}", *problems])
     remote.say("The swarm has moved, and its services run.")
-    remote.say(destination)
+    remote.say(destination_note)
     node_ids = [node.id for node in site.record.nodes]
-    return finishing.examine(manager, node_ids, finishing.SETTLING_S if is_new else 0)
+    return finishing.examine(manager, node_ids, finishing.SETTLING_S if has_just_moved else 0)
