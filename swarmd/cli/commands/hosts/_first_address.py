@@ -1,4 +1,8 @@
-"""Chooses the address of a host that forms a swarm alone, where no other host can test it."""
+"""Chooses the address that the first host of a new swarm advertises, if `node add` has no other.
+
+With several hosts, the hosts test each other's addresses.  With one host, the choice can only be
+made from that host's interfaces.
+"""
 
 from collections.abc import Sequence
 from ipaddress import IPv4Interface, IPv6Interface, ip_interface

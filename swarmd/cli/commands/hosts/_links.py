@@ -1,4 +1,4 @@
-"""A host's network interfaces, and whether one certainly leads to other hosts.  Pure."""
+"""Parses a host's network interfaces, and tells which are attached to a physical network.  Pure."""
 
 import re
 from collections.abc import Iterable, Sequence
@@ -10,9 +10,9 @@ _LINE = re.compile(
     r"\d+: (?P<name>[^\s@:]+)(?P<flags>[^\\]*)\\\s*link/(?P<type>\S+)[^\\]*(?:\\\s*(?P<kind>\S+))?"
 )
 _MASTER = re.compile(r" master (\S+)")
-#: Matches the other words that can begin the third part.
+#: Matches the words that can begin the third part of a line, but are not the kind of an interface.
 _NO_KIND = re.compile(r"altname|alias|vf|\w+_slave")
-#: Hardware, and the kinds that only bundle or divide it.
+#: The kinds of hardware interfaces, and of virtual interfaces that only bundle or divide hardware.
 _WIRED_KINDS = ("ether", "infiniband", "ipoib", "dsa", "bond", "team", "vlan", "macvlan", "ipvlan")
 #: Name prefixes of such interfaces, for a host whose `ip` does not tell the kinds.
 _WIRED_NAMES = ("en", "eth", "wl", "bond")
@@ -42,7 +42,7 @@ def parse_links(lines: Iterable[str]) -> tuple[Link, ...]:
 def is_wired(links: Sequence[Link], name: str) -> bool:
     """Whether the interface is attached to a physical network, or to what stands for one in a VM.
 
-    The others may lead only to laptops or to the host's own guests.
+    Any other interface, such as a VPN, may lead only to laptops or to the host's own VMs.
     """
     kind = next((link.kind for link in links if link.name == name), "")
     if not kind:

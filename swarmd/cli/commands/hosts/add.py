@@ -80,13 +80,15 @@ def add(session: Session, args: list[str], /, **flags: Any) -> int:
     addresses = _choose_addresses(hosts, new_hosts, nodes, flags["subnet"])
     manager_host = resolve_host(swarm.host)
     for host in hosts:
-        goal = (
+        join_text = (
             "forms a new swarm" if host == founder and not member_ids else f"joins {manager_host}"
         )
-        step = (
-            f"{goal}, at {addresses[host.name]}" if host in new_hosts else "is in the swarm already"
+        plan_text = (
+            f"{join_text}, at {addresses[host.name]}"
+            if host in new_hosts
+            else "is in the swarm already"
         )
-        remote.say(f"{host.name}: {step}")
+        remote.say(f"{host.name}: {plan_text}")
         if warning := joining.describe_old_engine(host):
             remote.say(warning)
     if any(ip_address(address).is_global for address in addresses.values()):
@@ -112,7 +114,10 @@ def add(session: Session, args: list[str], /, **flags: Any) -> int:
 def _announce_witnesses(
     nodes: Sequence[Json], hosts: Sequence[Facts], new_host_count: int, wanted_managers: int | None
 ) -> None:
-    """Say which other nodes are promoted.  Raises PreconditionError."""
+    """Say which other nodes become managers along with the new witnesses.
+
+    A witness is a manager that only votes, and runs no task.  Raises PreconditionError.
+    """
     witness_ids = [host.node_id for host in hosts]
     if all(node["ID"] in witness_ids for node in nodes):
         raise PreconditionError(
@@ -194,25 +199,32 @@ def _choose_addresses(
     nodes: Sequence[Json],
     subnet: IPv4Network | IPv6Network | None,
 ) -> dict[str, str]:
+    """Return the IP address that each new host advertises, by host name, after testing it."""
     manager_ips = [address.rpartition(":")[0].strip("[]") for address in _manager_addresses(nodes)]
-    located = [replace(host, ssh_address=ssh.find_address(remote.url(host.name))) for host in hosts]
-    ranked = joining.candidates(located, manager_ips, subnet)
-    offered = {host.name: ranked[host.name] for host in new_hosts}
-    first = hosts[0]
-    if len(hosts) == 1 and not nodes and subnet is None and offered[first.name]:
-        return {first.name: choose_first_address(first, offered[first.name])}
-    reached = {}
+    hosts_with_ssh_address = [
+        replace(host, ssh_address=ssh.find_address(remote.url(host.name))) for host in hosts
+    ]
+    ranked_addresses = joining.candidates(hosts_with_ssh_address, manager_ips, subnet)
+    offered_addresses = {host.name: ranked_addresses[host.name] for host in new_hosts}
+    first_host = hosts[0]
+    if len(hosts) == 1 and not nodes and subnet is None and offered_addresses[first_host.name]:
+        return {
+            first_host.name: choose_first_address(first_host, offered_addresses[first_host.name])
+        }
+    reachable_addresses = {}
     for host in hosts:
         targets = [
             address
-            for name, candidates in offered.items()
+            for name, candidates in offered_addresses.items()
             if name != host.name
             for address in candidates
         ]
-        reached[host.name] = remote.reached(
+        reachable_addresses[host.name] = remote.reached(
             host.name, targets + (manager_ips if host in new_hosts else [])
         )
-    return joining.addresses(offered, reached, manager_ips, has_one_node=len(nodes) == 1)
+    return joining.addresses(
+        offered_addresses, reachable_addresses, manager_ips, has_one_node=len(nodes) == 1
+    )
 
 
 def _prepare(host: Facts, package: Package | None) -> None:
@@ -262,7 +274,7 @@ def _settle(
     *,
     is_witness: bool = False,
 ) -> None:
-    """Wait for the nodes, and promote some, one at a time."""
+    """Wait until the nodes are ready, then promote the chosen nodes to managers, one at a time."""
     manager_host = resolve_host(swarm.host)
     names = dict(names_by_node_id)
 
@@ -276,17 +288,17 @@ def _settle(
     remote.wait(trouble, _TIMEOUT_S)
     nodes = swarm.list("/nodes")
     if is_witness:
-        promoted = joining.promoted_with_witnesses(
+        promoted_ids = joining.promoted_with_witnesses(
             nodes, list(names_by_node_id), 0, wanted_managers
         )
         names = {
-            node["ID"]: _get_hostname(node) for node in nodes if node["ID"] in promoted
+            node["ID"]: _get_hostname(node) for node in nodes if node["ID"] in promoted_ids
         } | names
         for node_id in names_by_node_id:
             update_node(swarm, node_id, _label_as_witness)
     else:
-        promoted = joining.promoted(nodes, list(names_by_node_id), wanted_managers)
-    for node_id in promoted:
+        promoted_ids = joining.promoted(nodes, list(names_by_node_id), wanted_managers)
+    for node_id in promoted_ids:
         update_node(swarm, node_id, lambda node: node["Spec"] | {"Role": "manager"})
         remote.wait(trouble, _TIMEOUT_S)
         remote.say(f"{names[node_id]}: is a manager")
@@ -307,7 +319,7 @@ def _label_as_witness(node: Json) -> Json:
 
 
 def _has_lost_first_host(swarm: Client) -> bool:
-    """Whether the recorded host is no longer a manager, so that another one is used in its place."""
+    """Whether the host stored for this swarm is no longer a manager, and another host is in use."""
     if not isinstance(swarm.host, SwarmHost) or resolve_host(swarm.host) == swarm.host:
         return False
     logins = remembered.read("logins")

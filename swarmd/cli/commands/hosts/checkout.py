@@ -12,7 +12,7 @@ from urllib.parse import unquote, urlsplit
 
 
 def folder() -> Path | None:
-    """Return the checkout that pip or uv installed this command from, or None if there is none."""
+    """Return the source checkout that pip or uv installed this command from, if there is one."""
     try:
         direct_url_json = metadata.distribution("swarmd").read_text("direct_url.json")
     except metadata.PackageNotFoundError:

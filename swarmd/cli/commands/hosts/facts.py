@@ -1,4 +1,8 @@
-"""The facts that a host reports about itself, and the packages that can be installed on it."""
+"""Reads the facts about a host that `node add`, `upgrade` and `reboot` need, and .deb packages.
+
+`SURVEY` is a shell script that runs on the host, and prints lines such as
+`swarmd.architecture=amd64`.  `facts_of` parses these lines.
+"""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -20,7 +24,8 @@ _OLDEST_FOR_BUILD = {"debian": 12, "ubuntu": 24}
 #: A .deb is an ar archive with three members: its version, its control files and its data.
 _AR_MAGIC = b"!<arch>\n"
 _AR_HEADER_BYTES = 60
-#: A route with a shorter prefix is no network, but a part of a default route, as VPNs add them.
+#: A route with a shorter prefix is not a real network.  VPNs add such routes to override the
+#: default route.
 _SHORTEST_PREFIX = 8
 #: Prints a line for each fact, and changes nothing.  A login script may print other lines.
 SURVEY = r"""
@@ -92,7 +97,7 @@ class Facts:
     links: tuple[Link, ...] = ()
     #: The routes that contain an IPv4 address without a subnet, each as PREFIX@INTERFACE.
     routes: tuple[str, ...] = ()
-    #: The newest version of the API that the engine serves.  It is empty if that does not answer.
+    #: The newest API version that the engine serves.  It is empty if the engine does not answer.
     engine_api: str = ""
 
     def name_interface(self, address: IPv4Interface | IPv6Interface) -> str:
@@ -180,7 +185,7 @@ class Package:
 
 
 def head_of(data: bytes) -> bytes:
-    """Return the part of a .deb before its data, or nothing if the file is no complete .deb."""
+    """Return a .deb up to the start of its data member, or b"" if the file is not a complete .deb."""
     # The offset of each member's header, and then the end.  Bytes 48 to 58 of a header hold the
     # member's size, and members are padded to an even length.
     offsets = [len(_AR_MAGIC)]
@@ -203,6 +208,9 @@ def package_of(file: str, data: bytes, control: str) -> Package:
 
 
 def package_for(host: Facts, packages: Sequence[Package]) -> Package | None:
-    """Return the package for the host's architecture, unless it is a source that it cannot build."""
+    """Return the package for the host's architecture, or None.
+
+    A source bundle counts only if the host can build it.
+    """
     usable = (package for package in packages if host.can_build_package or not package.is_source)
     return next((package for package in usable if package.architecture == host.architecture), None)

@@ -1,4 +1,4 @@
-"""The last steps of `node add`: it remembers the swarm, and asks the doctor."""
+"""The last steps of `node add`: stores the swarm's address locally, and runs `swarmd doctor`."""
 
 import contextlib
 from collections.abc import Collection
@@ -19,7 +19,10 @@ _HAS_PROBLEM = "the doctor finds a problem"
 
 
 def examine(swarm: Client, node_ids: Collection[str], patience_s: float) -> int:
-    """Print the doctor's report, and return its exit status."""
+    """Print the report of `swarmd doctor`, and return 1 if it finds a problem, or else 0.
+
+    First wait up to `patience_s` seconds for problems to clear, since new nodes need a moment.
+    """
     with contextlib.suppress(UnavailableError):  # The report below names any problem that remains.
         remote.wait(
             lambda: _HAS_PROBLEM if _has_problem(swarm.get(_DOCTOR), node_ids) else "", patience_s

@@ -1,4 +1,8 @@
-"""Decides which hosts can join a swarm, by which address, and which become managers."""
+"""Decides which hosts can join a swarm, by which address, and which become managers.
+
+`node add` surveys the hosts over ssh, and passes their `Facts` here.  A witness is a manager that
+only votes, and runs no task.
+"""
 
 from collections.abc import Collection, Mapping, Sequence
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_interface
@@ -223,7 +227,11 @@ def addresses(
     *,
     has_one_node: bool = False,
 ) -> dict[str, str]:
-    """Return for each new host its best address that all others reach.  Raises PreconditionError."""
+    """Return, for each new host, its best address that all other hosts reach.
+
+    `offered` has each new host's own addresses, the best first.  `reached` has the addresses that
+    each host could connect to.  `known` are the managers' addresses.  Raises PreconditionError.
+    """
     chosen = {}
     problems = []
     remedy = "open 2377/tcp, 7946/udp and 4789/udp between the hosts"
@@ -258,15 +266,15 @@ def addresses(
 
 
 def promoted(nodes: Sequence[Json], named: Sequence[str], wanted: int | None) -> list[str]:
-    """Return the ids among `named` that become managers.
+    """Return the node ids among `named` that become managers, so that there are `wanted` managers.
 
-    By default three nodes or more have three managers.  Two managers are worse than one, so nobody
-    is promoted if too few are named.
+    The default is three managers.  If `named` has too few workers to reach that number, no node is
+    promoted, because two managers are less reliable than one.
     """
-    managers = {node["ID"] for node in nodes if node["Spec"]["Role"] == "manager"}
-    workers = [name for name in named if name not in managers]
-    missing_count = max(0, (wanted or 3) - len(managers))
-    return workers[:missing_count] if len(workers) >= missing_count else []
+    manager_ids = {node["ID"] for node in nodes if node["Spec"]["Role"] == "manager"}
+    worker_ids = [name for name in named if name not in manager_ids]
+    missing_count = max(0, (wanted or 3) - len(manager_ids))
+    return worker_ids[:missing_count] if len(worker_ids) >= missing_count else []
 
 
 def promoted_with_witnesses(
@@ -290,7 +298,8 @@ def promoted_with_witnesses(
         for node in workers
         if node["ID"] not in named and node["Status"]["State"] == "ready"
     ]
-    missing_count = (wanted or 3) - (len(nodes) - len(workers) + len(witness_ids) + new)
+    future_manager_count = len(nodes) - len(workers) + len(witness_ids) + new
+    missing_count = (wanted or 3) - future_manager_count
     if missing_count <= 0:
         return witness_ids
     if len(other_worker_ids) > missing_count:

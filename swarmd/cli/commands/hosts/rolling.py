@@ -1,7 +1,8 @@
 """`swarmd node upgrade` and `node reboot`: work through the hosts one at a time, over ssh.
 
 Both can be run again after an interruption.  An upgrade checks each host's installed version.  A
-reboot keeps notes on this machine of which hosts are done, and which node it has drained.
+reboot keeps notes on this machine of which hosts are done, and which node it has drained.  Before a
+reboot, each mirrored slot (a replica whose data is copied to a second node) moves to that node.
 """
 
 import contextlib
@@ -130,13 +131,21 @@ def reboot(session: Session, args: list[str], /, **flags: Any) -> None:
 
 
 def _reboot(fleet: "_Fleet", node: Json, host: Facts, notes: Json) -> None:
+    """Drain and reboot one host, or resume that work from `notes`, which are keyed by node id.
+
+    A note holds the node's former availability, its boot id before the reboot, and the services
+    that have to wait for it.  A changed boot id shows that the reboot has happened.
+    """
     if node["ID"] not in notes:
         fleet.wait_to_spare(node)
         fleet.move_mirrored(node)
-        stranded = fleet.stranded(node)
-        if stranded and not fleet.allows_outage:
-            raise PreconditionError("\n".join(stranded.values()))
-        state_before = {"Availability": node["Spec"]["Availability"], "Stranded": list(stranded)}
+        stranded_services = fleet.stranded(node)
+        if stranded_services and not fleet.allows_outage:
+            raise PreconditionError("\n".join(stranded_services.values()))
+        state_before = {
+            "Availability": node["Spec"]["Availability"],
+            "Stranded": list(stranded_services),
+        }
         remembered.keep("reboots", notes | {node["ID"]: state_before | {"Boot": host.boot}})
         notes.update(remembered.read("reboots"))
     note = notes[node["ID"]]
@@ -187,7 +196,11 @@ class _Fleet:
         self.allows_outage: bool = flags["allow_outage"]
 
     def hosts(self, begun: Sequence[str] = ()) -> list[tuple[Json, Facts]]:
-        """Return the nodes in order, each with its host.  Raises SwarmError unless ssh reaches all."""
+        """Return the nodes in the order of work, each with the facts of its host.
+
+        `begun` has the ids of the nodes that an interrupted run has worked on, which come first.
+        Raises SwarmError unless ssh reaches all hosts.
+        """
         # Only a node that answers can be upgraded or rebooted, so its name is enough.
         given_nodes = (fetch_node(self._client, name, prefers_living=True) for name in self._names)
         nodes_by_id = {node["ID"]: node for node in given_nodes}
@@ -231,10 +244,13 @@ class _Fleet:
         return turns.quorum_trouble(node, nodes, allows_outage=self.allows_outage)
 
     def stranded(self, node: Json, *, are_mirrors_moved: bool = False) -> dict[str, str]:
-        """Return a message for each service whose tasks would have to wait for the node."""
+        """Return a message for each service that would be down while the node is away.
+
+        With `are_mirrors_moved`, leave out the services that can first move to their mirrors.
+        """
         forecast = self._client.get("/swarmd/whatif", {"drain": node["ID"]})
         operations = self._client.get(OPERATIONS)
-        excused = set(self._flags["ignore"])
+        excused_services = set(self._flags["ignore"])
         problems_by_service = turns.stranded(
             node, forecast, operations["Homes"], self._refer_to(node)
         )
@@ -242,14 +258,18 @@ class _Fleet:
             mirrored_services = {
                 slot.rpartition(".")[0] for slot in turns.find_mirrors(node, operations)
             }
-            labels = {
+            labels_by_service = {
                 service["Spec"]["Name"]: service["Spec"]["Labels"]
                 for service in self._client.list("/services")
             }
-            excused |= {
-                name for name in labels if labels[name].get(SHARED_HOME, name) in mirrored_services
+            excused_services |= {
+                name
+                for name in labels_by_service
+                if labels_by_service[name].get(SHARED_HOME, name) in mirrored_services
             }
-        return {name: text for name, text in problems_by_service.items() if name not in excused}
+        return {
+            name: text for name, text in problems_by_service.items() if name not in excused_services
+        }
 
     def list_left_data(self, node: Json) -> list[str]:
         """Return the slots that a drain of the node would start without their data."""
@@ -277,7 +297,7 @@ class _Fleet:
         self.wait_for_services()
 
     def wait_for_services(self, excused: Sequence[str] = ()) -> None:
-        """Wait until all services have their tasks."""
+        """Wait until all services have their tasks, except those in `excused` or `--ignore`."""
 
         def trouble() -> str:
             services = self._client.list("/services", {"status": "true"})

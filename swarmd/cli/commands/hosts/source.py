@@ -1,7 +1,8 @@
-"""Bundles this command's own code, from which a host builds the package if none fits it.
+"""Bundles this command's source, so that a host can build the .deb if no built package fits it.
 
-The bundle has the files of swarmd's wheel under `site/`, and the locked requirements.  The host runs
-`packaging/build-on-host` in it.  So every host has a package, which any later one can replace.
+The bundle has the files of swarmd's wheel under `site/`, and the locked requirements.  The host
+runs `packaging/build-on-host` from the bundle.  In this way swarmd is always installed as a Debian
+package, which any later package can replace.
 """
 
 import functools
@@ -16,7 +17,8 @@ import swarmd
 from swarmd.cli.commands.hosts.facts import Package
 
 _CODE = Path(swarmd.__file__).parent
-#: The folder in which the wheel has `_BUILD_FILES` of the checkout: see pyproject.toml.
+#: The folder in which the wheel carries `_BUILD_FILES`, which a checkout has at its root.  See
+#: pyproject.toml.
 _WHEEL_FOLDER = "swarmd.files"
 _BUILD_FILES = ("LICENSE", "packaging", "requirements.lock")
 BUILD_SCRIPT = f"site/{_WHEEL_FOLDER}/packaging/build-on-host"

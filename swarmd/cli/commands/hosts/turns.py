@@ -1,4 +1,9 @@
-"""Decides in which order hosts are upgraded or rebooted, and whether the swarm can spare one."""
+"""Decides in which order hosts are upgraded or rebooted, and whether the swarm can spare one.
+
+Each `*_trouble` function returns the reason why the command has to wait or stop, or "" if it can go
+on.  A slot is one replica, such as `db.1`.  A slot's home is the node with its data, and its mirror
+is a copy of that data on a second node.
+"""
 
 from collections.abc import Collection, Mapping, Sequence
 
@@ -65,12 +70,14 @@ def quorum_trouble(node: Json, nodes: Sequence[Json], *, allows_outage: bool) ->
     healthy.
     """
     managers = [member for member in nodes if member["Spec"]["Role"] == "manager"]
-    others = [member for member in managers if member["ID"] != node["ID"]]
-    # A worker can always be spared, and a manager if the healthy others are a majority.
-    if len(others) == len(managers) or 2 * sum(map(is_well, others)) > len(managers):
+    other_managers = [member for member in managers if member["ID"] != node["ID"]]
+    # A worker can always be spared.  A manager can if the other healthy managers are a majority.
+    if len(other_managers) == len(managers) or 2 * sum(map(is_well, other_managers)) > len(
+        managers
+    ):
         return ""
     trouble = f"without {name_of(node)} the managers have no quorum"
-    if unhealthy_names := [name_of(member) for member in others if not is_well(member)]:
+    if unhealthy_names := [name_of(member) for member in other_managers if not is_well(member)]:
         return f"{trouble}: first bring back {', '.join(unhealthy_names)}"
     if allows_outage:
         return ""
@@ -98,7 +105,10 @@ def service_trouble(services: Sequence[Json], excused: Collection[str]) -> str:
 
 
 def find_mirrors(node: Json, operations: Json) -> dict[str, Json]:
-    """Return by slot the mirrors of the node's slots that have a node to copy to."""
+    """Return the mirrors of the slots whose data is on the node, keyed by slot.
+
+    A mirror that has no node to copy to is left out.
+    """
     homes_on_node = (home for home in operations["Homes"] if home["NodeID"] == node["ID"])
     slots = {home["Slot"] for home in homes_on_node if home["IsWanted"]}
     mirrors = (mirror for mirror in operations.get("Mirrors", ()) if mirror["Node"])
@@ -120,9 +130,9 @@ def mirror_trouble(mirrors: Mapping[str, Json]) -> str:
 def stranded(
     node: Json, forecast: Json, homes: Sequence[Json], reference: str = ""
 ) -> dict[str, str]:
-    """Return, for each service whose tasks would wait for the node, the problem and its remedy.
+    """Return the problem and its remedy for each service that is down while the node is away.
 
-    `reference` names the node in a command.
+    `forecast` is the answer of `whatif --drain`.  `reference` names the node in suggested commands.
     """
     name = name_of(node)
     problems_by_service = {}
