@@ -1,7 +1,7 @@
 """Compose's daily commands, which take the short names of a project's services.
 
-A short name means the service of the project in the current directory, in the swarm to which that
-project is pinned.  `target` decides this for all of these commands.
+A short name, such as `db` for `shop_db`, means a service of the project in the current directory.
+If the project's files name a swarm, the command goes there.  `target` decides this for all commands.
 
 target     finds the project, its services and their tasks
 ps logs    list the project's tasks, and print their output

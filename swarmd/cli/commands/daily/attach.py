@@ -1,6 +1,7 @@
-"""Runs a one-off service: attaches to it, starts it, waits for its end, and removes it.
+"""Runs the temporary service of `swarmd run`: attaches, starts it, waits, and removes it.
 
-The leader holds its task until the client has attached, so no byte of the output is missed.
+This *one-off* service has one task, which runs the user's command once.  The leader keeps the task
+in the state "ready" until the client has attached and sent "start", so no output is missed.
 """
 
 import contextlib
@@ -17,7 +18,7 @@ from swarmd.client.polling import Deadline, poll, retry
 from swarmd.errors import PreconditionError, SwarmError, UnavailableError
 from swarmd.lib.advice import NextStep
 
-#: The longest time from the end of the output until the leader knows of the exit.
+#: The longest normal delay between the end of the output and the leader's report of the exit.
 _MAX_EXIT_DELAY_S = 10
 _PLACEMENT_TIMEOUT_S = 60
 _NODE_IS_GONE = "the command's node is gone, and its result is unknown"

@@ -1,4 +1,8 @@
-"""`swarmd run` in a followed project or an app, whose specs do not come from this machine's files."""
+"""Builds the temporary service of `swarmd run` from a deployed service instead of local files.
+
+This is needed for a project that the swarm deploys from a git branch, and for an app that was
+installed from a template: their Compose files are not on this machine.
+"""
 
 import json
 from collections.abc import Mapping, Sequence

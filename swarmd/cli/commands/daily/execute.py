@@ -1,4 +1,4 @@
-"""`swarmd exec`: Compose's command for a service of the project, and Docker's for a container."""
+"""`swarmd exec`: acts like `docker compose exec` for a service, or `docker exec` for a container."""
 
 import contextlib
 import os
@@ -64,6 +64,7 @@ def exec_(session: Session, args: list[str], /, **flags: Any) -> Any:
 
 def _build_body(argv: list[str], flags: Mapping[str, Any]) -> Json:
     is_attached = not flags["detach"]
+    # `interactive` is None if the flag was not given, and the default is then to keep stdin open.
     has_input = is_attached and flags["interactive"] is not False
     has_tty = terminal.choose_tty(
         is_asked=flags["tty"], is_refused=flags["no_tty"], has_input=has_input

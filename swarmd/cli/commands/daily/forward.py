@@ -1,4 +1,4 @@
-"""`swarmd forward`: ports of a service on this machine's loopback, through the daemon's API."""
+"""`swarmd forward`: makes a service's ports reachable on localhost, through the daemon's API."""
 
 import contextlib
 import re
@@ -61,7 +61,10 @@ def _listen(local: int, remote: int) -> socket.socket:
 
 
 def _locate(target: Target, name: str, index: int) -> str:
-    """Return the API path to a running task.  Each connection looks it up, as tasks get replaced."""
+    """Return the API path for forwarding to a running task of the service.
+
+    Each connection looks the task up again, because tasks get replaced.
+    """
     return path("swarmd", "tasks", target.find_running_task(name, index)["ID"], "forward")
 
 

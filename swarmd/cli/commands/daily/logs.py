@@ -93,7 +93,9 @@ class _Printer:
 
     def write(self, line: bytes) -> None:
         """Print a line of the form `[TIMESTAMP ]DETAILS TEXT`, with its task's prefix."""
-        *stamp, encoded_details, text = line.split(b" ", 2 if self._flags["timestamps"] else 1)
+        *optional_timestamp, encoded_details, text = line.split(
+            b" ", 2 if self._flags["timestamps"] else 1
+        )
         details = parsed_details(encoded_details.decode())
         name = self._service_names.get(details[SERVICE_ID_LABEL])
         task_id = details[TASK_ID_LABEL]
@@ -106,7 +108,7 @@ class _Printer:
             data = (
                 (b"\n" if self._unfinished_task_id else b"")
                 + self._prefixes[task_id]
-                + b" ".join((*stamp, data))
+                + b" ".join((*optional_timestamp, data))
             )
         self._unfinished_task_id = "" if text.endswith(b"\n") else task_id
         sys.stdout.buffer.write(data)

@@ -1,4 +1,8 @@
-"""Derives the one-off service of `swarmd run` from a service's spec and Compose's flags.  Pure."""
+"""Builds the spec of the temporary service in which `swarmd run` runs one command.  Pure.
+
+This *one-off* service copies the original service's spec, with the flags of `docker compose run`
+applied.  It has one replica, and is never restarted.
+"""
 
 import copy
 from collections.abc import Mapping, Sequence
@@ -33,6 +37,8 @@ def derive_spec(
 
     `args` are the original service's short name and the command.  Raises PreconditionError.
     """
+    # A sticky replica is pinned to its home, the node with its data.  The one-off task can run
+    # there only if the `SHARED_HOME` label names a home that several services may use.
     if settings.is_sticky(spec["Labels"]) and not spec["Labels"].get(SHARED_HOME):
         raise PreconditionError(
             f"each replica of {args[0]} has a home of its own, which a one-off task cannot share: "

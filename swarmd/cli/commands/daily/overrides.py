@@ -1,4 +1,4 @@
-"""Turns `--publish` and `--volume` of `swarmd run` into one more Compose file."""
+"""Turns `--publish` and `--volume` of `swarmd run` into Compose override files, held in memory."""
 
 import json
 import os
@@ -42,7 +42,7 @@ def is_local_mount(project: Project, mount: str) -> bool:
 def _resolve_mount(project: Project, mount: str) -> str:
     """Make the local source of a `--volume` relative to the project's folder.
 
-    A relative path in a flag starts in the current directory, unlike one in a Compose file.
+    A path in a flag is relative to the current directory, but a path in a Compose file is not.
     """
     source, _, rest = mount.partition(":")
     if not is_local_mount(project, mount):

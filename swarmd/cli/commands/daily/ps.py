@@ -55,8 +55,8 @@ def ps(session: Session, names: list[str], /, **flags: Any) -> None:
     services = target.select(names)
     if flags["all"]:
         for service in target.services.values():
-            origin = service["Spec"]["Labels"].get(ONE_OFF_OF_LABEL)
-            if origin and (origin in names or not names):
+            original_service = service["Spec"]["Labels"].get(ONE_OFF_OF_LABEL)
+            if original_service and (original_service in names or not names):
                 services.append(service)
     rows_with_tasks = _build_rows(
         target, services, is_untruncated=flags["no_trunc"] or flags["quiet"]
@@ -114,7 +114,10 @@ def _build_rows(
 
 
 def _name_image(service: Json, task: Json) -> str:
-    """Return the image's name.  A take-over may deploy an image by id, with its name in a label."""
+    """Return the name of the task's image for display.
+
+    `up --take-over` may deploy an image by its id, and then stores the image's name in a label.
+    """
     image = task["Spec"]["ContainerSpec"]["Image"]
     spec = service["Spec"]
     if image.startswith("sha256:") and image == spec["TaskTemplate"]["ContainerSpec"]["Image"]:

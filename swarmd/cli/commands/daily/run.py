@@ -1,4 +1,8 @@
-"""`swarmd run`: parses its flags, and creates the one-off service that `attach` then runs."""
+"""`swarmd run`: runs one command with a service's settings, as `docker compose run` does.
+
+The command runs in a temporary *one-off* service.  This module parses the flags, deploys missing
+dependencies, and creates that service.  `attach` then starts it, and relays its input and output.
+"""
 
 import contextlib
 import functools
@@ -129,8 +133,9 @@ def _resolve_flags(flags: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _start_stopped(target: Target, names: Sequence[str]) -> None:
-    """Start those of the named services that are stopped or have exited, with their deployed specs."""
+    """Start the named services that are stopped or have exited, without changing their specs."""
     stack = target.project.name
+    # A verdict is the leader's report on the state of one service.
     stack_verdicts = ClientFacts(target.client, None).list_verdicts(stack)
     verdicts = {verdict["Name"]: verdict for verdict in stack_verdicts}
     verdicts_by_short_name = {
@@ -175,8 +180,10 @@ def _deploy_dependencies(
 def _check_data(
     target: Target, spec: Spec, args: Sequence[str], flags: Mapping[str, Any], *, is_new: bool
 ) -> None:
-    """Refuse a second server on a single replica's data, and warn if the image would differ.
+    """Protect the data that the one-off service shares with the original service.
 
+    Refuse to run the service's default command while its single replica runs, because two servers
+    would write to the same data.  Warn if the command may run another image than the deployed one.
     `is_new` says that the image is built or looked up anew for this run.
     """
     name = args[0]

@@ -172,7 +172,7 @@ def _get_grace_s(service: Json) -> float:
 
 
 def _check_stop(target: Target, services: Sequence[Json], flags: Mapping[str, Any]) -> None:
-    """Refuse what would kill a task earlier than asked, or lose a volume."""
+    """Refuse a `--timeout` above a service's grace period, and a stop that would lose a volume."""
     if flags["timeout"] is not None:
         for service in services:
             grace_s = _get_grace_s(service)
@@ -190,10 +190,15 @@ def _check_stop(target: Target, services: Sequence[Json], flags: Mapping[str, An
 
 
 def _check_anonymous(target: Target, services: Sequence[Json], volumes: Sequence[Json]) -> None:
+    """Raise PreconditionError if a service uses an anonymous volume, which a new task would lose."""
     anonymous = (volume for volume in volumes if volume["IsAnonymous"])
-    users = {task.partition(".")[0] for volume in anonymous for task in volume["UsedBy"]}
+    service_names_with_data = {
+        task.partition(".")[0] for volume in anonymous for task in volume["UsedBy"]
+    }
     if names := [
-        target.shorten(service) for service in services if service["Spec"]["Name"] in users
+        target.shorten(service)
+        for service in services
+        if service["Spec"]["Name"] in service_names_with_data
     ]:
         raise PreconditionError(
             f"{', '.join(names)} would lose the data of a volume without a name, because new tasks "
@@ -216,7 +221,10 @@ def _check_volumes(target: Target, services: Sequence[Json]) -> None:
 
 
 def _send_order(target: Target, service: Json, verb: str, flags: Mapping[str, Any]) -> bool:
-    """Send the order to the leader and return True, or in a dry run only print it and return False."""
+    """Ask the leader to "stop", "start" or "restart" the service, and return True.
+
+    In a dry run, only print what would be done, and return False.
+    """
     if flags["dry_run"]:
         warn(f"Would {verb} {target.shorten(service)}")
         return False
@@ -254,7 +262,7 @@ def _wait_until_started(target: Target, services: Sequence[Json], timeout_s: int
 
     Raises PreconditionError if a service fails to start.
     """
-    waiting = {service["ID"]: target.shorten(service) for service in services}
+    pending_names = {service["ID"]: target.shorten(service) for service in services}
     shown_lines = set()
     warnings = WarningLog()
     board = Board(is_quiet=True)
@@ -264,14 +272,14 @@ def _wait_until_started(target: Target, services: Sequence[Json], timeout_s: int
         interval_s=_POLL_INTERVAL_S,
         advice=f"The start goes on: see `swarmd stack ps {target.project.name}`",
     )
-    while waiting:
+    while pending_names:
         if deadline.has_passed:
             raise PreconditionError(
-                f"the start of {', '.join(waiting.values())} goes on, but --wait-timeout "
+                f"the start of {', '.join(pending_names.values())} goes on, but --wait-timeout "
                 f"{timeout_s} has passed: see `swarmd stack ps {target.project.name}`"
             )
         verdicts = {verdict["ID"]: verdict for verdict in next(answers)["Services"]}
-        for service_id, name in list(waiting.items()):
+        for service_id, name in list(pending_names.items()):
             if (verdict := verdicts.get(service_id)) is None:
                 raise PreconditionError(f"{name} was removed meanwhile").with_steps(
                     NextStep("deploy it again", ("swarmd", "up"))
@@ -289,7 +297,7 @@ def _wait_until_started(target: Target, services: Sequence[Json], timeout_s: int
                 shown_lines.add(line)
                 warn(line)
             if verdict["State"] in ("done", "waiting", "failed") or verdict.get("HasStarted"):
-                del waiting[service_id]
+                del pending_names[service_id]
 
 
 def _wait_for_replicas(client: Client, service_id: str, deadline: Deadline) -> bool:

@@ -1,4 +1,9 @@
-"""Finds the project that a command is about, and its services and tasks in the swarm."""
+"""Finds the Compose project that a command is about, and its services and tasks in the swarm.
+
+A *short name* is a service's name in the Compose file, such as `db` for `shop_db`.  A project is
+*pinned* if its files name the swarm that it belongs to.  A *one-off* service is a temporary service
+of `swarmd run`.  A slot is one replica, such as `db.1`.
+"""
 
 import os
 import re
@@ -23,7 +28,7 @@ _ENDED_STATES = ("complete", "shutdown", "failed", "rejected", "orphaned", "remo
 
 
 def warn(text: str) -> None:
-    """Print to standard error, which leaves the output to the container."""
+    """Print to standard error, so that standard output has only the container's output."""
     click.echo(in_lines(text), err=True)
 
 
@@ -43,7 +48,7 @@ def is_running(task: Json) -> bool:
 
 
 class Target:
-    """The project of the current directory, or of the flags before the verb."""
+    """The project in the current directory, or the one that `-f` or `-p` names, with its swarm."""
 
     def __init__(self, session: Session, *, needs_files: bool = False) -> None:
         flags = session.project_flags
@@ -124,7 +129,10 @@ class Target:
         return self.client.list("/tasks", filters({"service": ids})) if ids else []
 
     def find_running_task(self, name: str, index: int) -> Json:
-        """Return the running task of slot `index`, or for 0 the first one.  Raises SwarmError."""
+        """Return the running task of replica number `index`, or of the first replica if `index` is 0.
+
+        Raises SwarmError.
+        """
         tasks = sorted(
             filter(is_running, self.list_tasks(self.select([name]))),
             key=lambda task: (task.get("Slot", 0), task["NodeID"]),
@@ -151,7 +159,10 @@ def find_target(session: Session) -> Target | None:
 
 
 def _check_unpinned(error: Exception) -> None:
-    """Raise the lookup's error if the project may be pinned, so that no other swarm is used."""
+    """Re-raise a failed project lookup if the project may be pinned to a swarm.
+
+    Going on without the project could send the command to the wrong swarm.
+    """
     if isinstance(error, PinError) or may_be_pinned(os.environ):
         raise error
 
@@ -237,7 +248,7 @@ def _list_declared(target: Target) -> set[str]:
 def _find_replica(target: Target, container_name: str) -> tuple[str, int] | None:
     try:
         return target.find_replica(container_name)
-    except (SwarmError, OSError):  # a fault in the files must not keep anybody from a container
+    except (SwarmError, OSError):  # Broken Compose files must not block access to a container.
         return None
 
 
@@ -250,8 +261,8 @@ def _find_container(session: Session, name: str) -> Json | None:
 def fetch_container_name(session: Session, task: Json) -> str:
     """Return the name of a task's container.
 
-    The name is safer than the container's id.  The id is reported by the task's node, which could
-    report that of another node's container.
+    The name is safer than the container's id.  The id comes from the task's node, and a compromised
+    node could report the id of a container on another node.
     """
     name = session.client.get(path("services", task["ServiceID"]))["Spec"]["Name"]
     return f"{name}.{task.get('Slot') or task['NodeID']}.{task['ID']}"

@@ -16,7 +16,11 @@ _STDOUT = 1
 
 
 def choose_tty(*, is_asked: bool | None, is_refused: bool, has_input: bool) -> bool:
-    """Whether to allocate a terminal.  The default is yes if both input and output are terminals."""
+    """Whether to allocate a terminal.  `is_asked` is the flag `-t`, and `is_refused` is `-T`.
+
+    If `-t` was not given, `is_asked` is None, and the result is whether input and output are
+    terminals.
+    """
     if is_refused:
         return False
     if is_asked is None:
@@ -38,7 +42,8 @@ def resize(client: Client, resize_path: str) -> None:
     """Give the remote terminal the size of this one."""
     if size := read_size():
         with contextlib.suppress(SwarmError):  # the process may have ended
-            client.post(resize_path, query={"h": str(size[0]), "w": str(size[1])})
+            rows, columns = size
+            client.post(resize_path, query={"h": str(rows), "w": str(columns)})
 
 
 @contextlib.contextmanager
@@ -72,7 +77,7 @@ def relay(duplex: Duplex, output: Iterator[bytes], *, has_tty: bool, has_input: 
 
 
 def _send_input(duplex: Duplex) -> None:
-    with contextlib.suppress(OSError):  # the process need not read it all
+    with contextlib.suppress(OSError):  # The remote process may end before it has read all input.
         try:
             while data := os.read(0, CHUNK_BYTES):
                 duplex.send(data)
