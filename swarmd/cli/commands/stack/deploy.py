@@ -83,9 +83,9 @@ def deploy(ctx: click.Context, session: Session, args: list[str], /, **flags: An
         flags["detach"] = False
     if flags["detach"] and timeout and not flags["atomic"]:
         raise InvalidArgumentError("--timeout bounds the wait: leave out --detach, or add --atomic")
-    terms = terms_of(flags["message"], is_atomic=flags["atomic"], timeout=timeout)
+    deployment_options = terms_of(flags["message"], is_atomic=flags["atomic"], timeout=timeout)
     loaded, files = _load(session, flags) if flags["plan"] is None else (None, [])
-    if (terms or timeout) and not has_progress(session.client, stack):
+    if (deployment_options or timeout) and not has_progress(session.client, stack):
         raise PreconditionError(
             "--atomic, --timeout and --message need a current swarmd on all managers: upgrade them"
         )
@@ -100,13 +100,17 @@ def deploy(ctx: click.Context, session: Session, args: list[str], /, **flags: An
         loaded = _build(client, stack, loaded, flags, PRINTED, copies=copies)
         messages = record_warnings(PRINTED, warnings.append)
         specs, options = _prepare(client, stack, loaded, flags, messages)
-        commit = Commit(host=client.host, stack=stack, terms=terms, files=files, warnings=warnings)
+        commit = Commit(
+            host=client.host, stack=stack, terms=deployment_options, files=files, warnings=warnings
+        )
         deployment = deploy_stack(client, specs, options, commit, PRINTED)
     elif conflicting_flags := sorted((flags.keys() & given_names(ctx)) - _WITH_A_PLAN):
         flag = conflicting_flags[0].replace("_", "-")
         raise InvalidArgumentError(f"--{flag} conflicts with --plan: give it to `stack plan`")
     else:
-        deployment = apply_plan(DeploymentClient(client.host, terms), stack, flags["plan"], PRINTED)
+        deployment = apply_plan(
+            DeploymentClient(client.host, deployment_options), stack, flags["plan"], PRINTED
+        )
     if flags["detach"] is False:
         wait_for(session.client, deployment, is_quiet=flags["quiet"], timeout=timeout)
         if copies:  # A detached command leaves the copying of images to the leader.

@@ -27,9 +27,9 @@ def folder_of(given: Sequence[str]) -> Path:
 
 
 def find_pin(given: Sequence[str], loaded: compose.Loaded, files: Sequence[Json]) -> Pin | None:
-    """Return the swarm pin of the files that `load_with_files` returned.
+    """Return the pin of the loaded files: the swarms that their `x-swarmd-swarm` names, if any.
 
-    As in a project, a pin in an included file does not count.
+    Only the files named by `-c` count, not the files that they include.
     """
     names = _split_names(given)
     texts = {file["Name"]: file["Text"] for file in files if file["Name"] in names}

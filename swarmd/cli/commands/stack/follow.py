@@ -1,4 +1,8 @@
-"""`swarmd stack follow`: shows, suspends, resumes and ends the following of a git branch."""
+"""`swarmd stack follow`: shows and controls the automatic deployment of a git branch.
+
+A stack *follows* a branch if the leader deploys each new commit of that branch.  The leader acts
+with the rights of an API token, so following is ended by revoking that token.
+"""
 
 import math
 
@@ -64,10 +68,10 @@ def describe_branch(stack: str, branch: Json) -> str:
 
 
 def stop_following(client: Client, stack: str) -> None:
-    """End following before a stack is removed.
+    """Stop the stack from following its branch, before the stack is removed.
 
-    A caller with limited rights cannot end it, and its removal of the stack only suspends
-    following.
+    A caller with limited rights cannot revoke the token.  When such a caller removes the stack,
+    following is only suspended.
     """
     try:
         if not client.is_limited() and (branch := client.find(branch_path(stack))):

@@ -1,4 +1,8 @@
-"""Implements `swarmd up --git`.  It is a separate module so that a plain `up` need not import it."""
+"""Implements `swarmd up --git`: deploys one commit, or has the swarm follow a branch.
+
+A swarm that follows a branch deploys each new commit by itself.  This is a separate module so that
+a plain `up` need not import it.
+"""
 
 from collections.abc import Mapping
 from dataclasses import replace

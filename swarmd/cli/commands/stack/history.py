@@ -1,4 +1,8 @@
-"""`swarmd stack history`, `diff` and `rollback`: the revisions that the cluster keeps of a stack."""
+"""`swarmd stack history`, `diff` and `rollback`: work with the revisions of a stack.
+
+A revision is a numbered record of a stack's objects after a change.  A rollback `--with-data`, also
+called an *undo*, restores the data that was saved before a deployment too.
+"""
 
 import json
 import sys
@@ -51,11 +55,11 @@ def history(session: Session, args: list[str], /, **flags: bool) -> None:
 
 def _print_warnings(revisions: Sequence[Json]) -> None:
     """Print each warning once, with the revisions that have it."""
-    numbers: dict[str, list[str]] = {}
+    numbers_by_warning: dict[str, list[str]] = {}
     for revision in revisions:
         for warning in revision.get("Warnings", ()):
-            numbers.setdefault(warning, []).append(str(revision["Number"]))
-    for warning, revision_numbers in numbers.items():
+            numbers_by_warning.setdefault(warning, []).append(str(revision["Number"]))
+    for warning, revision_numbers in numbers_by_warning.items():
         click.echo(
             one_line(f"WARNING (revision {', '.join(revision_numbers)}): {warning}"), err=True
         )
@@ -183,6 +187,7 @@ def _show_rollback(planned: Any, flags: Mapping[str, Any]) -> int:
 def _follow_undo(
     client: Client, stack: str, answer: Any, flags: Mapping[str, Any], *, is_brief: bool
 ) -> None:
+    """Show the progress of a rollback with data, and then wait until the services run."""
     if flags["detach"]:
         click.echo(GOES_ON)
         return

@@ -1,4 +1,8 @@
-"""`swarmd stack limit`: shows and changes the quotas of stacks."""
+"""`swarmd stack limit`: shows and changes the quotas of stacks.
+
+A quota bounds the CPUs, memory and tasks of a stack.  "Booked" is the amount that the stack's
+services currently count against the quota.  In the API, 0 means that there is no bound.
+"""
 
 import json
 from collections.abc import Callable, Iterator
@@ -32,6 +36,8 @@ _RESOURCES: dict[str, tuple[str, Callable[[int], str]]] = {
 
 
 def _amount(name: str, read: Callable[[str], int]) -> Parsed:
+    """Return a flag type that parses a positive amount with `read`, and "none" as 0."""
+
     def amount(text: str) -> int:
         if text == _NONE:
             return 0

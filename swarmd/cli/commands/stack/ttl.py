@@ -1,4 +1,8 @@
-"""`swarmd stack ttl`, and the flag `--ttl` of `swarmd up`."""
+"""`swarmd stack ttl`, and the flag `--ttl` of `swarmd up`.
+
+A stack with a TTL (time to live) is deleted with its volumes when that time has passed since its
+last `up`.
+"""
 
 import click
 
@@ -63,7 +67,8 @@ class TtlPlan:
         #: The requested TTL in nanoseconds, 0 for a permanent stack, or None to keep the current
         #: one.
         self._requested = requested
-        #: Whether the stack will have a TTL. A stack that is created again needs the flag again.
+        #: Whether the stack will have a TTL.  A stack that was removed loses its old TTL when it is
+        #: deployed again without `--ttl`.
         self._expires = bool(requested)
         if requested is None:
             self._expires = bool(self._old_expiry and is_deployed)
@@ -71,7 +76,7 @@ class TtlPlan:
 
     @property
     def terms(self) -> list[str]:
-        """The parameters that the deployment's header needs."""
+        """The options for the deployment's header: "expiring" if the stack will have a TTL."""
         return ["expiring"] if self._expires else []
 
     @property
@@ -82,7 +87,7 @@ class TtlPlan:
         return (self._old_expiry["TTL"], self._old_expiry["State"]) != (self._requested, "running")
 
     def check(self, *, is_take_over: bool) -> None:
-        """Raise any refusal before something changes, and print the line of the plan."""
+        """Raise if the TTL would be refused, and print the planned change.  Nothing changes yet."""
         if not self._is_relevant:
             return
         if is_take_over and self._requested != 0:
@@ -95,7 +100,7 @@ class TtlPlan:
             click.echo("  it loses its TTL, and becomes permanent")
 
     def start(self) -> None:
-        """Set the TTL. This must happen before the first volume exists, which an upload may create."""
+        """Set the TTL.  Call this before uploading any files, since an upload may create a volume."""
         if self._is_relevant:
             send_ttl(self._client, self._stack, self._requested)
 

@@ -1,8 +1,9 @@
-"""Waits until a deployment has ended, and shows one line for each service that changes.
+"""Waits until a stack's deployment has ended, and shows one line for each service that changes.
 
-The leader judges each service (`stacks.progress`).  On a terminal the lines are redrawn in place;
-elsewhere a line is printed when it changes.  A failure goes to standard error, with the failed
-task's last log lines and a command to run next.  So does the log of a service's first crash.
+The leader reports each service's state (`stacks.progress`).  An *atomic* deployment is one that the
+leader rolls back if it fails; `_Wait._atomic_state` lists its states.  A failure is printed to
+standard error, with the failed task's last log lines and a command to run next.  The log of a
+service's first crash is printed there too, even if the service recovers.
 """
 
 import math
@@ -32,12 +33,12 @@ from swarmd.model.deployment.rollout import PREPARING
 _LOG_LINES = 10
 _LOG_CHARS = 300
 _LOG_TIMEOUT_S = 5.0
-#: The pause between requests to a leader that holds each one until something changes.
+#: The pause between long polls, which the leader answers only when something has changed.
 _LONG_POLL_PAUSE_S = 0.02
 #: The pause for a leader before 0.4, which answers at once.
 _OLD_LEADER_PAUSE_S = 0.1
 _COLOUR = re.compile(r"\x1b\[[0-9;]*m")
-#: Matches the start of a progress text that has a count of tasks.
+#: Matches the start of a progress text that has a count of tasks: a word, a comma, and `2/3`.
 _COUNT = re.compile(r"\w+, \d+/\d+ ")
 _FAILED_STATES = ("recovering", "failed")
 #: The states of an atomic deployment in which the leader has yet to decide its outcome.
@@ -71,7 +72,7 @@ def wait_for(  # noqa: PLR0913 - options, by keyword
     if progress is None:
         _wait_for_each(client, sent.service_ids, is_quiet=is_quiet)
         return
-    wait = _Wait(
+    waiter = _Wait(
         client,
         sent,
         is_quiet=is_quiet,
@@ -80,13 +81,13 @@ def wait_for(  # noqa: PLR0913 - options, by keyword
         pause_s=_LONG_POLL_PAUSE_S if "Index" in progress else _OLD_LEADER_PAUSE_S,
     )
     if warnings:
-        wait.warnings = warnings
+        waiter.warnings = warnings
     if is_brief:
-        wait.names = FileNames(sent.stack, {service["Name"] for service in progress["Services"]})
+        waiter.names = FileNames(sent.stack, {service["Name"] for service in progress["Services"]})
     try:
-        wait.run(on_started)
+        waiter.run(on_started)
     except KeyboardInterrupt:
-        click.echo(wait.goes_on(), err=True)
+        click.echo(waiter.goes_on(), err=True)
         raise
 
 
@@ -144,7 +145,7 @@ class _Wait:
         #: unfinished.
         self._shown_ids = {service["ID"] for service in changed}
         self._changed_names = {item["Name"] for item in changed if item["Kind"] == "service"}
-        #: The names of the deployment's services that still have surplus containers.
+        #: The names of the deployment's services whose unwanted containers have not stopped yet.
         self._stopping_names: list[str] = []
         #: The failures by service id.
         self._failures: dict[str, _Failure] = {}
@@ -156,7 +157,8 @@ class _Wait:
         }
         #: The awaited services that another client has changed since.
         self._superseded_names: list[str] = []
-        #: The index of the last answer.  The leader holds the next one until its state is newer.
+        #: The state index in the leader's last answer.  The leader delays the next answer until its
+        #: state has a newer index.
         self._index = ""
         #: The ids of the services whose first crash is still to be shown.
         self._awaiting_crash_log = set(() if is_quiet else sent.service_ids)
@@ -231,6 +233,7 @@ class _Wait:
                 self.warnings.print_new(self._board, self._reword(service["Name"]), texts)
 
     def _explain_retries(self) -> None:
+        """Print the cause and the log of each service's first crash, while its task is retried."""
         for service in self._services:
             if service.get("Retry") and service["ID"] in self._awaiting_crash_log:
                 self._awaiting_crash_log.remove(service["ID"])
@@ -239,6 +242,7 @@ class _Wait:
                 _echo_error([self._reword(f"{service['Name']}: {service['Retry']}"), *log])
 
     def _is_only_watching(self) -> bool:
+        """Whether all new tasks have started, and only their monitor period remains."""
         unfinished = [service for service in self._services if service["State"] != "done"]
         has_no_failure = not self._failures and self._atomic_state() in ("", "watched")
         return (
@@ -259,11 +263,11 @@ class _Wait:
         self._revision = progress["Revision"]
         self._index = str(progress.get("Index", ""))
         self._last_good_revision = progress.get("WayBack", self._last_good_revision)
-        by_id = {service["ID"]: service for service in progress["Services"]}
+        services_by_id = {service["ID"]: service for service in progress["Services"]}
         self._services = [
-            self._hide_setbacks(by_id[service_id])
+            self._hide_setbacks(services_by_id[service_id])
             for service_id in self._deployment.service_ids
-            if service_id in by_id
+            if service_id in services_by_id
         ]
         self._shown_ids.update(
             service["ID"] for service in self._services if service["State"] != "done"
@@ -278,10 +282,12 @@ class _Wait:
             name for name in progress.get("Superseded", ()) if name in self._awaited_names
         ]
         # During a rollback the answers describe that rollback, so no new failure is recorded.
-        is_frozen = self._atomic_state() in ("undone", "stuck") or self._list_undone()
+        is_rolling_back = self._atomic_state() in ("undone", "stuck") or self._list_undone()
         for status in self._services:
             earlier_failure = self._failures.get(status["ID"])
-            if status["State"] in _FAILED_STATES and not (is_frozen or self._is_superseded(status)):
+            if status["State"] in _FAILED_STATES and not (
+                is_rolling_back or self._is_superseded(status)
+            ):
                 log_tail = (
                     earlier_failure.log_tail
                     if earlier_failure
@@ -292,9 +298,10 @@ class _Wait:
                 self._failures.pop(status["ID"], None)
 
     def _hide_setbacks(self, service: Json) -> Json:
-        """Return the service with a text that does not go back to an earlier stage.
+        """Return the service with a progress text that never goes back to an earlier stage.
 
-        A setback is reported once, with its cause.  Further attempts leave the line as it is.
+        In brief output, a crashing task would otherwise repeat the same stages at each restart.
+        `_explain_retries` reports the crash once.
         """
         if self.names is None or service["State"] != "working":
             self._text_histories.pop(service["ID"], None)
@@ -314,25 +321,34 @@ class _Wait:
         return has_ended and service["Name"] in self._superseded_names
 
     def _atomic_state(self) -> str:
+        """Return the state of an atomic deployment, or "" if the deployment is not atomic.
+
+        While the outcome is open, the state is "sending", "watched" (the leader monitors the new
+        tasks) or "failed" (a rollback is about to start).  The final states are "succeeded",
+        "undone" (rolled back), "stuck" (could not be rolled back), "kept" (failed, but not fully
+        rolled back, because a new image may have migrated data) and "superseded" (by a later
+        change).
+        """
         return str(((self._revision or {}).get("Atomic") or {}).get("State", ""))
 
     def _list_undone(self) -> list[str]:
-        """Return the services that a partial rollback takes back."""
+        """Return the services that are rolled back although the rest of the deployment is kept."""
         return list(((self._revision or {}).get("Atomic") or {}).get("Undone", ()))
 
     def _is_settled(self) -> bool:
         """Whether no service is still changing.  In a partial rollback, only the undone ones count."""
-        busy = {
+        busy_names = {
             service["Name"]
             for service in self._services
             if service["State"] not in ("done", "waiting", "failed")
             and not (self._is_start_enough and service.get("HasStarted"))
         }.union(self._stopping_names)
         if undone := self._list_undone():
-            return busy.isdisjoint(undone)
-        return not busy
+            return busy_names.isdisjoint(undone)
+        return not busy_names
 
     def _is_late(self) -> bool:
+        """Whether `--timeout` has passed."""
         return self._deadline.has_passed
 
     def _list_interrupted(self) -> list[str]:
