@@ -125,7 +125,7 @@ def _update(client: Client, service: Json, flags: dict[str, Any]) -> Json:
 
 
 def _warn_of_following(spec: Json, typed_image: str) -> None:
-    """Warn if the user gave a digest, which following the image's tag will replace."""
+    """Warn if the user gave a digest although the service updates its image automatically."""
     if "@" in typed_image and updates_image(spec.get("Labels") or {}):
         click.echo(f"the digest lasts only until {FOLLOW_IMAGE} finds a new image", err=True)
 
@@ -155,7 +155,7 @@ def _return_to_last_good(client: Client, service: Json) -> Json:
 def _resolve_image(
     client: Client, spec: Json, headers: dict[str, str], flags: dict[str, Any]
 ) -> tuple[Json, str]:
-    """Return the spec with its image pinned unless that was declined, and a warning or ""."""
+    """Return the spec with its image's digest, unless `--no-resolve-image`, and a warning or ""."""
     if flags["no_resolve_image"]:
         return tagged(spec), ""
     return Digests(client).pinned(spec, headers)

@@ -3,7 +3,7 @@
 The daemon sends frames of a stream number, a length and a line.  With `details`, each line begins
 with the ids of its task, service and node, which are printed as names.  If the user gives a time
 span or a pattern, or names something that has ended, the command makes a search instead, which also
-covers the logs that nodes have kept.
+covers the logs that nodes have kept of ended tasks.
 """
 
 import re
@@ -163,9 +163,10 @@ def _search(
     *,
     is_past: object,
 ) -> int | None:
-    """Print the lines that a search finds, and return their number.
+    """Print the lines that a search of current and kept logs finds, and return their number.
 
-    Return None if no search is needed, or the daemon does not offer one.
+    `is_past` is true if the target has ended or no longer exists.  Return None if no search is
+    needed, or if the daemon is too old to search.  The caller then streams the logs as Docker does.
     """
     needs_search = is_past or flags["since"] or flags["until"]
     # A search cannot follow, and kept lines have no details.
@@ -321,7 +322,8 @@ class _Origins:
         self._names = names
         self._style = style
         self._width = width
-        #: The key includes the node, so that no node gets another's name by claiming its task.
+        #: The key includes the node's id, so that a node cannot pose as another node by sending
+        #: that node's task id.
         self._origins_by_task: dict[tuple[str, str], str] = {}
 
     def of(self, details: Mapping[str, str]) -> str:
@@ -366,7 +368,7 @@ def shown(line: bytes, style: Style, origins: _Origins) -> tuple[bytes, bytes]:
     details = parsed_details(encoded_details.decode())
     if any(name not in details for name in _IDS):
         raise WireError(f"missing ids in details: {encoded_details.decode(errors='replace')}")
-    stamp = parts[0] + b" " if style.has_timestamps else b""
+    timestamp = parts[0] + b" " if style.has_timestamps else b""
     extra = b""
     if style.has_details:
         others = sorted(
@@ -375,7 +377,7 @@ def shown(line: bytes, style: Style, origins: _Origins) -> tuple[bytes, bytes]:
             if key not in (*_IDS, TASK_NAME_LABEL)
         )
         extra = (",".join(others) + " ").encode()
-    return stamp + f"{origins.of(details)}    | ".encode() + extra, text
+    return timestamp + f"{origins.of(details)}    | ".encode() + extra, text
 
 
 def parsed_details(text: str) -> dict[str, str]:

@@ -101,7 +101,10 @@ def service_row(service: Json, *, has_state: bool = False) -> Row:
 
 
 def _update_note(service: Json) -> str:
-    """Return a note for a canary or a paused update, whose tasks may not all run the row's image."""
+    """Return a suffix such as " (canary)" or " (update paused)" for the REPLICAS column, or "".
+
+    In those states, some tasks may run another image than the row shows.
+    """
     status = service.get("UpdateStatus") or {}
     if status.get("Awaits") in ("promotion", "verdict"):
         return " (canary)"

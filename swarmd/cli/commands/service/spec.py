@@ -90,7 +90,7 @@ def create_spec(image: str, args: Sequence[str], flags: Flags, env: Sequence[str
 
 
 def given(**members: object) -> Json:
-    """Return the fields that have non-zero values, like Go's omitempty."""
+    """Return the keyword arguments whose values are not empty or zero, like Go's `omitempty`."""
     return {name: value for name, value in members.items() if value}
 
 
@@ -134,7 +134,10 @@ def policy(flags: Flags, prefix: str) -> Json:
 
 
 def asked(flags: Flags, members: Mapping[str, str]) -> Json:
-    """Return the fields whose flags were given, even as zero.  `members` maps fields to flags."""
+    """Return the API fields whose flags the user gave, even with a zero or empty value.
+
+    `members` maps each field to its flag, as in `{"Delay": "restart_delay"}`.
+    """
     return {name: flags[flag] for name, flag in members.items() if flags.get(flag) is not None}
 
 

@@ -1,4 +1,4 @@
-"""`swarmd service pause`, `resume`, `promote` and `abort`: steer an update."""
+"""`swarmd service pause`, `resume`, `promote` and `abort`: control a running update or canary."""
 
 import click
 

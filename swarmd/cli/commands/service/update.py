@@ -110,9 +110,8 @@ def _merge_env(current: Sequence[str] | None, flags: Flags) -> list[str]:
     removed = flags["env_rm"]
     assignments = {text.partition("=")[0]: text for text in current or ()}
     assignments = {name: text for name, text in assignments.items() if name not in removed}
-    return list(
-        (assignments | {text.partition("=")[0]: text for text in flags["env_add"]}).values()
-    )
+    assignments |= {text.partition("=")[0]: text for text in flags["env_add"]}
+    return list(assignments.values())
 
 
 def _merge_sorted(current: Sequence[str] | None, flags: Flags, name: str) -> list[str]:
@@ -366,9 +365,10 @@ def _match_ports(removed: Json, current: Sequence[Json]) -> list[Json]:
     """Return the ports that `removed` names exactly, or else all with its target, as Docker does."""
     matching_ports = [port for port in current if _is_removed_by(removed, port)]
     number = removed.get("PublishedPort")
-    return [
+    exact_matches = [
         port for port in matching_ports if number and port.get("PublishedPort") == number
-    ] or matching_ports
+    ]
+    return exact_matches or matching_ports
 
 
 def list_port_warnings(spec: Json, flags: Flags) -> Iterator[str]:
@@ -423,7 +423,7 @@ def _port_key(port: Json) -> str:
     return f"{port.get('PublishedPort', 0)}:{target}/{protocol}/{mode} {port.get(HOST_IP, '')}"
 
 
-#: Each changes its part of the spec in place, as far as the flags ask for it.
+#: A function that applies the given flags to one part of the spec, in place.
 _Change = Callable[[Json, Flags], None]
 _CONTAINER_CHANGES: tuple[_Change, ...] = (
     _update_lists,
