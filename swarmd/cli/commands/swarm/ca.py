@@ -1,4 +1,4 @@
-"""`swarmd swarm ca`: the swarm's root certificate, and its replacement."""
+"""`swarmd swarm ca`: prints the swarm's root certificate, or rotates it and waits for all nodes."""
 
 import shlex
 from collections.abc import Sequence
@@ -107,7 +107,10 @@ def rotated_spec(spec: Json, flags: Any) -> Json:
 
 
 def advise_removal(restore: str = "") -> str:
-    """Say how to remove the nodes that a rotation will wait for.  `restore` restores their data."""
+    """Return advice on removing the lost nodes that would block a rotation.
+
+    `restore` is the command line that first restores those nodes' data.
+    """
     removal = advise_removing("NODE", "each of them", is_manager=True)
     return _describe_removals(shlex.split(restore) or _RESTORE_LOST, [removal])
 

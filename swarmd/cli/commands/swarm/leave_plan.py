@@ -1,4 +1,8 @@
-"""`swarmd swarm leave --dry-run`: what would happen if this node left, and how a manager can."""
+"""Checks and advice for `swarmd swarm leave`.
+
+`plan_leave` is the dry run, which forecasts what happens to this node's tasks and data.
+`advise_manager` tells a manager how to leave without costing the swarm its quorum.
+"""
 
 from contextlib import suppress
 
@@ -102,7 +106,8 @@ def plan_leave(client: Client, *, force: bool, is_json: bool) -> int:
     planning.post("/swarm/leave", query={"node": swarm["NodeID"]})
     outcome = planning.outcome()
     for difference in outcome["Differences"]:
-        # The service's data moves with it, or a warning above has said that it stays.
+        # Drop the warning that volumes stay behind.  A sticky service's data either moves with it,
+        # or a warning above has already said that the data stays.
         if forecast.get("Moves") and difference.get("IsSticky"):
             difference["LeftVolumes"] = []
     return show(outcome, is_json=is_json)

@@ -24,7 +24,8 @@ from swarmd.model.settings import BACKUP_SECRET, BACKUP_TO
 
 #: How long to wait until the API listens.  A manager checks those settings once a second.
 _API_BIND_WAIT_S = 1.3
-#: The prefix length of fc00::/7.  No load balancer or CDN has a wider network.
+#: The prefix length of fc00::/7, the widest private range.  No load balancer or CDN has a wider
+#: network, so a wider entry in `--trusted-proxies` gets a warning.
 _WIDEST_PRIVATE_PREFIX = 7
 _REACH_ADVICE = (
     "Give the address of a manager that is up, and allow this host to reach it on 2377/tcp, "
@@ -237,7 +238,7 @@ def update(ctx: click.Context, session: Session, args: list[str], /, **flags: An
 
 
 def _warn_of_trust(client: Client, values: Sequence[str]) -> None:
-    """Say which entries of `--trusted-proxies` do more, or less, than they seem to."""
+    """Warn of entries of `--trusted-proxies` that are too wide, or that are a node's own address."""
     if not any(values):
         return
     node_addresses = {node["Status"].get("Addr") for node in client.list("/nodes")}
