@@ -15,7 +15,7 @@ from swarmd.client.named_swarms import DEFAULT, list_names, open_host, read_reco
 from swarmd.errors import PreconditionError, SwarmError
 from swarmd.lib.printable import one_line
 
-#: This is longer than a manager without a quorum takes to report that.
+#: The timeout for each swarm.  It is longer than a manager needs to report that it has no quorum.
 _TIMEOUT_S = 15.0
 _MAX_INCIDENTS = 4
 
@@ -43,7 +43,10 @@ def show_all_swarms(*, is_whole: bool, is_json: bool) -> int:
 
 
 def _is_default_redundant() -> bool:
-    """Whether the default swarm has a name too, or this machine's daemon manages none."""
+    """Whether to skip the default swarm: it is also stored under a name, or cannot be asked.
+
+    It cannot be asked if this machine's daemon is a worker, or in no swarm.
+    """
     try:
         default = read_record(DEFAULT)
         if remembered.has_own_daemon():

@@ -1,4 +1,4 @@
-"""`swarmd up` to several swarms: each gets the release only after it has worked on those before."""
+"""Runs `swarmd up` on several swarms in order, and stops at the first swarm on which it fails."""
 
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
@@ -56,7 +56,10 @@ def _check_flags(flags: Mapping[str, Any]) -> None:
 
 
 def _check_decided(client: Client, stack: str) -> None:
-    """Raise if a canary or a paused update is waiting.  `up` succeeds then, but proves nothing."""
+    """Raise PreconditionError if a canary or a paused update waits for the user's decision.
+
+    `up` succeeds in that state, but the release has not proved itself, so the next swarm must wait.
+    """
     services = retry(lambda: client.get(path("swarmd", "stacks", stack, "progress")))["Services"]
     if waiting := [service["Name"] for service in services if service["State"] == "waiting"]:
         raise PreconditionError(
