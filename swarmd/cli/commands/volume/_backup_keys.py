@@ -1,4 +1,9 @@
-"""Reads the bucket's keys from the user's environment, and keeps them in a file for a rebuild."""
+"""Manages the credentials of the backups for `swarmd protect`.
+
+The credentials are the restic repository's password and, for S3, the bucket's access keys, which
+come from the user's environment.  They are stored in the swarm, and in a file on this machine.
+That file is needed to rebuild a lost swarm with `swarmd restore --from`.
+"""
 
 import hashlib
 import os
@@ -64,9 +69,10 @@ def _read_exported_keys() -> dict[str, str]:
 
 
 def make_first_credentials(file: Path, location: str) -> str:
-    """Return the text of a new repository's secret.
+    """Return the text of the secret with the credentials for a new backup repository.
 
-    The password from an earlier run is kept, because it may be in use.
+    If an earlier run has left a password in `file`, that password is kept, because it may be in
+    use.
     """
     earlier = _parse(_read_file(file))
     if file.exists() and not earlier:
@@ -124,9 +130,9 @@ def fetch_checked_credentials(client: Client, new: NewKeys) -> str:
 
 
 def keep_other_password(file: Path, text: str) -> Path | None:
-    """Copy the file if its password differs from that in `text`, and return the copy's path.
+    """If the file has another password than `text`, copy the file, and return the copy's path.
 
-    That password may open earlier backups.
+    The file is about to be overwritten, and its password may be needed to open earlier backups.
     """
     data = _read_file(file)
     if not data or _parse(data).get(PASSWORD) == _parse(text.encode())[PASSWORD]:
@@ -144,7 +150,7 @@ def _read_file(file: Path) -> bytes:
 
 
 def _parse(data: bytes) -> dict[str, str]:
-    """Parse a credentials file.  One with which no rebuild would work gives an empty result."""
+    """Parse a credentials file.  Return an empty dict if the file is not valid."""
     try:
         return read_credentials(data, "the file")
     except InvalidArgumentError:

@@ -1,4 +1,9 @@
-"""The lists of `swarmd volume`, for all nodes.  `docker volume` still speaks of one engine."""
+"""`swarmd volume ls`, `backups` and `ps`: list the volumes, backups and operations of all nodes.
+
+A slot is one replica, such as `db.1`.  An *orphan* is a volume that no service mounts.  An *old
+copy* is a volume that, for example, a move left behind.  A *twin* is another swarm with the same
+id, such as one that was rebuilt from this swarm's backup.
+"""
 
 from collections.abc import Mapping, Sequence
 
@@ -76,7 +81,10 @@ def ls(
 
 
 def _explain_orphans(volumes: Sequence[Json]) -> str:
-    """Say that the orphans of stacks still count: a renamed project's only data may be among them."""
+    """Return a hint that stacks' orphaned volumes may hold needed data, or "" if there are none.
+
+    After a project's folder was renamed, the project's only data is in such volumes.
+    """
     filled = (volume for volume in volumes if volume["SizeBytes"] != 0)
     orphans = (volume for volume in filled if volume["State"] == "orphan")
     stacks = sorted({volume["Stack"] for volume in orphans if volume.get("Stack")})
@@ -103,7 +111,7 @@ def _explain_orphans(volumes: Sequence[Json]) -> str:
 def backups(session: Session, args: list[str], *, format_: str) -> None:
     """List the backups of a service or slot, oldest first; without one, those of the swarm's state."""
     if not args:
-        find_target(session)  # the same swarm as with a slot
+        find_target(session)  # Switch to the project's swarm, as `qualify_slot` would.
     args = [qualify_slot(session, arg) for arg in args]
     rows: list[Row] = [
         {

@@ -1,4 +1,8 @@
-"""`swarmd volume pool`: the btrfs file system in which a host keeps mirrored volumes."""
+"""`swarmd volume pool`: the btrfs file system in which a host keeps mirrored volumes.
+
+A mirrored volume is copied to a second node by btrfs snapshots, so it must be on btrfs.  The pool
+is a device or a file that is formatted for this purpose, or the engine's own disk if that is btrfs.
+"""
 
 import contextlib
 import os
@@ -47,7 +51,7 @@ _size_option = click.option(
 def _open_engine_root(session: Session, *words: str, size: int | None = None) -> Iterator[Path]:
     """Yield the data directory of the engine, which has to run on this host.
 
-    `words` and `size` are the subcommand as given, which a refusal repeats.
+    `words` and `size` are the subcommand as the user typed it, so that an error can suggest it.
     """
     session.pin_host()
     flags = () if size is None else ("--size", _format_size(size))

@@ -1,4 +1,9 @@
-"""`swarmd protect`: mirror, fail-over and backups for the data of a stack or a service."""
+"""`swarmd protect`: lets the data of a stack or a service survive the loss of a host.
+
+It sets up a *mirror* (a copy of the volumes on a second node), a fail-over when the host dies, and
+backups.  A *trial* tests those copies by starting the services on clones of them.  This module has
+the flags and output; `steps` makes the requests.
+"""
 
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -144,7 +149,8 @@ def _turn_on(client: Client, swarm: _Swarm, stack: str, flags: Mapping[str, Any]
     if options.location and not swarm.location:
         credentials = backup_keys.make_first_credentials(swarm.file, options.location)
         options = msgspec.structs.replace(options, credentials=credentials)
-    # This comes first, because a plan needs working keys, and a host that is down prevents one.
+    # Renew the keys before planning: a plan needs working keys, and a host that is down makes the
+    # plan fail but must not prevent the renewal.
     is_renewed = _renew_keys(client, swarm, flags)
     steps.await_deployment(client, stack, _say)
     plan = steps.plan_protection(client, stack, options)
@@ -189,7 +195,8 @@ def _renew_keys(client: Client, swarm: _Swarm, flags: Mapping[str, Any]) -> bool
         return bool(lines)
     if not flags["yes"]:
         confirm("nothing has changed yet", "renew the keys", "--yes")
-    # The file comes first, so that a second run has nothing to do once the swarm has the keys.
+    # Write the file before sending the keys.  Once the swarm has the new keys, nothing is then left
+    # for a second run to do.
     text = backup_keys.fetch_checked_credentials(client, new_keys)
     if copy := backup_keys.keep_other_password(swarm.file, text):
         _say(f"The former file had another password, which may open earlier backups: see {copy}.")
@@ -202,6 +209,7 @@ def _renew_keys(client: Client, swarm: _Swarm, flags: Mapping[str, Any]) -> bool
 
 
 def _describe_file(client: Client, swarm: _Swarm) -> None:
+    """Say where this machine keeps the backups' credentials, or warn if that file is outdated."""
     can_compare = swarm.location and swarm.level >= BACKUP_KEYS_LEVEL
     if can_compare and backup_keys.is_file_outdated(client, swarm.file):
         _say(
@@ -214,9 +222,9 @@ def _describe_file(client: Client, swarm: _Swarm) -> None:
 
 
 def _show_dry_run(client: Client, swarm: _Swarm, stack: str, flags: Mapping[str, Any]) -> None:
-    """Print the status of the protection, and then what a run would do.
+    """Print the status of the protection, and then what a real run would do.
 
-    Only the plan needs other hosts than the leader, so it comes last, and may be missing.
+    The plan comes last, because it needs answers from other hosts than the leader, and so may fail.
     """
     options = _read_options(flags)
     status = steps.fetch_status(client, stack)

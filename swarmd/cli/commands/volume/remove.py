@@ -1,4 +1,9 @@
-"""`swarmd volume rm`: deletes old copies on any node, and other unused volumes only by force."""
+"""`swarmd volume rm`: deletes unused volumes on any node.
+
+An *old copy* is a volume that a move or restore has left behind, and can be deleted while a current
+copy exists.  An *orphan* is a volume that no service mounts.  It may be the only copy of its data,
+so deleting it needs `--force`.
+"""
 
 from collections.abc import Sequence
 
@@ -44,8 +49,8 @@ def rm(session: Session, names: list[str], /, *, node: str, **flags: bool) -> No
         if missing["NodeID"] in node_ids
     ]
     old_copy_names = sorted({volume["Name"] for volume in volumes if volume["State"] == _OLD_COPY})
-    # This becomes the cause of the final error, whose next steps are then those of this error if
-    # its text ends the message.
+    # The last error becomes the cause of the final `SeveralError`.  If the final message ends with
+    # this error's text, this error's suggested steps are printed too.
     last_error = None
     for name in dict.fromkeys(names or old_copy_names):
         try:
@@ -101,14 +106,18 @@ def _select_copies(name: str, volumes: Sequence[Json]) -> list[Json]:
 
 
 def _check_detached(copy: Json) -> None:
+    """Raise PreconditionError if a container outside the swarm has the volume mounted."""
     if containers := copy.get("ForeignContainers"):
         reason, steps = advise_on_holders(containers, _get_node_name(copy))
         raise PreconditionError(f"{_describe(copy)} stays, because {reason}").with_steps(*steps)
 
 
 def _check_superseded(copy: Json, volumes: Sequence[Json]) -> None:
-    name = KEPT_SUFFIX.sub("", copy["Name"])
-    has_current = any(volume["Name"] == name and volume["State"] != _OLD_COPY for volume in volumes)
+    """Raise PreconditionError unless the volume is an old copy of data that has a current copy."""
+    original_name = KEPT_SUFFIX.sub("", copy["Name"])
+    has_current = any(
+        volume["Name"] == original_name and volume["State"] != _OLD_COPY for volume in volumes
+    )
     if copy["State"] != _OLD_COPY or not has_current or copy.get("HasLoss"):
         raise PreconditionError(
             f"{_describe(copy)} may be the only copy of its data, so it stays. "
