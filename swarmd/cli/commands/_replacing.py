@@ -1,4 +1,7 @@
-"""Asks for confirmation before a command replaces a followed branch, an app or data."""
+"""Asks for confirmation before a command replaces something that the user may want to keep.
+
+Examples are data, and a project that was deployed from a git branch or an app's template.
+"""
 
 import sys
 from collections.abc import Sequence
@@ -37,9 +40,10 @@ def can_ask() -> bool:
 
 
 def confirm(problem: str, action: str, flag: str, others: Sequence[NextStep] = ()) -> None:
-    """Ask on a terminal, and name the flag elsewhere.  Raises PreconditionError without a yes.
+    """Describe the problem, and return only if the user agrees to the action on a terminal.
 
-    That error has the steps of `others`, which are the ways on without the action.
+    Otherwise raise PreconditionError.  Without a terminal, the error names `flag`, by which a
+    script can agree.  The error also suggests `others`, the alternatives to the action.
     """
     if not can_ask():
         if others:

@@ -1,4 +1,8 @@
-"""`swarmd app install`, `upgrade` and `export`: flags and output.  The steps are in `swarmd.apps`."""
+"""`swarmd app install`, `upgrade` and `export`: flags and output.  The steps are in `swarmd.apps`.
+
+An app is a stack that was installed from a template in a catalogue.  The swarm keeps a `Record` of
+each app's template and parameters.
+"""
 
 import os
 import re

@@ -1,4 +1,8 @@
-"""`swarmd app search`, `show` and `ls`, which start quickly because they import no deployment."""
+"""`swarmd app search`, `show` and `ls`: list app templates, and the apps installed from them.
+
+A catalogue is a folder or git repository of templates.  These commands are separate from `app` so
+that they start quickly, without importing the deployment code.
+"""
 
 import os
 from collections.abc import Iterable, Mapping, Sequence

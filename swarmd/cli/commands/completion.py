@@ -22,8 +22,8 @@ from swarmd.model.names import NAMESPACE_LABEL
 _SHELLS = ("bash", "zsh", "fish")
 #: Nobody waits longer than this for a completion.
 _TIMEOUT_S = 1.0
-#: Matches the words that a shell takes literally.  A node chooses its own name, which must not
-#: become a command.
+#: Matches the words that a shell takes literally.  Other names are not offered, because a node
+#: chooses its own name, and the shell must not run that name as a command.
 _SHELL_SAFE = re.compile(r"[\w.:@-]+")
 
 #: For each kind of argument, the API path that lists the objects, and how to get an object's name.
@@ -106,9 +106,8 @@ def _find_host(typed: Typed) -> str:
 
 def _fetch_names(expectation: Expected, host: str) -> list[str]:
     """Return the names of existing objects, or none if the daemon is down, slow or no manager."""
-    if expectation.named not in _NAME_SOURCES or host.startswith(
-        "ssh://"
-    ):  # ssh may ask for a password
+    # A host behind ssh is not asked, because ssh may prompt for a password.
+    if expectation.named not in _NAME_SOURCES or host.startswith("ssh://"):
         return []
     endpoint, get_name = _NAME_SOURCES[expectation.named]
     try:

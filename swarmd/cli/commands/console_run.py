@@ -22,7 +22,7 @@ from swarmd.console.sessions import LINK_S
 def for_owner(
     host: str, listen: tuple[str, int], *, opens_browser: bool, catalogue: str = ""
 ) -> None:
-    """Serve on the loopback, with one-time links."""
+    """Serve the console on the loopback for the local user, who logs in by a one-time link."""
     listener = bind(*listen)
     address = _format_address(listener)
     port = listener.getsockname()[1]
@@ -51,7 +51,7 @@ def for_owner(
 def for_users(
     host: str, listen: tuple[str, int], certificate: str, key: str, catalogue: str = ""
 ) -> None:
-    """Serve over TLS, with passwords."""
+    """Serve the console over TLS for the swarm's users, who log in with their passwords."""
     tls = tls_context(certificate, key)
     listener = bind(*listen)
 
@@ -78,7 +78,7 @@ def _get_owner_name() -> str:
 
 def _on_enter(call: Callable[[], None]) -> None:
     loop = asyncio.get_running_loop()
-    # If the process is in the background, this makes a read fail instead of stopping it.
+    # In a background process, ignoring SIGTTIN makes a read fail instead of suspending the process.
     signal.signal(signal.SIGTTIN, signal.SIG_IGN)
 
     def read() -> None:

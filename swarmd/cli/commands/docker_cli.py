@@ -37,9 +37,11 @@ class Passed(click.Command):
     def invoke(self, ctx: click.Context) -> Any:
         """Run the docker CLI.  Raises PreconditionError if it is missing."""
         session: Session = ctx.obj
-        if self.name == "top" and not ctx.args:  # as typed for Compose, which lists all services
+        if self.name == "top" and not ctx.args:  # Compose allows this, but Docker does not.
             raise InvalidArgumentError("name a service or a task, as in `swarmd top web`")
-        args = _resolve_services(session, str(self.name), ctx.args)  # this may change the swarm
+        args = _resolve_services(
+            session, str(self.name), ctx.args
+        )  # This may select another swarm.
         if self.name == "cp" and "--help" not in ctx.args and session.client.is_limited():
             raise PreconditionError(  # docker would only say that the path is missing
                 "`swarmd cp` needs the role administer: pipe the data through `swarmd exec`"

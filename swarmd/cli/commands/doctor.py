@@ -47,6 +47,7 @@ def doctor(session: Session, args: list[str], /, **flags: Any) -> int:
         click.echo(json.dumps(report, indent=4, ensure_ascii=False))
     else:
         click.echo(told(report), nl=False)
+        # `IsWhole` says that the report covers the whole swarm, and not only this node.
         if report.get("InLine") and not report.get("IsWhole"):
             click.echo("The swarm's services were not checked: run `swarmd status` on a manager.")
     return int(any(finding["Severity"] == PROBLEM for finding in report["Findings"]))
@@ -56,8 +57,8 @@ def _examine(client: Client, flags: Json) -> Json:
     try:
         return client.get("/swarmd/doctor", {"local": "1"} if flags["local"] else None)
     except (UnavailableError, ApiError) as error:
-        # If the daemon cannot start, its systemd socket answers with the reason.  That is diagnosis
-        # enough, but a bug report also needs the check of the host.
+        # If the daemon cannot start, its systemd socket answers with the reason.  That answer is
+        # enough for `doctor`, but `--bundle` also needs the checks of the host.
         if isinstance(error, ApiError) and not (flags["bundle"] and is_away(client, error)):
             raise
         if not client.host.startswith("unix://") or _is_swarmd(flags["engine"]):
@@ -95,7 +96,8 @@ def told(report: Json) -> str:
         lines.append(f"{finding['Severity'].upper():8} {prefix}{finding['Text']}")
         if finding["Remedy"]:
             lines.append(f"{'':8} try: {finding['Remedy']}")
-    if up_to_date_nodes := report.get("InLine"):  # Older daemons do not report this.
+    # `InLine` lists the nodes whose network setup is up to date.  Older daemons do not report it.
+    if up_to_date_nodes := report.get("InLine"):
         lines.append(
             f"{', '.join(up_to_date_nodes)}: swarmd's networks, DNS records and port rules are up to date."
         )
@@ -104,7 +106,7 @@ def told(report: Json) -> str:
 
 
 def say_worst(session: Session) -> None:
-    """Print this node's problems to standard error, after `init` and `join`."""
+    """Print this node's problems, but no warnings, to standard error after `init` and `join`."""
     try:
         report = session.client.get("/swarmd/doctor", {"local": "1"})
     except SwarmError:  # an older daemon

@@ -140,7 +140,11 @@ def _describe_obstacles(explanation: Json) -> Iterator[str]:
 
 
 def _gap_table(nodes: list[Json]) -> Iterator[str]:
-    """Yield a table with a column for each refusing filter, and a row for each group of like nodes."""
+    """Yield a table of what a task needs and what each node has instead.
+
+    A *gap* is one unmet requirement of a scheduler filter.  Each requirement gets a column, and
+    nodes with the same gaps share a row.
+    """
     gaps_per_node = [
         {
             (gap["Filter"], gap["Need"]): gap["Have"]

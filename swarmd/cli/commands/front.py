@@ -1,4 +1,9 @@
-"""`swarmd front` and `swarmd context`: make the docker command see the swarm without `-H`."""
+"""`swarmd front` and `swarmd context`: make the docker command see the swarm without `-H`.
+
+`front on` puts swarmd "in front of" the engine: swarmd then answers on Docker's own socket, for all
+users and containers of the host.  `front_units` has the systemd units for that.  `context` only
+creates a docker context for the current user.
+"""
 
 import contextlib
 import os
@@ -237,7 +242,7 @@ def _undo() -> None:
 
 
 def _print_holders(consequence: str) -> None:
-    """Name the containers that mount Docker's socket.  They keep the old file when the link changes."""
+    """Print the containers that mount Docker's socket, which keep the old socket until restarted."""
     with contextlib.suppress(SwarmError, OSError):  # without an engine, no container runs
         container_names = holders(Client(f"unix://{DOCKER}", _TIMEOUT_S).list("/containers/json"))
         if container_names:

@@ -24,7 +24,8 @@ DROP_INS = (
     "docker.service.d/swarmd-front.conf",
     "swarmd.service.d/front.conf",
 )
-#: In /run: stable links to the engine's and swarmd's sockets, a flag that swarmd serves, a lock.
+#: The files in /run: a hard link to the engine's socket, swarmd's socket, a marker that exists
+#: while swarmd serves, and the script's lock.
 NAMES = ("docker-engine.sock", "docker-swarmd.sock", "docker-swarmd.serves", "docker-swarmd.lock")
 
 _ENGINE_LINK, _SWARMD_LINK, _SERVES, _LOCK = NAMES

@@ -20,7 +20,7 @@ from swarmd.model.names import shorten_built_images
 #: The most events that one request fetches.
 _PAGE_SIZE = 1_000
 _HEADING = ("TIME", "BY", "OBJECT", "EVENT")
-#: The names under which the leader's internal principals are shown.
+#: A principal is whoever caused an event.  This maps swarmd's internal ones to their shown names.
 _PRINCIPALS = {
     "control": "leader",
     "membership": "leader",
@@ -124,7 +124,7 @@ def events_table(events: Sequence[Json]) -> str:
 
 
 def name_principal(principal: str) -> str:
-    """Shorten the principal of a unix socket's user to the user's name.  JSON output keeps it all."""
+    """Shorten a local user's identity for display: `alice(uid=1000)@unix` becomes `alice`."""
     if not principal.endswith("@unix"):
         return principal
     name = re.sub(r"\(uid=\d+\)$", "", principal.removesuffix("@unix"))

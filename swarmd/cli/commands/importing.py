@@ -60,35 +60,37 @@ def import_(  # noqa: PLR0913 - one for each flag
         raise InvalidArgumentError(
             "name either Kubernetes or Marathon files, or --swarm; --engine and --stack need --swarm"
         )
-    result = Stack(
+    imported = Stack(
         f"{Path(output).stem}.files",
         has_network_checks=network_checks,
         has_folder=output != STDIN,
         directory=str(Path(output).parent),
     )
     if swarm:
-        import_swarm(result, _read_swarm(engine or _default_engine(session.host)), stack or "")
+        import_swarm(imported, _read_swarm(engine or _default_engine(session.host)), stack or "")
     else:
-        import_files(result, [(name, text(name)) for given in args for name in _list_files(given)])
-        result.steps += [
+        import_files(
+            imported, [(name, text(name)) for given in args for name in _list_files(given)]
+        )
+        imported.steps += [
             f"Name the subdirectory {folder} too if you want its files imported."
             for folder in _list_skipped_folders(args)
         ]
-    content = stack_file(result)
+    content = stack_file(imported)
     if output == STDIN:
-        if result.files:
+        if imported.files:
             raise InvalidArgumentError("secrets and binary data need files: use --output FILE")
         click.echo(content, nl=False)
         return
-    _write(Path(output), content, result)
-    lines = [f"Wrote {output}. Services: {len(result.services)}. Fields: {summary(result)}."]
-    if result.files:
+    _write(Path(output), content, imported)
+    lines = [f"Wrote {output}. Services: {len(imported.services)}. Fields: {summary(imported)}."]
+    if imported.files:
         lines.append(
-            f"{result.folder}/ beside it may hold secrets: keep it out of version control."
+            f"{imported.folder}/ beside it may hold secrets: keep it out of version control."
         )
     lines += ["", "Read the report at the end of the file. Then:"]
     deploy = f"swarmd stack deploy -c {shlex.quote(output)} {stack or 'STACK'}"
-    lines += [f"  {step}" for step in (*dict.fromkeys(result.steps), deploy)]
+    lines += [f"  {step}" for step in (*dict.fromkeys(imported.steps), deploy)]
     # Users paste the steps into a shell, where a line break from the input would start a command.
     click.echo("\n".join(map(one_line, lines)))
 
@@ -155,7 +157,8 @@ def _read_containers(engine: Client) -> list[Json]:
     try:
         return engine.list("/containers/json", {"all": "1", **filters({"label": [TASK_ID_LABEL]})})
     except ApiError:
-        # A proxy may hide them.  One of the printed steps then warns of anonymous volumes.
+        # A socket proxy may forbid listing containers.  The printed advice then warns of anonymous
+        # volumes.
         return []
 
 

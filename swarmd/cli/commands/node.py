@@ -221,8 +221,8 @@ def update(
             spec["Availability"] = availability
         return spec
 
-    # A change that takes something away must not guess which of two nodes with the same name is
-    # meant.
+    # If a live node and a dead node have the same name, a harmless change goes to the live node.  A
+    # change that takes something away must not guess which node is meant.
     takes_away = (
         role not in (None, "manager")
         or availability not in (None, "active")
@@ -236,7 +236,10 @@ def update(
 
 
 def _warn_of_stranded_slots(session: Session, node_id: str, name: str) -> None:
-    """Warn of the sticky slots whose data is on the node.  Docker and older daemons report none."""
+    """Warn of the replicas that are pinned to the drained node by their data, and so will stop.
+
+    Docker and older daemons report no such replicas.
+    """
     homes = (session.client.find(OPERATIONS) or {}).get("Homes", ())
     if slots := sorted(home["Slot"] for home in homes if home["NodeID"] == node_id):
         cause = (
@@ -311,8 +314,8 @@ def vacate(session: Session, args: list[str], *, engine: bool) -> None:
     query = {"engine": "1"} if engine else {}
 
     def call() -> Json:
-        # Extend the unit's stop timeout.  Otherwise systemd would kill it, and the engine would
-        # signal the tasks a second time.
+        # Extend the systemd unit's stop timeout.  Otherwise systemd would kill this command, and
+        # the engine would signal the tasks a second time.
         with contextlib.suppress(OSError):
             systemd.tell(f"EXTEND_TIMEOUT_USEC={_VACATE_CALL_TIMEOUT_S * 1_000_000}")
         return dict(json.loads(session.client.call("POST", "/swarmd/node/vacate", query).read()))

@@ -1,4 +1,7 @@
-"""The commands that `swarmd secret` and `swarmd config` have in common; `kind` is one of the two."""
+"""Builds the commands that `swarmd secret` and `swarmd config` have in common.
+
+A *payload* is a secret or a config.  Throughout, `kind` is "secret" or "config".
+"""
 
 import base64
 from collections.abc import Callable, Mapping, Sequence

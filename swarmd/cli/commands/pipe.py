@@ -1,8 +1,8 @@
-"""`swarmd pipe`: runs a command in a container, for a dump or its restore.  The daemon starts it.
+"""`swarmd pipe`: runs a database's dump or restore command in its container, for the daemon.
 
-It exits with 0 only if the command did, and a dump was not empty, so that restic never keeps a
-broken dump.  If it ends in any other way, even by SIGKILL, the command and its children are ended
-too.
+The dump streams to or from restic.  This program exits with 0 only if the command exited with 0 and
+the dump was not empty, so that restic never keeps a broken dump.  If this program ends in any other
+way, even by SIGKILL, `ExecGuard` ends the command and its children too.
 """
 
 import json
@@ -28,8 +28,9 @@ _ERROR_TAIL_BYTES = 300
 _MAX_BUFFERED_BYTES = 32 << 20
 #: The start of the message that the engine sends on standard output if a command cannot start.
 _NOT_STARTED = b"OCI runtime exec failed"
-#: How long restic may read nothing, which is longer than its retries take.  After an error, restic
-#: 0.18 waits for this command without reading.
+#: How long restic may read nothing before the dump fails.  This is longer than restic's retries
+#: take.  A limit is needed because, after an error, restic 0.18 waits for this program without
+#: reading.
 _MAX_STALL_S = 20 * 60
 #: A dump fails if its command prints nothing on either stream for this long.
 _MAX_SILENCE_MINUTES = 60
@@ -87,10 +88,10 @@ def _run(engine: str, container: str, argv: list[str], *, has_input: bool) -> No
 def _copy(
     connection: socket.socket, pid: int, parent_pid: int, *, is_dump: bool
 ) -> tuple[int, bytes]:
-    """Read the command's output to its end.  Returns the size of a dump, and the last errors.
+    """Read the command's output to its end.  Return the dump's size, and the end of its stderr.
 
-    The engine drops unread output two seconds after a command has ended.  Once it has ended, the
-    output is therefore read into a buffer, without waiting for restic.
+    The engine drops unread output two seconds after a command has ended.  So once the command has
+    ended, its output is read into a buffer, without waiting for restic.
     """
     frames = Frames()
     unwritten = bytearray()

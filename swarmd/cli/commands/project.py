@@ -1,4 +1,9 @@
-"""`swarmd up`, `pull` and `down`: their flags and output.  The steps are in `swarmd.deploy`."""
+"""`swarmd up`, `pull` and `down`: their flags and output.  The steps are in `swarmd.deploy`.
+
+`up` plans a Compose project, *rehearses* the plan (the leader checks it without changing anything),
+and applies it.  A *take-over* moves a project that Docker Compose runs into the swarm with its
+data, and a *hand-back* returns the project to Compose.
+"""
 
 import functools
 import math
@@ -154,20 +159,25 @@ def _deploy(
     printer: ProjectPrinter,
 ) -> int:
     """Plan, confirm and deploy the project to one swarm, wait for it, and return the exit status."""
-    terms = terms_of(flags["message"], is_atomic=False, timeout=0)
+    deployment_options = terms_of(flags["message"], is_atomic=False, timeout=0)
     client = session.client
-    plan, outcome = _show_plan(client, project, request, flags, printer)
+    plan, dry_run_outcome = _show_plan(client, project, request, flags, printer)
+    # `swarmd run` sets this when it calls `up` to deploy a service's dependencies.
     is_for_run = flags.get("is_for_run", False)
     ttl = TtlPlan(client, project.name, flags["ttl"], is_deployed=bool(plan.data.swarm.services))
     ttl.check(is_take_over=request.take_over)
-    if outcome:
-        return _show_preview(plan, printer.word_outcome(outcome), changes_ttl=ttl.is_change)
+    if dry_run_outcome:
+        return _show_preview(plan, printer.word_outcome(dry_run_outcome), changes_ttl=ttl.is_change)
     if not flags["replace"]:
         _ask_about_conflicts(plan)
     timeout = flags["timeout"] or flags["wait_timeout"] * nanoseconds("1s")
     is_detached = flags["detach"] and not flags["wait"]
     print_addresses_once = functools.cache(lambda: _print_addresses(client, project.name))
-    moves = PoolMoves(client, plan.data.swarm.services, {} if is_detached else plan.specs.services)
+    # The pool is the file system in which a node keeps mirrored volumes.  Data that becomes
+    # mirrored has to move there.
+    pool_moves = PoolMoves(
+        client, plan.data.swarm.services, {} if is_detached else plan.specs.services
+    )
     get_deadline = functools.cache(lambda: Deadline(timeout / 1e9 or math.inf))
     wait_for_project = functools.partial(
         wait_for, client, timeout=timeout, is_brief=not printer.is_verbose, warnings=WarningLog()
@@ -179,7 +189,7 @@ def _deploy(
             copies.leave_to_leader()
 
         def on_started() -> None:
-            copies.end_head_start()  # many people press Ctrl-C once they see the address
+            copies.end_head_start()  # Copy images now: many users press Ctrl-C at the address.
             print_addresses_once()
 
         wait_for_project(
@@ -189,9 +199,9 @@ def _deploy(
             on_started=None if is_for_run or is_detached else on_started,
         )
 
-    terms += ttl.terms
+    deployment_options += ttl.terms
     deployment = plan.apply(
-        terms,
+        deployment_options,
         printer.messages,
         is_build_quiet=flags["quiet_build"],
         on_accepted=ttl.start,
@@ -199,7 +209,7 @@ def _deploy(
         is_rehearsed=True,
     )
     ttl.finish()
-    if moves.wait(printer.messages, get_deadline()):
+    if pool_moves.wait(printer.messages, get_deadline()):
         restarted_deployment = replace(deployment, revision=None)
         wait_for_project(restarted_deployment, is_quiet=True)
         click.echo("The data is in the pool, and the services run again.")
@@ -246,7 +256,7 @@ def _show_plan(
         if plan and not plan.take_over:
             # A take-over's plan would read as if Compose had been stopped.
             printer.print_plan(title, plan, warnings)
-        for warning in warnings:  # one of them may explain the refusal
+        for warning in warnings:  # A warning may explain the refusal.
             printer.warn(warning)
         raise
     if not is_for_run or _changes_services(plan):
@@ -261,7 +271,7 @@ def _ask_about_conflicts(plan: ProjectPlan) -> None:
     """Ask before Compose's data replaces the swarm's, or the console's edits are dropped."""
     if plan.take_over and (conflict := plan.take_over.describe_conflict()):
         handover = plan.request.deployed and plan.request.deployed.handover
-        is_returned = handover and handover.is_returned  # then only a take-over moves it in
+        is_returned = handover and handover.is_returned  # The swarm gave the data to Compose.
         others = () if is_returned else (plan.take_over.advise_choosing_swarm(),)
         confirm(conflict, "go on with Compose's data", "--replace", others)
     if problem := one_line(describe_undone_edits(plan)):
@@ -271,9 +281,10 @@ def _ask_about_conflicts(plan: ProjectPlan) -> None:
 def _add_source(
     client: Client, project: Project, request: Request, flags: Mapping[str, Any]
 ) -> Request:
-    """Return the request with the deployed project, and ask if this would replace its source.
+    """Add the deployed project to the request, and ask before replacing its source.
 
-    A commit of the followed project counts as the same source.
+    The source is where the project is deployed from: files, a git branch or an app's template.  A
+    single commit of the project that the swarm follows counts as the same source.
     """
     deployed = fetch_project(client, project.name)
     if not deployed.is_replaced_by(Source.FILES, flags.get("commit_source")):
@@ -496,6 +507,7 @@ def _remove_with_volumes(
         )
     declared = loaded.model["services"] if loaded else ()
     service_names = [name_in(stack, name) for name in declared]
+    # Unpin the services from the nodes that had their data.
     forget_homes(
         client,
         swarm,
@@ -504,8 +516,8 @@ def _remove_with_volumes(
         nodes_keeping_volumes,
         scope.list_kept_homes(spared_volumes),
     )
-    # If `down` has only the project's name, a spared volume does not keep the app's record: a
-    # former version may have left it.
+    # If `down` has only the project's name and not its files, a volume that stays is no reason to
+    # keep the app's record.  The volume may be left over from an earlier version of the app.
     has_remains = bool(
         nodes_keeping_volumes or scope.staying or (spared_volumes and scope.are_its_files)
     )

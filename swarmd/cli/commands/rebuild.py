@@ -174,7 +174,8 @@ def _find_repository(location: str, secret_file: str) -> Repository:
 def describe_unsaved(data: bytes, location: str, secret_file: str) -> list[str]:
     """Describe each image or folder that the state's services use and the repository lacks.
 
-    For single missing files it only prints a warning, since a backup of the volume may have them.
+    `data` is the packed state.  If only some files of a folder are missing, just print a warning,
+    since a backup of the volume may have those files.
     """
     needs = [need for need in list_needs(restore(unpack(data, State).slices)) if need.services]
     if not needs:
@@ -216,10 +217,10 @@ def _set_backup_location(data: bytes, location: str) -> bytes:
 
 
 def replace_failing_keys(client: Client, location: str, secret_file: str) -> list[str]:
-    """Give the restored swarm the file's keys, if its own do not work.  Returns the problems.
+    """Give the restored swarm the S3 keys in `secret_file`, if the bucket refuses the swarm's keys.
 
-    The state may be from before a change of keys.  If its keys work they stay, since the file's
-    keys may be temporary or read-only.
+    The restored state may be from before a change of keys.  Stored keys that work are kept, since
+    the file's keys may be temporary or read-only.  Returns a message for each problem.
     """
     location = LOCATION.parse("--from", location)
     if not location.startswith("s3:"):
@@ -250,7 +251,7 @@ def format_restore_command(at: str) -> str:
 
 
 def bring_back_volumes(client: Client, nodes: int, at: str) -> None:
-    """Wait for `nodes` ready nodes and for the former nodes to answer, then restore the lost slots."""
+    """Wait for `nodes` ready nodes and for the former nodes, then restore the lost nodes' data."""
     click.echo()
     show_join_command(client, client.get("/info")["Swarm"]["NodeID"], ("worker",))
     (line,) = format_step(advise_restoring_lost("go on later, if you stop here", at))

@@ -1,4 +1,4 @@
-"""`swarmd recover`: continues with this manager after the majority is lost."""
+"""`swarmd recover`: makes this node the swarm's only manager, after the quorum is lost."""
 
 import sys
 

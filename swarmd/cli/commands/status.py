@@ -1,4 +1,8 @@
-"""`swarmd status`: one screen on what is wrong now, and what changed last."""
+"""`swarmd status`: prints what is wrong in the swarm now, and what changed last, on one screen.
+
+An *incident* is a problem that no other problem has caused; the others are listed as its effects.
+An *old copy* is a volume that a move or restore has left behind.  "Unsaved" data has no backup.
+"""
 
 import os
 import sys
@@ -42,7 +46,9 @@ def status(
     problems = client.list("/swarmd/problems")
     if json:
         click.echo(json_text(problems, indent=4))
-    elif any(problem["Key"] == _NO_QUORUM for problem in problems):  # only a leader knows the rest
+    elif any(
+        problem["Key"] == _NO_QUORUM for problem in problems
+    ):  # The other facts need a leader.
         _print_problems(problems, is_whole=True)
     else:
         nodes = client.list("/nodes")
@@ -73,10 +79,10 @@ def _print_problems(problems: Sequence[Json], *, is_whole: bool) -> None:
 
 
 def _list_full_nodes(problems: Sequence[Json]) -> set[str]:
-    """Return the nodes with a full disk whose old copies can be suggested for removal.
+    """Return the nodes with a full disk, on which the user may be advised to remove old copies.
 
-    If any disk has another problem, such as a failing pool, return none: any old copy may then be
-    the last good one.
+    If any disk has another problem, such as a failing file system, return no nodes, because an old
+    copy may then be the last good copy of the data.
     """
     disk_problems = [problem for problem in problems if problem["Kind"] == "disk"]
     if all(problem.get("IsFull") for problem in disk_problems):
@@ -85,7 +91,7 @@ def _list_full_nodes(problems: Sequence[Json]) -> set[str]:
 
 
 def _can_grow(problem: Json) -> bool:
-    """Whether the problem is a pool that one command enlarges, so that nothing need be deleted."""
+    """Whether the full disk is a pool of mirrored volumes that can be enlarged instead of cleared."""
     return str(problem.get("Command")).startswith("swarmd volume pool grow ")
 
 
@@ -124,7 +130,7 @@ def _fetch_unsaved(client: Client) -> Json:
 
 
 def _describe_earlier_backups(operations: Json, stack: str) -> list[str]:
-    """Name the backups that are older than their slots' volumes, as after `down --volumes`."""
+    """Describe each backup that is older than its replica's volumes, as after `down --volumes`."""
     lines = []
     for backup in operations.get("EarlierBackups", ()):
         if stack in ("", backup["Stack"]) and (advice := decode_advice(backup)):

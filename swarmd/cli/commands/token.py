@@ -1,4 +1,7 @@
-"""`swarmd token`: credentials of the remote API.  Only a secret's digest leaves this process."""
+"""`swarmd token`: manages the tokens and client certificates of the remote API.
+
+A token is generated in this process, and only its digest is sent to the swarm.
+"""
 
 import os
 from typing import Any
@@ -35,7 +38,8 @@ def create(session: Session, args: list[str], /, **flags: Any) -> None:
         "Lifetime": flags["ttl"],
         **({"User": flags["user"]} if flags["user"] else rights.new_rights(flags)),
     }
-    click.echo(token_text(stored(session.client, body), secret))
+    root_certificate = stored(session.client, body)  # This creates the token in the swarm.
+    click.echo(token_text(root_certificate, secret))
     if not labels.get(API_LISTEN):
         click.echo(f"Warning: {IS_OFF}", err=True)
 

@@ -1,4 +1,7 @@
-"""`swarmd user`: the accounts of the API and the web console.  Only a password's hash leaves this process."""
+"""`swarmd user`: manages the accounts of the API and the web console.
+
+A password is hashed in this process, and only the hash is sent to the swarm.
+"""
 
 import contextlib
 import os
@@ -58,7 +61,11 @@ def update(session: Session, args: list[str], /, **flags: Any) -> None:
 
 
 def _check_leader_knows_limits(client: Client, body: Json) -> None:
-    """Fail on an older leader, which would ignore the stacks and give the user all of them."""
+    """Fail if the leader is too old to limit a user to some stacks.
+
+    Such a leader would ignore the limit and give the user all stacks.  It also lacks the route
+    `/swarmd/caller`, so requesting that route is the test.
+    """
     if body.get("Stacks") or body.get("Grants"):
         client.get("/swarmd/caller")
 

@@ -42,7 +42,7 @@ def context(session: Session, args: list[str], *, address: str, ttl: int) -> Non
     now = datetime.fromtimestamp(utc_now(), UTC)
     certificate, key = client_certificate(name, now, timedelta(microseconds=ttl // 1000))
     body = {"Name": name, "User": args[0], "Certificate": certificate, "Lifetime": ttl}
-    root = stored(client, body)
+    root = stored(client, body)  # This registers the certificate, and returns the swarm's root.
     files = {
         "meta.json": json.dumps(
             {"Name": args[0], "Metadata": {}, "Endpoints": {"docker": endpoint}}

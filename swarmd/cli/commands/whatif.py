@@ -1,4 +1,4 @@
-"""`swarmd whatif`: where tasks would be after changes of nodes, services and stacks."""
+"""`swarmd whatif`: forecasts where tasks would run after changes of nodes, services or stacks."""
 
 import contextlib
 import io
@@ -15,7 +15,7 @@ from swarmd.client.planned import PlannedClient
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.printable import one_line
 
-#: If a service is on more nodes, only those that change are listed.
+#: If a service runs on more nodes than this, only the nodes whose task count changes are listed.
 _MAX_NODES = 12
 
 
@@ -139,11 +139,11 @@ def told(moves: Sequence[Json]) -> Iterator[str]:
 
 def _describe_places(before: Json, after: Json) -> str:
     names = sorted({**before, **after})
-    listed = names
+    shown_names = names
     if len(names) > _MAX_NODES:
-        listed = [name for name in names if before.get(name) != after.get(name)][:_MAX_NODES]
-    more = [f"nodes not shown: {len(names) - len(listed)}"] if listed != names else []
-    return ", ".join([*(_describe_change(name, before, after) for name in listed), *more])
+        shown_names = [name for name in names if before.get(name) != after.get(name)][:_MAX_NODES]
+    more = [f"nodes not shown: {len(names) - len(shown_names)}"] if shown_names != names else []
+    return ", ".join([*(_describe_change(name, before, after) for name in shown_names), *more])
 
 
 def _describe_change(name: str, before: Json, after: Json) -> str:
