@@ -1,4 +1,8 @@
-"""The table of `swarmd whatif --any-down`.  Pure."""
+"""Formats the table of `swarmd whatif --any-down`: what each host's failure would cost.  Pure.
+
+Each host has a list of *effects*, one for each affected service.  An effect's *outcome* says what
+becomes of the service's tasks; see `_DURATIONS`.  A slot is one replica, such as `db.1`.
+"""
 
 import re
 from collections.abc import Iterator, Sequence

@@ -1,4 +1,8 @@
-"""The paragraph of `status` for one incident: what happened, whether to act, and the next steps."""
+"""Formats one incident for `swarmd status`: what happened, whether to act, and the next steps.
+
+An *incident* is a problem that no other problem has caused.  Its *effects* are the problems that it
+has caused.
+"""
 
 import re
 from collections.abc import Iterator, Sequence
@@ -41,13 +45,13 @@ def _describe_effect(effect: Json) -> str:
 
 
 def format_headline(problem: Json, remark: str = "") -> str:
-    """Say what happened, with the remark, and whether to act if the manager has said so."""
+    """Return the problem's title, followed by `remark` and any verdict on whether to act."""
     verdict = f". {problem['Verdict']}." if problem.get("Verdict") else ""
     return one_line(_reword(f"{problem['Title']}{remark}{verdict}"))
 
 
 def _list_steps(problem: Json, effects: Sequence[Json]) -> list[str]:
-    """Return a line for each step, and one for the problem's command unless a step has it."""
+    """Return a line for each suggested step, and for the problem's `Command` if no step has it."""
     own_steps = _read_advice(problem).steps
     effect_commands = (
         step for effect in effects for step in _read_advice(effect).steps if step.args

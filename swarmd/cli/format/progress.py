@@ -86,6 +86,7 @@ def progress(service: Json, tasks: Sequence[Json], nodes: Sequence[Json]) -> Pro
     state = status.get("State", "")
     message = status.get("Message", "")
     canary_lines = (Line("canary", status["Trial"]),) if status.get("Trial") else ()
+    # A canary waits either for the leader's automatic verdict, or for the user's promotion.
     if status.get("Awaits") == "verdict":
         return Progress((Line("update", message), *canary_lines), is_done=False)
     if status.get("Awaits") == "promotion":
@@ -103,12 +104,11 @@ def progress(service: Json, tasks: Sequence[Json], nodes: Sequence[Json]) -> Pro
         )
     else:
         task_progress = _global_progress(tasks, live_nodes, is_rolling_back=is_rolling_back)
-    if state == "rollback_started":  # the last line has the warning
+    if state == "rollback_started":  # The warning is shown once the rollback has ended.
         message = message.partition("; warning: ")[0]
     rollback_lines = (Line("rollback", message),) if is_rolling_back and message else ()
-    is_done = (
-        task_progress.is_done or _has_finished(service["Spec"], tasks)
-    ) and state not in _UPDATING
+    are_tasks_done = task_progress.is_done or _has_finished(service["Spec"], tasks)
+    is_done = are_tasks_done and state not in _UPDATING
     is_rolled_back = is_done and is_rolling_back
     warning_lines = (
         (Line("update", message),) if state == "completed" and "; warning: " in message else ()
@@ -134,7 +134,10 @@ def run_progress(service: Json, tasks: Sequence[Json], run: int) -> Progress:
 
 
 def given_up(service: Json, tasks: Sequence[Json]) -> list[Json]:
-    """Return the failed tasks that nothing will replace, once all other replicas run or completed."""
+    """Return the failed tasks that will not be restarted.
+
+    The result is empty until every other replica runs or has completed.
+    """
     mode = service["Spec"]["Mode"].get("Replicated")
     if mode is None or (service.get("UpdateStatus") or {}).get("State") in _UPDATING:
         return []
@@ -246,9 +249,9 @@ def _group_tasks(tasks: Sequence[Json], key: str) -> dict[int | str, list[Json]]
 
 
 def _by_node(tasks: Sequence[Json]) -> dict[int | str, list[Json]]:
-    """Group the tasks by node, without nodes where the swarm stopped the task and made no other.
+    """Group the tasks by node, leaving out nodes whose task the swarm stopped and did not replace.
 
-    Those are down, drained or no longer meet the constraints.
+    Such nodes are down, drained, or no longer meet the service's constraints.
     """
     return {
         node: slot

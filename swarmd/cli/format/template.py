@@ -50,7 +50,8 @@ class Template:
     def header(self, names: Mapping[str, object]) -> str:
         """Render a table's header; functions that transform values leave column names unchanged.
 
-        A name is not valid everywhere that a value is, so on an error this returns the text so far.
+        A template that works on a cell's value may fail on the column's name.  In that case, the
+        text that was rendered up to the error is returned.
         """
         parts: list[str] = []
         try:
