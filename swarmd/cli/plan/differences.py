@@ -1,4 +1,8 @@
-"""What `stack plan` and `--dry-run` print: objects, their fields, their tasks.  Pure."""
+"""Formats the plan that `stack plan` and `--dry-run` print.  Pure.
+
+A *difference* is the forecast for one object: its action, its changed fields, and the tasks that
+would stop or start.  A task's `Before` and `After` are the host names of its old and new node.
+"""
 
 import difflib
 import itertools

@@ -1,4 +1,8 @@
-"""Prints a project's plan, warnings and progress: briefly, or with --verbose in the swarm's terms."""
+"""Prints a Compose project's plan, warnings and progress.
+
+By default the output is brief, and uses the names from the Compose file, such as `db`.  With
+`--verbose` it uses the swarm's own names, such as `shop_db`.
+"""
 
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
