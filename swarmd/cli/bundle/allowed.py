@@ -1,8 +1,9 @@
-"""The fields of each answer that may go into a bug report.  Pure.
+"""Lists the fields of each API response that may go into a bug report.  Pure.
 
-A shape is an allowlist: it maps each permitted field of an object to that field's own shape, or to
-a function that redacts the value.  The shape of a list is that of its items.  A field that a later
-engine or swarmd adds stays out until it is listed here.
+A *shape* is an allowlist: it maps each permitted field of an object to that field's own shape, or
+to a function that redacts the value.  The shape of a list is the shape of its items.  A field that
+a later engine or swarmd adds stays out until it is listed here.  A `Gist` redacts free text: it
+keeps known phrases and names, and puts `GAP` in place of the rest.
 """
 
 import re
@@ -61,7 +62,7 @@ def _describe_count(values: Any) -> str:
 
 
 def _redact_labels(labels: Json) -> Json:
-    """Keep only the stack's name, and swarmd's settings with those values that are plain."""
+    """Keep the stack's name and swarmd's own labels, but redact any value that is not simple."""
     settings = {
         name: text if _PLAIN_SETTING.fullmatch(text) else GAP
         for name, text in labels.items()
@@ -248,9 +249,9 @@ def problem(gist: Gist) -> Shape:
 
 
 def doctor(gist: Gist) -> Shape:
-    """Return the shape of the doctor's report.
+    """Return the shape of the report of `swarmd doctor`.
 
-    A finding keeps its full text only if the daemon says that it quotes nothing.
+    A finding keeps its full text only if the daemon says that the text quotes no outside data.
     """
 
     def finding(entry: Json) -> Any:

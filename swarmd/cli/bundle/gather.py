@@ -1,4 +1,8 @@
-"""Collects the parts of a bug report from the daemon.  A missing part is noted and skipped."""
+"""Collects the parts of a bug report from the daemon.  A missing part is noted and skipped.
+
+Each response is filtered by an allowlist of fields, its *shape* in `allowed`.  Free text goes
+through `Gist`, which keeps only known phrases and names.
+"""
 
 import json
 import re
@@ -125,7 +129,7 @@ class _Report:
             content = allowed.kept(request(), shape)
         except (SwarmError, OSError) as error:
             if isinstance(error, ApiError) and error.status in (401, 403):
-                raise  # a report without the logs would look complete enough to be sent
+                raise  # The user lacks rights, and might send an incomplete report unawares.
             self.missing[name] = _describe_error(error)
             return None
         self._write(name, about, json_text(content, indent=1) + "\n")
