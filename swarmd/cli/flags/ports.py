@@ -11,7 +11,7 @@ _MAX_PORT = 65535
 
 
 def ports(text: str) -> list[Json]:
-    """Return the port configs of one `--publish`.  `port_addresses.to_label` finishes them.
+    """Return the port configs of one `--publish`.  Each may still have a `HOST_IP` entry.
 
     Raises:
         InvalidArgumentError: the text has neither the short nor the long syntax.

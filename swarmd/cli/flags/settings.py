@@ -1,4 +1,8 @@
-"""The flags of the `swarmd.*` settings, made from their table, and the labels that they write."""
+"""Builds the flags for swarmd's own settings, and converts their values to `swarmd.*` labels.
+
+Each setting, such as `--sticky`, is stored as a label of a service, a container or the swarm.  The
+table `SETTINGS` defines them all.
+"""
 
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
