@@ -35,7 +35,7 @@ def write_sections(
         with formatter.section(heading):
             formatter.write_dl([(f"swarmd {words}", use) for words, use in uses.items()])
     if summaries:
-        _write_examples(ctx, formatter)  # help2man takes all that follows them for examples
+        _write_examples(ctx, formatter)  # Last: help2man treats all later text as examples.
         formatter.write(f"\nRun '{ctx.command_path} COMMAND --help' for more about a command.\n")
 
 
