@@ -37,7 +37,7 @@ _AFTER_NODE = r", on (\S+|'[^']*'): \Z"
 
 
 def address_advice(swarm: str) -> None:
-    """Let the running command's advice name this swarm, until `restore_streams`."""
+    """Add `--swarm NAME` to each suggested command that is printed, until `restore_streams`."""
     ctx = click.get_current_context().find_root()
     assert isinstance(ctx.command, click.Group)
     words = {*ctx.command.list_commands(ctx), *_PROJECT_FLAGS} - _LOCAL_COMMANDS
@@ -55,7 +55,7 @@ def restore_streams() -> None:
 
 
 class _AdviceStream:
-    """A text stream that adds the flag between `swarmd` and any of `words`."""
+    """A text stream that inserts `--swarm NAME` between `swarmd` and any of `words`."""
 
     def __init__(
         self, original: TextIO, swarm: str, words: Collection[str], *, may_carry_data: bool

@@ -1,4 +1,7 @@
-"""Lines of progress.  A terminal redraws them in place; elsewhere a line is printed when it changes."""
+"""Displays lines of progress while a command waits.
+
+On a terminal, the lines are redrawn in place.  Elsewhere, a line is printed each time it changes.
+"""
 
 import os
 import sys

@@ -40,7 +40,7 @@ _WITHOUT_LEADER = NextStep("see which managers are missing, and how to go on", (
 _TRUE = ("1", "t", "T", "true", "TRUE", "True")
 _FALSE = ("0", "f", "F", "false", "FALSE", "False")
 
-#: The flags that name a project, by their parameters' names.
+#: The Compose flags that select a project, by the names of their click parameters.
 _PROJECT_FLAGS = {
     "file": "-f",
     "project_name": "-p",
@@ -230,12 +230,12 @@ def _merge_project_flags(ctx: click.Context) -> None:
 
 
 def _add_project_flags(step: NextStep, flags: Mapping[str, Any]) -> NextStep:
-    """Let an advised `up` or `down` find the same files and project as the refused command."""
+    """Add the user's Compose flags to a suggested `up` or `down`, so it finds the same project."""
     step = step._replace(then=tuple(_add_project_flags(part, flags) for part in step.then))
     match step.args:
         case ("swarmd", "up" | "down" as verb, *rest):
-            skipped = (*rest, "--profile") if verb == "down" else rest
-            return step._replace(args=("swarmd", verb, *_format_flags(flags, skipped), *rest))
+            skipped_flags = (*rest, "--profile") if verb == "down" else rest
+            return step._replace(args=("swarmd", verb, *_format_flags(flags, skipped_flags), *rest))
     return step
 
 
@@ -252,10 +252,10 @@ def _format_flags(flags: Mapping[str, Any], skipped: Sequence[str] = ()) -> list
 
 
 def _add_to_refused_command(step: NextStep, ctx: click.Context) -> NextStep:
-    """Turn an advised `up --ignore-node` into the refused command with that flag.
+    """Turn a suggested `up --ignore-node NODE` into the user's command line plus that flag.
 
-    A plain `up` would drop its other flags, such as --take-over or --dry-run.  The words of an app
-    or a repository may hold a password, so they are not printed.
+    A plain `up` would drop the user's other flags, such as --take-over or --dry-run.  The command
+    line of an app or of `up --git` may hold a password, so there the advice only names the flag.
     """
     match step.args:
         case ("swarmd", "up", *_, "--ignore-node" as flag, node) if "ignore_node" in ctx.params:

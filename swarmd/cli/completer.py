@@ -68,7 +68,7 @@ def read(root: LazyGroup, words: Sequence[str]) -> Typed | None:
 
 
 def expected(typed: Typed, incomplete: str) -> Expected:
-    """Return the possible completions of `incomplete`."""
+    """Return the possible completions of `incomplete`, the word that the user is typing."""
     command = typed.command
     if typed.flag is not None:
         return _complete_value(typed.flag)

@@ -93,7 +93,7 @@ _GROUPS = {
     "resolver": ("swarmd.cli.commands.background:resolver", ""),
 }
 
-#: In all of these tables, an entry without help is a hidden alias.
+#: In all of these tables, an entry with an empty description is hidden from the help.
 swarm = LazyGroup(
     "swarm",
     {

@@ -1,4 +1,4 @@
-"""The credentials of `docker login`, for the agents' pulls."""
+"""Reads the credentials of `docker login`, so that nodes can pull a service's private image."""
 
 import base64
 import json
@@ -21,7 +21,7 @@ def auth_header(image: str) -> dict[str, str]:
 
     Raises UnavailableError if they cannot be read, as when the program that keeps them is missing.
     """
-    if image.startswith(BUILT):  # no registry has it
+    if image.startswith(BUILT):  # An image that `swarmd up` has built is in no registry.
         return {}
     from docker import auth, errors  # noqa: PLC0415 - 150 ms, and only wanted with --with-registry-auth
 

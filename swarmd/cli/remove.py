@@ -1,4 +1,4 @@
-"""What the `rm` commands share."""
+"""The loop that all `rm` commands share: it goes on after a failure, and reports at the end."""
 
 from collections.abc import Callable, Iterable
 

@@ -119,9 +119,8 @@ def _find_nearest(typed: str, known: Collection[str]) -> list[str]:
     fewest_edits = min(distances.values(), default=max_edits + 1)
     if fewest_edits > max_edits or fewest_edits >= len(typed):
         return []
-    return sorted(name for name, edits in distances.items() if edits == fewest_edits)[
-        :_MAX_SUGGESTIONS
-    ]
+    nearest_names = sorted(name for name, edits in distances.items() if edits == fewest_edits)
+    return nearest_names[:_MAX_SUGGESTIONS]
 
 
 def _find_by_parts(typed: str, known: Collection[str]) -> list[str]:

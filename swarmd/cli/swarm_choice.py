@@ -1,4 +1,9 @@
-"""Decides which swarm a command goes to: by a flag, a variable, its project's pin, or the default."""
+"""Decides which swarm a command goes to.
+
+The user chooses by `--host` or `--swarm`, or by their environment variables.  A project's Compose
+files may also have a *pin*: the names of the swarms to which the project may be deployed.  The
+user's choice must agree with the pin.  Without a choice or a pin, the default swarm is used.
+"""
 
 from functools import cached_property
 from typing import TYPE_CHECKING, NamedTuple
@@ -35,7 +40,7 @@ SWARM_OPTION = click.Option(
 
 
 class PinError(InvalidArgumentError):
-    """The command cannot go where its project is pinned."""
+    """The command cannot go to a swarm that the project's files name."""
 
 
 class _Choice(NamedTuple):
@@ -136,15 +141,15 @@ class _UserSession(Session):
     def _select(self, pin: "Pin") -> tuple[str, ...]:
         """Check the user's choice against the pin, and return the names of the swarms to use.
 
-        If the user named a host of a pinned swarm, there are no names, because that host is used.
-        Raises PinError.
+        If the user named a host that belongs to a pinned swarm, the result is empty, because the
+        session stays with that host.  Raises PinError.
         """
-        source, host, chosen = self._choice
-        names = (chosen or pin.swarms) if host is None else ()
+        source, host, chosen_swarms = self._choice
+        names = (chosen_swarms or pin.swarms) if host is None else ()
         try:
             for name in names:
                 open_host(name, print_note)
-            outside_pin = [name for name in chosen if name not in pin.swarms]
+            outside_pin = [name for name in chosen_swarms if name not in pin.swarms]
             if host is not None and not any(map(self._is_host_in, pin.swarms)):
                 outside_pin = [host]
         except SwarmError as error:
@@ -157,6 +162,7 @@ class _UserSession(Session):
         return names
 
     def _is_host_in(self, name: str) -> bool:
+        """Whether this session's host belongs to the swarm that is stored under `name`."""
         record = read_record(name)
         if self.host == record["Host"]:
             return True

@@ -34,31 +34,31 @@ def wait_on_service(
 
     Raises:
         PreconditionError: its tasks fail, the update or the rollback was paused, or the update
-            was rolled back without `is_rollback`.  Docker's client calls the last a success.
+            was rolled back without `is_rollback`.  Docker's client treats a rollback as success.
     """
     display = Display(is_quiet=is_quiet)
     advice = f"Operation continuing in background.\nUse `swarmd service ps {service_id}` to check progress."
-    query: dict[str, str] = {}
+    verdict_query: dict[str, str] = {}
 
     def fetch() -> tuple[Json, Progress]:
         # Fetch the verdict before the tasks.  Otherwise the last drawing could show tasks that
         # still start, although the verdict says that they run.
-        verdict = _fetch_verdict(client, service_id, query) if run is None else None
+        verdict = _fetch_verdict(client, service_id, verdict_query) if run is None else None
         service_and_progress = _fetch_progress(client, service_id, run, verdict)
         if is_release and verdict:
-            query["since"] = str(verdict["Version"])
+            verdict_query["since"] = str(verdict["Version"])
         return service_and_progress
 
     try:
-        for service, current in poll(fetch, advice=advice):
-            display.warn(service["Spec"]["Name"], current.warnings)
-            _show(display, service_id, current, is_job="JobStatus" in service)
-            if current.is_done:
+        for service, current_progress in poll(fetch, advice=advice):
+            display.warn(service["Spec"]["Name"], current_progress.warnings)
+            _show(display, service_id, current_progress, is_job="JobStatus" in service)
+            if current_progress.is_done:
                 break
     except KeyboardInterrupt:
         display.message(advice)
         raise
-    if current.is_rolled_back and not is_rollback:
+    if current_progress.is_rolled_back and not is_rollback:
         raise PreconditionError(
             "the update failed and was rolled back: the service runs as before. To see why: "
             f"swarmd service ps {service['Spec']['Name']}"
@@ -76,24 +76,24 @@ def _fetch_progress(
         tasks = client.list("/tasks", filters(service_filter))
         return service, _add_run_warnings(run_progress(service, tasks, run), tasks, run)
     tasks = client.list("/tasks", filters({**service_filter, "_up-to-date": ["true"]}))
-    drawn = progress(service, tasks, client.list("/nodes"))
+    task_progress = progress(service, tasks, client.list("/nodes"))
     if verdict and "JobStatus" not in service:
-        judged = _apply_verdict(drawn, verdict, service["Spec"]["Name"])
-        return service, replace(judged, warnings=tuple(verdict.get("EngineWarnings", ())))
+        final_progress = _apply_verdict(task_progress, verdict, service["Spec"]["Name"])
+        return service, replace(final_progress, warnings=tuple(verdict.get("EngineWarnings", ())))
     if failed_tasks := given_up(service, tasks):
         _raise_unless_replaced(
             service, failed_tasks, client.list("/tasks", filters(service_filter))
         )
     if "JobStatus" in service:
-        drawn = _add_run_warnings(drawn, tasks, run_of(service["JobStatus"]))
-    return service, drawn
+        task_progress = _add_run_warnings(task_progress, tasks, run_of(service["JobStatus"]))
+    return service, task_progress
 
 
-def _add_run_warnings(drawn: Progress, tasks: Sequence[Json], run: int) -> Progress:
-    """Take a job's warnings from its tasks, because those may have ended since the verdict."""
+def _add_run_warnings(task_progress: Progress, tasks: Sequence[Json], run: int) -> Progress:
+    """Take the warnings of a job's run from its tasks, which may have ended since the verdict."""
     statuses = (task["Status"] for task in tasks if run_of(task) == run)
     texts = {text for status in statuses for text in status.get("Warnings", ())}
-    return replace(drawn, warnings=tuple(sorted(texts)))
+    return replace(task_progress, warnings=tuple(sorted(texts)))
 
 
 def _fetch_verdict(client: Client, service_id: str, query: Mapping[str, str]) -> Json | None:
@@ -106,22 +106,29 @@ def _fetch_verdict(client: Client, service_id: str, query: Mapping[str, str]) ->
         return None
 
 
-def _apply_verdict(drawn: Progress, verdict: Json, name: str) -> Progress:
-    """Combine the drawn progress with the leader's verdict, and keep Docker's words where they fit."""
+def _apply_verdict(task_progress: Progress, verdict: Json, name: str) -> Progress:
+    """Take the lines from the tasks' progress, and the outcome from the leader's verdict.
+
+    If `task_progress` has a notice or an error, that text is preferred, because it is Docker's.
+    """
     text = one_line(verdict["Text"])
     if verdict.get("IsSuperseded"):
         error = f"this version was superseded by a later change of {name}. To see it: swarmd history {name}"
-        return Progress(drawn.lines, is_done=False, error=error)
+        return Progress(task_progress.lines, is_done=False, error=error)
     match verdict["State"]:
         case "done":
-            return Progress(drawn.lines, is_done=True, is_rolled_back=verdict["IsRolledBack"])
+            return Progress(
+                task_progress.lines, is_done=True, is_rolled_back=verdict["IsRolledBack"]
+            )
         case "waiting":
-            return Progress(drawn.lines, is_done=True, notice=drawn.notice or f"{name}: {text}")
+            return Progress(
+                task_progress.lines, is_done=True, notice=task_progress.notice or f"{name}: {text}"
+            )
         case "failed":
             error = f"{name} failed: {text}. To see more: swarmd service ps {name}"
-            return Progress(drawn.lines, is_done=False, error=drawn.error or error)
+            return Progress(task_progress.lines, is_done=False, error=task_progress.error or error)
         case _:
-            return Progress(drawn.lines, is_done=False)
+            return Progress(task_progress.lines, is_done=False)
 
 
 def _show(display: "Display", service_id: str, current: Progress, *, is_job: bool) -> None:
@@ -133,7 +140,7 @@ def _show(display: "Display", service_id: str, current: Progress, *, is_job: boo
         display.message(one_line(current.notice))
     elif current.is_done and not is_job:
         display.message(f"verify: Service {service_id} converged")
-    elif current.is_done and current.lines:  # a job that awaits its run has none
+    elif current.is_done and current.lines:  # A job that has not run yet has no lines.
         display.message("job complete")
 
 
@@ -155,7 +162,7 @@ def _raise_unless_replaced(
 
 
 class Display:
-    """A board in the style of Docker's client: each line has a name, and stays once it is shown."""
+    """Displays progress as Docker's client does: each line has a name, and stays once shown."""
 
     def __init__(self, *, is_quiet: bool) -> None:
         self._board = Board(is_quiet=is_quiet)
