@@ -3,7 +3,10 @@
     text → documents → normal form (reader) ┐
     text → ...                              ┴→ merged (include) → without inactive profiles
 
-Nothing here reads a file or the environment: both come in as arguments.
+The *model* is the merged content of the files.  *Translation* rewrites the keys that Compose
+honours and `docker stack deploy` ignores, such as `privileged`, into what a swarm understands.  A
+*note* tells the user of a key that has no effect.  Nothing here reads a file or the environment:
+both come in as arguments.
 """
 
 import copy
@@ -33,20 +36,21 @@ from swarmd.model.containers.grants import allow_flags
 
 DEFAULT_VERSION = "3.13"
 _VERSIONS = ("2", *(f"2.{minor}" for minor in range(5)), *(f"3.{minor}" for minor in range(14)))
-_PROFILES = "deployed only with --profile NAME"
+_DISABLED_PROFILE_NOTE = "deployed only with --profile NAME"
 
 
 @dataclass(frozen=True, slots=True)
 class Loaded:
     """The merged model of all files, with its notes and source documents."""
 
+    #: The merged files after translation. This is what is deployed.
     model: Model
     #: The notes on what has no effect, ordered by file and line.
     notes: tuple[Note, ...]
     documents: tuple[Document, ...]
     #: the client's variables, from which secrets and configs may come
     environment: Mapping[str, str] = field(repr=False)
-    #: the model before translation, as `stack config` prints it
+    #: The merged files before translation, as `stack config` prints them.
     written: Model
     #: For each service, what each of its translated keys became.
     moved: Mapping[str, Mapping[str, str]]
@@ -59,7 +63,7 @@ class Loaded:
 
     @property
     def is_compose(self) -> bool:
-        """Whether the files have Compose's meaning."""
+        """Whether the files were read as `docker compose` reads them, and not as a stack."""
         return self.documents[0].is_compose
 
     def place(self, *path: str | int) -> Place:
@@ -185,6 +189,7 @@ def within_grants(loaded: Loaded, node_grants: Callable[[], Sequence[Collection[
     Docker runs these services without that access.  Requesting it would replace their running tasks
     by tasks that stay pending.  In Compose's dialect, such a key raises ComposeError instead.
 
+    A grant is a node's permission for one kind of host access, such as privileged containers.
     `node_grants` returns the grants of each node.  It is called only if a service needs a grant.
     """
     services = dict(loaded.model["services"])
@@ -200,7 +205,8 @@ def within_grants(loaded: Loaded, node_grants: Callable[[], Sequence[Collection[
         all_grants = dict.fromkeys(grant for grants in denied.values() for grant in grants)
         for key, grants in denied.items():
             at = loaded.place("services", name, *key.split("."))
-            # A refusal hides the service's other keys, so it names their grants too.
+            # In Compose's dialect the first denied key raises, so its error names the grants that
+            # all of the service's keys lack.
             flags = allow_flags(all_grants if loaded.is_compose else grants)
             remedy = f"start swarmd on a node with {flags}, then deploy again"
             if loaded.is_compose:
@@ -255,7 +261,9 @@ def _collect_notes(
     note on `platform`, because the build honours that key.
     """
     for name in left_out:
-        _find_place(documents, ("services", name, "profiles")).note(Severity.LEFT_OUT, _PROFILES)
+        _find_place(documents, ("services", name, "profiles")).note(
+            Severity.LEFT_OUT, _DISABLED_PROFILE_NOTE
+        )
     left_out_names = set(left_out)
     notes = [
         note

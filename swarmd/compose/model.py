@@ -2,8 +2,9 @@
 
 The model is what `stack config` prints, so it uses long syntax, and durations (`1m30s`) and sizes
 (`"67108864"`) are canonical text.  It still contains the keys without effect, but these types omit
-them.  Any key may be absent, because zero values are left out.  They are kept only where zero
-differs from an absent value, and in Compose's dialect.
+them.  Any key may be absent, because zero values are left out.  A zero is kept only where it
+differs from an absent value, or if the files are read in *Compose's dialect*: as `docker compose`
+reads them, and not as `docker stack deploy` does.
 """
 
 from typing import TypeAlias, TypedDict
@@ -46,7 +47,7 @@ class TmpfsOptions(TypedDict, total=False):
     mode: int
     #: The only option is `exec`, which comes from the service's key `tmpfs`.
     options: list[str]
-    #: In Compose's dialect, whether that key gives a `uid` or `gid` other than root's.
+    #: In Compose's dialect, whether `tmpfs` gives a `uid` or `gid` other than root's.
     has_owner: bool
 
 

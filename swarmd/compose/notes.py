@@ -1,6 +1,7 @@
-"""Defines the notes that tell what swarmd does not do as a Compose file says, and why.
+"""Defines the notes, which tell the user where swarmd does not follow a Compose file, and why.
 
-It also defines `Risk` and `Remark`, the two special kinds of line in a plan.
+A *plan* is the list of changes that `swarmd up` prints before it deploys.  Its lines are strings.
+This module also defines two special kinds of line: `Risk` and `Remark`.
 """
 
 import re

@@ -1,4 +1,8 @@
-"""Reads the key that pins a project to named swarms, before anything is asked of a swarm."""
+"""Reads the key `x-swarmd-swarm`, which lists the only swarms that a project may be deployed to.
+
+The key is read apart from the rest of the files, because it is needed before any swarm is
+contacted.
+"""
 
 import re
 from collections.abc import Mapping

@@ -1,6 +1,9 @@
 """Notes where a stack file would mean something else to Compose, by reading it in both dialects.
 
 The notes name keys and variables, and never their values, which may be passwords.
+
+A *dialect* is one way to read a Compose file: as `docker stack deploy` does, or as Docker Compose
+and `swarmd up` do.  Here `loaded` is the stack's reading, and `compose_reading` is Compose's.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -51,20 +54,22 @@ def with_differences(loaded: Loaded, as_compose: Callable[[], Loaded]) -> Loaded
 
 
 def _list_notes(loaded: Loaded, compose_reading: Loaded) -> Iterator[Note]:
-    # `written` is the project as its files state it.  `model` is its translation for the swarm.
-    stack_model: Mapping[str, Any] = loaded.written
-    compose_model: Mapping[str, Any] = compose_reading.written
+    # `written` is the merged content of the files.  `model` is that content after the keys that
+    # only Compose honours were translated for the swarm.
+    stack_as_written: Mapping[str, Any] = loaded.written
+    compose_as_written: Mapping[str, Any] = compose_reading.written
     for section in SECTIONS:
-        for name in sorted(stack_model[section].keys() & compose_model[section].keys()):
-            stack_entry = stack_model[section][name]
-            compose_entry = compose_model[section][name]
+        for name in sorted(stack_as_written[section].keys() & compose_as_written[section].keys()):
+            stack_entry = stack_as_written[section][name]
+            compose_entry = compose_as_written[section][name]
             is_merged = _is_merged(loaded, section, name)
             for key in sorted((stack_entry.keys() | compose_entry.keys()) - _SKIPPED_KEYS):
                 if why := _explain_difference(
                     key, stack_entry.get(key), compose_entry.get(key), is_merged=is_merged
                 ):
                     yield loaded.place(section, name, key).remark(Severity.DIFFERENT, why)
-    for name, service in loaded.model["services"].items():
+    translated_services = loaded.model["services"]
+    for name, service in translated_services.items():
         deploy = service.get("deploy", {})
         ignores_restart_key = "restart_policy" in deploy or deploy.get("mode", "").endswith("-job")
         if service.get("restart") == "no" and not ignores_restart_key:
@@ -77,10 +82,10 @@ def _list_notes(loaded: Loaded, compose_reading: Loaded) -> Iterator[Note]:
 def _is_merged(loaded: Loaded, section: str, name: str) -> bool:
     """Return whether an entry is merged from several files or through `extends`."""
     path = (section, name)
-    # A file defines the entry if it has every part of the entry's path.
-    documents = [document for document in loaded.documents if document.depth(path) == len(path)]
-    is_extending = section == "services" and any(name in document.bases for document in documents)
-    return is_extending or len(documents) > 1
+    # `depth` counts how many leading keys of the path a file has.  The entry needs all of them.
+    defining_files = [file for file in loaded.documents if file.depth(path) == len(path)]
+    is_extending = section == "services" and any(name in file.bases for file in defining_files)
+    return is_extending or len(defining_files) > 1
 
 
 def _explain_difference(key: str, stack_value: Any, compose_value: Any, *, is_merged: bool) -> str:

@@ -1,4 +1,10 @@
-"""Translates `privileged`, `devices` and `gpus` to container options, which nodes must allow."""
+"""Translates `privileged`, `devices` and `gpus` to container options, which nodes must allow.
+
+A *grant* is a node's permission for such an option, which a flag gives when the daemon starts.  The
+parameter `one` is the `Translation` of the one service that is being translated.
+`one.written(key)` returns a key's unchecked value, and `one.leniently(key)` turns an error in that
+value into a note if the file is read as a stack.
+"""
 
 from collections.abc import Collection, Mapping, Sequence
 

@@ -1,4 +1,9 @@
-"""Translates the keys of version 2 files, and classic Swarm's rules in `environment`."""
+"""Translates the keys of version 2 files, and classic Swarm's rules in `environment`.
+
+The parameter `one` is the `Translation` of the one service that is being translated.
+`one.written(key)` returns a key's unchecked value, and `one.leniently(key)` turns an error in that
+value into a note if the file is read as a stack.
+"""
 
 import re
 from collections.abc import Callable, Mapping

@@ -1,4 +1,10 @@
-"""Translates the keys that name other services: `depends_on`, `volumes_from`, `network_mode`, `pid`, `ipc`."""
+"""Translates the keys that name other services.
+
+These are `depends_on`, `volumes_from`, `network_mode`, `pid` and `ipc`.  The parameter `one` is the
+`Translation` of the one service that is being translated.  `one.written(key)` returns a key's
+unchecked value, and `one.leniently(key)` turns an error in that value into a note if the file is
+read as a stack.
+"""
 
 import graphlib
 import itertools

@@ -1,7 +1,9 @@
 """Holds one service while the keys that Docker's stack command ignores are translated.
 
-Docker deploys a file no matter what most of these keys contain.  So in a stack, a value that cannot
-be translated is left out with a note.  In Compose's dialect, it is an error.
+A file is read either as a stack, like `docker stack deploy` does, or in *Compose's dialect*, like
+`docker compose` does.  Docker deploys a stack no matter what most of these keys contain.  So in a
+stack, a value that cannot be translated is left out with a note to the user.  In Compose's dialect,
+such a value is an error.
 """
 
 from collections.abc import Callable, Iterator

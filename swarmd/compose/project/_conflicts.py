@@ -1,4 +1,10 @@
-"""Says why two paths of one tree do not show the same files, with their lines and a remedy."""
+"""Builds the errors and notes for nested mounted paths that would not show the same files.
+
+A `Tree` is one mounted path with the mounted paths that are nested in it, such as `./data` with
+`./data/logs`.  Normally the outermost path becomes a volume, and the inner paths are *parts*, that
+is subpaths, of it.  The messages here say why that is not possible, with the lines of the mounts
+and a remedy.
+"""
 
 import posixpath
 import shlex

@@ -1,6 +1,7 @@
 """Finds where data is and chooses its node on the client, because managers before 0.6 cannot.
 
-No other part of a plan reads the nodes' labels of homes and old copies.
+Node labels record which node is a service's *home*, the node with its data, and which nodes have
+old copies of that data.  No other part of planning a deployment reads those labels.
 """
 
 from collections import defaultdict

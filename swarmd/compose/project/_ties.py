@@ -1,4 +1,9 @@
-"""Tells whether services can stay with a volume on one node, and mount a subpath of it."""
+"""Tells whether services can stay with a volume on one node, and mount a subpath of it.
+
+A local volume exists on one node, so it *ties* the services that mount it to that node, which is
+their *home*.  Some settings, such as the global mode, rule out a single home.  A `Use` is one mount
+of one service.
+"""
 
 import functools
 from collections.abc import Iterable, Sequence
@@ -31,15 +36,17 @@ class Ties:
     def __init__(self, stack: str, swarm: Swarm) -> None:
         self._stack = stack
         self._swarm = swarm
-        #: The cached result of `_find_key_against_home` for each service.
-        self._keys_against_home: dict[str, str] = {}
+        #: The cached result of `_find_key_that_prevents_home` for each service.
+        self._preventing_key_by_service: dict[str, str] = {}
 
     def explain_mobility(self, uses: Iterable[Use]) -> Obstacle | None:
         """Return why one of these services has no single home, or None if each has one."""
         for use in uses:
-            if use.name not in self._keys_against_home:
-                self._keys_against_home[use.name] = _find_key_against_home(use.service)
-            if key := self._keys_against_home[use.name]:
+            if use.name not in self._preventing_key_by_service:
+                self._preventing_key_by_service[use.name] = _find_key_that_prevents_home(
+                    use.service
+                )
+            if key := self._preventing_key_by_service[use.name]:
                 return Obstacle(f"{use.name} cannot stay with a volume", f"remove its {key}")
         return None
 
@@ -88,7 +95,7 @@ def is_spread(service: model.Service) -> bool:
     return deploy.get("replicas", 1) > 1 or is_autoscaled(labels) or bool(labels.get(CANARY))
 
 
-def _find_key_against_home(service: model.Service) -> str:
+def _find_key_that_prevents_home(service: model.Service) -> str:
     """Return the key that keeps a service from having one home, or "" if there is none."""
     deploy = service.get("deploy", {})
     labels = deploy.get("labels", {})

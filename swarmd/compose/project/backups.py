@@ -1,4 +1,4 @@
-"""Words what the plan of `swarmd up` says about scheduled backups."""
+"""Tells the user of `swarmd up` which services a scheduled backup will stop."""
 
 from collections.abc import Iterator, Mapping
 
@@ -14,7 +14,8 @@ def describe_backup_stops(
 ) -> Iterator[str]:
     """Yield a line for each group of services that is stopped during its scheduled backups.
 
-    Services that share a home are backed up together, with the settings of the home's owner.
+    Services with the same label `SHARED_HOME` keep their data on one node.  They are backed up
+    together, with the settings of their *owner*, the service that the label names.
     """
     labels = {name: spec["Labels"] for name, spec in {**deployed, **specs.services}.items()}
     owners = {name: labels[name].get(SHARED_HOME) or name for name in labels}

@@ -1,8 +1,9 @@
 """Decides which of a project's paths stay bind mounts, and where those are.
 
-The files give such a path as the client sees it, which may differ from its path on the node.  At a
-take-over, the node and the path on it are read from Compose's container.  Later deployments read
-them from the deployed service.
+The files give such a path as it is on the *client*, the machine that runs `swarmd up`.  The path on
+the node may differ.  At a *take-over*, which moves a project from Docker Compose into the swarm,
+the node and the path on it are read from Compose's container.  Later deployments read both from the
+deployed service.
 """
 
 import copy

@@ -1,7 +1,9 @@
 """Rewrites a project's mounts as `layout` has decided, so that none needs the client's machine.
 
-An upload is a config for each file, or a secret if that is not world-readable.  It is read-only, so
-a write fails and is not lost.  An anonymous volume gets a name, because it has to outlast its task.
+The *client* is the machine that runs `swarmd up`.  Each of its mounted paths becomes a volume or an
+*upload*.  An upload has a config for each file, or a secret if the file is not world-readable.  An
+upload is read-only, so a write to it fails instead of being lost silently.  An anonymous volume
+gets a name, because it has to outlast its task.
 """
 
 import copy

@@ -1,8 +1,9 @@
 """Keeps a project's services with their data, and with one another where they share it.
 
-The services that share a local volume or a directory of the node form a *group*.  Its members get
-one `swarmd.shared-home`.  The leader chooses its node, by `model.storage.home_choice`, and this
-module asks for that choice, and puts a refusal into words.
+The services that share a local volume or a directory of the node form a *group*.  All members get
+the same label `swarmd.shared-home`, so they run on one node, the group's *home*.  The leader chooses
+that node (see `model.storage.home_choice`).  This module asks the leader for its choice, and explains
+to the user why no node fits if the leader refuses.
 """
 
 import posixpath

@@ -1,4 +1,8 @@
-"""Tells how the deployed services mount a project's paths, so that a plan can leave that as it is."""
+"""Tells how the deployed services mount a project's paths, so that a deployment can keep that.
+
+A `Use` is one mount in the project's files.  A *part* is a subpath of a volume, and a *payload* is
+a secret or a config.
+"""
 
 from typing import NamedTuple
 

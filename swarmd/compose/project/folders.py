@@ -1,4 +1,9 @@
-"""For a project's folders that are stored as volumes, mounts the right version and finds the owner."""
+"""Mounts the files that the client has sent for a project's folders, and finds their owner.
+
+A mounted folder such as `./data` may become a volume in the swarm.  The *client*, which runs
+`swarmd up`, then sends the folder's files, and a *version* identifies the set of files that was
+sent.
+"""
 
 import copy
 import re

@@ -1,8 +1,11 @@
 """Decides what a service keeps of Compose's container after a take-over, and for how long.
 
-its host name, under which it may have filed its data    while it has one replica
-a preference for the node that has its image             until its image or replicas change
-copies of that image between nodes                       until its image changes, also after `down`
+A *take-over* moves a project that Docker Compose has run into the swarm.  `Origin` describes the
+containers that Compose has made.  A service inherits three things from its container:
+
+- It keeps the host name while it has at most one replica, because programs store data by host name.
+- It prefers the node that has its image, until the image or the number of replicas changes.
+- Nodes copy that image from one another until the image changes, even after `swarmd down`.
 """
 
 import copy

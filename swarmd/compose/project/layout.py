@@ -1,6 +1,9 @@
-"""Decides once for each tree of a project's paths whether it is sent, shared or kept as data.
+"""Decides how the paths that a project mounts, such as `./data`, get to the swarm's nodes.
 
-A tree is a mounted path together with the mounted paths that are nested in it.
+The paths are on the *client*, the machine that runs `swarmd up`.  An *upload* is a read-only copy
+of a path, made of one config or secret for each file.  A *payload* is a secret or config that the
+project's files declare.  A *tree* is a mounted path together with the mounted paths that are nested
+in it.  Each tree is decided once, and its paths are:
 
     kept as data   the outermost path becomes a volume
     shared         the paths inside it are *parts* of that volume, and are mounted as subpaths
@@ -86,7 +89,7 @@ def decide_layout(
 
 
 def _list_outer_trees(tree: Tree) -> list[Tree]:
-    """Return trees without mounts for the folders around a path, from the nearest one up."""
+    """Return a `Tree` without mounts for each parent folder of a path, the nearest first."""
     names = itertools.takewhile(lambda name: not name.endswith(".."), list_ancestors(tree.name))
     return [Tree(path, name) for path, name in zip(list_ancestors(tree.path), names, strict=False)]
 
@@ -100,7 +103,8 @@ class _Decider:
         self._layout = Layout()
         #: Maps a path to its holder: the outer folder whose volume already has the path's files.
         self._holders: dict[Tree, Tree] = {}
-        self._list_awaited = functools.cache(
+        #: Returns the names of the services that a service depends on, directly or not.
+        self._list_dependencies = functools.cache(
             lambda name: chosen(loaded, [name], with_dependencies=True) - {name}
         )
 
@@ -113,6 +117,7 @@ class _Decider:
                 folders[holder.path] = holder
         unmounted = [tree for tree in folders.values() if not tree.uses]
         roots = group_paths([*paths, *unmounted], self._holders)
+        # The paths of the outer folders whose volumes already have the files of inner paths.
         holders = {holder.path for holder in self._holders.values()}
         while roots:
             # Deciding on a tree may split off inner trees, which are decided in the next round.
@@ -188,7 +193,7 @@ class _Decider:
     def _find_profile(self, tree: Tree, holder: Tree) -> str:
         """Return a disabled profile that writes to this path in the volume of `holder`, or "".
 
-        Its service may mount the path itself, a path in it, or a folder around it.
+        The profile's service may mount the path itself, a path in it, or a folder around it.
         """
         writes = self._loaded.left_out_writes
         around = (path for path in list_ancestors(tree.path) if is_within(path, holder.path))
@@ -207,7 +212,7 @@ class _Decider:
                 if not self._facts.can_be_volume(root):
                     raise _conflicts.refuse_copy(self._loaded, tree, root)
                 return self._share(root, holders)
-        if self._takes_left_out_writes(root, is_costly):
+        if self._needs_volume_for_disabled_profile(root, is_costly):
             return self._share(root, holders)
         for tree in members:
             if self._facts.needs_volume(tree):
@@ -216,7 +221,7 @@ class _Decider:
                 self._send(tree)
         return []
 
-    def _takes_left_out_writes(self, root: Tree, is_costly: Callable[[], bool]) -> bool:
+    def _needs_volume_for_disabled_profile(self, root: Tree, is_costly: Callable[[], bool]) -> bool:
         """Return whether a path is a volume because a service of a disabled profile writes there.
 
         A path that has files on the client becomes a volume only once that service has been
@@ -406,10 +411,10 @@ class _Decider:
         return tree.path != root.path and is_expected
 
     def _awaits_writer(self, tree: Tree) -> bool:
-        """Return whether each service of a path starts after one that writes to a folder around it."""
+        """Return whether each service that mounts the path depends on a writer of an outer folder."""
         return all(
             any(not outer.writers.isdisjoint(awaited) for outer in tree.list_outer())
-            for awaited in (self._list_awaited(use.name) for use in tree.uses)
+            for awaited in (self._list_dependencies(use.name) for use in tree.uses)
         )
 
     def _add_volume(self, root: Tree, parts: Sequence[Tree], *, is_written: bool) -> None:

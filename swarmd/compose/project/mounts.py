@@ -1,6 +1,8 @@
 """Finds the paths of the client's machine that a project mounts, and names them and their volumes.
 
-`layout` decides what becomes of them, and `carry` writes that into the project.
+The *client* is the machine that runs `swarmd up`.  The nodes do not have its paths, so each path
+becomes a volume or an *upload*: a read-only copy, made of one config or secret for each file.
+`layout` decides which, and `carry` rewrites the project's mounts accordingly.
 """
 
 import hashlib
@@ -159,7 +161,11 @@ def find_uses(loaded: Loaded) -> dict[str, list[Use]]:
 
 
 def find_all_uses(loaded: Loaded) -> dict[str, list[Use]]:
-    """Return what `find_uses` does, and the paths in `BIND_KEY` that have no location yet."""
+    """Return the mounts of each path of the client's machine, including those in `BIND_KEY`.
+
+    A path in the project's folder is left out once it is known to be on a node (`is_on_node`), unless
+    it is written as a relative path.
+    """
     paths: dict[str, list[Use]] = {}
     folder = posixpath.normpath(loaded.folder)
     for use in list_uses(loaded):
@@ -173,7 +179,10 @@ def find_all_uses(loaded: Loaded) -> dict[str, list[Use]]:
 
 
 def find_covered(uses: Sequence[Use]) -> frozenset[str]:
-    """Return the relative paths in a folder at which each of its services has another mount."""
+    """Return the subpaths of a folder that other mounts hide from every service that mounts it.
+
+    For example, with `.:/app` and a volume at `/app/node_modules`, that is `node_modules`.
+    """
     return find_covered_by_path({"": uses})[""]
 
 
@@ -210,7 +219,7 @@ def list_ancestors(path: str) -> list[str]:
 
 
 def list_explicit_names(loaded: Loaded, stack: str) -> set[str]:
-    """Return the names that the files give by `name`, and from which no prefix may be cut."""
+    """Return the names that the files set with the key `name`, unless they equal the default."""
     model = loaded.model
     return {
         name

@@ -1,4 +1,11 @@
-"""Tells `layout` what the client and the swarm have at a single path, regardless of other paths."""
+"""Tells `layout` what the client and the swarm have at a single path, regardless of other paths.
+
+The *client* is the machine that runs `swarmd up`.  The parameter `tree` is one path that services
+mount, and `tree.uses` are those mounts.  `root` is the outermost mounted folder around it.  An
+*upload* is a read-only copy of a path, made of configs and secrets.  A *part* is a path that is
+mounted as a subpath of the volume of `root`.  `tree.is_payload` means that the path is the `file`
+of a secret or config.
+"""
 
 import functools
 import posixpath
@@ -45,6 +52,7 @@ _ON_A_NODE = (
 class Disk:
     """What the client's machine has.  Each function takes absolute paths."""
 
+    #: Reads the files at or below a path. Returns None if the path does not exist.
     look: Look
     is_file: Callable[[str], bool]
     #: Whether a file is private, which means that it holds variables that must be kept in a secret.
@@ -135,13 +143,13 @@ class PathFacts:
         return files
 
     def is_missing(self, tree: Tree) -> bool:
-        """Whether the client has nothing there."""
+        """Return whether the path does not exist on the client."""
         if tree.is_payload:
             return not self._disk.is_file(tree.path)
         return self._look(tree.path) is None
 
     def has_content(self, tree: Tree) -> bool:
-        """Whether the client has more there than placeholders."""
+        """Return whether the client has files at the path, other than `PLACEHOLDERS`."""
         if tree.is_payload:
             return self._disk.is_file(tree.path)
         if isinstance(self._look(tree.path), InvalidArgumentError):
@@ -195,8 +203,8 @@ class PathFacts:
     def has_own_volume(self, tree: Tree) -> bool:
         """Return whether a path has a volume of its own.
 
-        A file that was missing at an earlier deployment has left a folder's volume, which does not
-        count.
+        If a file was missing at an earlier deployment, it was taken for a folder and got a folder's
+        volume.  That volume does not count for the file.
         """
         if tree.is_payload or (self.is_file(tree) and not self.is_inside(tree)):
             return False
@@ -214,7 +222,7 @@ class PathFacts:
     def find_former_subpath(self, tree: Tree, root: Tree) -> tuple[Use, str] | None:
         """Return a mount at whose target a deployed service writes to another part of the volume.
 
-        That part's subpath comes with it, and is empty for the whole volume.
+        The second value is the subpath that the service writes to.  It is empty for the whole volume.
         """
         volume, subpath = self.locate(tree, root)
         for use in tree.uses:

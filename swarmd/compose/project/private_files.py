@@ -1,4 +1,8 @@
-"""Uploads a file as a secret, although the project's files would make it a config."""
+"""Turns a config into a secret if its file is private.
+
+A file is *private* if it holds variables that must be kept secret.  Anybody who may inspect a
+config can read its data, which is not so for a secret.
+"""
 
 import copy
 import posixpath

@@ -1,4 +1,10 @@
-"""Keeps a protected project's data in one unit, and gives new data the same protection."""
+"""Keeps a protected project's data in one unit, and gives new data the same protection.
+
+*Protection* is the set of labels for backups and mirrors that `swarmd protect` has put on the
+services.  A *group* is a set of services that share data.  A *unit* is one or more groups that are
+kept on one node, their *home*, and are backed up together.  The label `SHARED_HOME` names the
+service that owns the home.
+"""
 
 from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
@@ -37,7 +43,7 @@ def link_protected(
         name: labels[SHARED_HOME] for name, labels in protection.items() if SHARED_HOME in labels
     }
     sizes = Counter(homes.values())
-    # The homes are sorted so that a tie always goes to the same one.
+    # Sort the homes, so that the choice between two units of equal size is always the same.
     largest_home = max(sorted(sizes), key=lambda home: sizes[home], default="")
     largest_unit = [spec for name, spec in services.items() if homes.get(name) == largest_home]
     first_members: dict[str, str] = {}

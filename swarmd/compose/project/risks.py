@@ -1,4 +1,9 @@
-"""Describes the data that a deployment leaves behind, and the protections that it drops."""
+"""Describes the data that a deployment leaves behind, and the protections that it drops.
+
+The sentences become warnings in the plan that `swarmd up` prints.  Data is *protected* by backups
+or by a *mirror*, a copy on a second node.  A route's *guard* is a label that restricts access to
+it, such as a login.
+"""
 
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping

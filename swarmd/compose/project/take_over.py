@@ -1,6 +1,8 @@
 """Decides what becomes of the data of a project that Docker Compose has run on a node.
 
-A mount of a container corresponds to the mount of the same service at the same target.
+Moving such a project and its data into the swarm is called a *take-over*.  A mount of one of
+Compose's containers is matched with the mount that the project's files give the same service at the
+same target.
 """
 
 import posixpath

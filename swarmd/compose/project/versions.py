@@ -1,6 +1,7 @@
 """Decides the next version of a mounted folder, from the project's files and the volume's.
 
-A version lists the files that a client has sent to the folder's volume.  Services write to the
+A mounted folder such as `./data` may become a volume in the swarm.  A *version* lists the files
+that a *client*, a machine that runs `swarmd up`, has sent to that volume.  Services write to the
 volume too, so an update is a three-way merge.  Its base is the last version, and its two sides are
 the client's files (a `Scan`) and the volume's files.
 
