@@ -1,4 +1,8 @@
-"""Projects that are down between Docker Compose and the swarm.  Pure."""
+"""Finds the projects that are down because their handover has stalled.  Pure.
+
+A *handover* moves a project and its data from Docker Compose to the swarm, or back.  It stops the
+project on one side before it starts the project on the other.
+"""
 
 from collections.abc import Iterator
 

@@ -1,4 +1,9 @@
-"""Stacks that do not run the newest commit of their branch.  Pure."""
+"""Finds the stacks that do not run the newest commit of their Git branch.  Pure.
+
+A stack *follows* a branch if the swarm deploys the branch's new commits by itself.  A *held* commit
+waits for the user.  A problem's `occasion` tells two incidents with the same key apart, so that
+receivers are notified of both.
+"""
 
 import re
 from collections.abc import Iterator
@@ -47,7 +52,7 @@ def _describe_warnings(view: View, template: Problem, now: Timestamp) -> Iterato
     """Report the last commit's new warnings for a day, because nobody has watched it deploy."""
     stack = template.stack
     deployments = list_deployments(view, template.stack)
-    if len(deployments) < 2:  # the command that starts following has printed them
+    if len(deployments) < 2:  # the user has seen the first deployment's warnings
         return
     previous, last = deployments[-2:]
     previous_warnings = {_LINE_NUMBER.sub("", text) for text in previous.warnings}
@@ -71,7 +76,7 @@ def _describe_warnings(view: View, template: Problem, now: Timestamp) -> Iterato
 def _describe_failure(
     view: View, template: Problem, commit: Commit, now: Timestamp
 ) -> Iterator[Problem]:
-    """Report a failed commit.  If it has made a revision, both failures are one incident."""
+    """Report a failed commit.  If its stack reports the same failure, extend that problem."""
     stack = template.stack
     name = describe_commit(commit.id)
     stack_finding = next(of_stack(view, stack, now), None) if commit.revision else None

@@ -1,4 +1,8 @@
-"""Wrong clocks of nodes, and a cluster time that is far from the managers' clocks.  Pure."""
+"""Finds nodes with a wrong clock, and a swarm time far from the managers' clocks.  Pure.
+
+The swarm keeps a time of its own, which schedules, tokens and certificates follow.  A node's
+*offset* is how far its clock is ahead of that time.
+"""
 
 from collections.abc import Iterator
 

@@ -1,7 +1,11 @@
-"""Updates and atomic deployments that have failed.  Pure.
+"""Finds service updates and atomic deployments that have failed.  Pure.
 
 A rollback leaves a working service, so the failure is listed only for a day, or until the next
 update or deployment.
+
+An *atomic* deployment updates a stack's services together, and rolls all back if one fails.
+`Judge` tells how far an update has got.  `Undecided` means that an update or deployment is still
+under way, so it is too early both for an alarm and for an all-clear.
 """
 
 import shlex
@@ -113,6 +117,7 @@ def _advise_resuming(service: Service) -> NextStep:
 
 
 def _add_expiry(cause: str, change: str) -> str:
+    """Append for how long the problem is listed.  `change` is "update" or "deployment"."""
     return f"{cause[:_QUOTED_CHARS].rstrip('. ')}. This is listed until the next {change}, or for a day"
 
 

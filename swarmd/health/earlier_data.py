@@ -1,6 +1,9 @@
 """Finds services that run on new volumes, although their earlier data is still there.  Pure.
 
-Only the user knows whether that was meant, so each problem also has a way to go on as it is.
+That happens if volumes are deleted while their backup remains, or if a project's folder is renamed.
+Only the user knows whether it was intended, so each problem also says how to keep the new volumes.
+A *slot* is one replica of a service, such as `db.1`, and its *home* is the node that has its
+volumes.
 """
 
 from collections.abc import Iterator, Sequence
@@ -26,7 +29,8 @@ from swarmd.volumes.repository import location_of
 from swarmd.volumes.slots import bound_slots
 from swarmd.wire.times import rfc3339
 
-#: How long a new project may be taken for a renamed one.  Both may be meant to keep their data.
+#: For this long, a new project is reported as a possible rename.  The report ends by itself,
+#: because the user may want to keep the data of both projects.
 _RENAME_DOUBT = 7 * DAY
 
 

@@ -1,4 +1,4 @@
-"""Stacks that do not expire as their TTL says.  Pure."""
+"""Finds stacks that are not removed although they have a TTL (time to live).  Pure."""
 
 from collections.abc import Iterator
 

@@ -1,4 +1,11 @@
-"""Slots that could not fail over, are failing over, or have left writes behind.  Pure."""
+"""Finds the slots that could not fail over, are failing over, or have lost writes.  Pure.
+
+A *slot* is one replica of a service, such as `db.1`, and its *home* is the node that has its
+volumes.  When the home dies, the slot *fails over*: the swarm restores a backup on another node, or
+uses the slot's *mirror*, a copy on a second node.  Writes that are newer than that copy stay behind
+on the old home.  A *pool* is the file system with a node's mirrored volumes, and a *lease* is how
+long a home may run a slot without hearing from the leader.
+"""
 
 from collections.abc import Iterator, Sequence
 
@@ -113,13 +120,13 @@ def _describe_risk(
         if record := find_awaited_volume(view, service, slot):
             problem = replace(problem, follows=unusable_key(record))
         elif (label := home_label(service.name, slot)) in view.losses():
-            # Its mirror rests until the user has decided about the loss.
+            # The slot is not mirrored until the user has decided about its lost data.
             problem = replace(problem, follows=loss_key(label))
         elif recovery.lacks_nodes:
             down = (node for node in view.nodes().values() if node.status.state is NodeState.DOWN)
-            causes = (node_key(node.id) for node in down if not node.status.has_left)
+            outage_keys = (node_key(node.id) for node in down if not node.status.has_left)
             steps = () if has_quorum_without(view, home) else advise_three_managers(view)
-            problem = replace(problem, grace=PLANNED, follows=next(causes, ""), steps=steps)
+            problem = replace(problem, grace=PLANNED, follows=next(outage_keys, ""), steps=steps)
         else:
             steps = _advise_on_copy(view, service, slot, home)
             problem = replace(problem, grace=_choose_grace(view, service, slot), steps=steps)
@@ -127,10 +134,10 @@ def _describe_risk(
     if recovery.risk:
         title = f"may not come back if {name_of(home)} dies"
         problem = _make_problem(service, slot, title, recovery.risk)
-        cause = format_image_key(home_label(service.name, slot))
+        cause_key = format_image_key(home_label(service.name, slot))
         if recovery.copy and not recovery.copy.is_mirror:
-            cause = last_backup_key(f"{service.name}.{slot}")
-        return replace(problem, follows=cause)
+            cause_key = last_backup_key(f"{service.name}.{slot}")
+        return replace(problem, follows=cause_key)
     if recovery.passed_over_mirror:
         title = f"would return to its last backup if {name_of(home)} died"
         cause = f"its mirror is newer, but {recovery.passed_over_mirror}"
@@ -233,7 +240,9 @@ def _advise_saving(
     """Yield the steps that export the old copies with the lost writes."""
     host = name_of(node)
     condition = f", once {host} is back" if node.status.state is NodeState.DOWN else ""
-    is_set_aside = record.id in node.homes  # the volume's own name then means the slot's live data
+    # If the slot has returned to this node, the old copy was renamed, and the volume's name refers
+    # to the slot's live data.
+    is_set_aside = record.id in node.homes
     if is_set_aside:
         purpose = f'find the name of each COPY on {host} that "has lost writes"'
         yield NextStep(purpose, ("swarmd", "volume", "ls"))
@@ -247,7 +256,7 @@ def _advise_saving(
 def _describe_lost_writes(view: View, record: Failover, writes: LostWrites, node: Node) -> Problem:
     host = name_of(node)
     volumes = ", ".join(writes.volumes)
-    if record.id in node.homes:  # the slot is back there, and has set that copy aside
+    if record.id in node.homes:  # the slot has returned, so the old copy was renamed
         volumes += " (its name now ends in -before- and the time of the slot's return)"
     state = "is down" if node.status.state is NodeState.DOWN else "is back"
     if node.description and node.description.pool_failure:
@@ -268,7 +277,8 @@ def _describe_lost_writes(view: View, record: Failover, writes: LostWrites, node
         "end this report, when you have what you need",
         "it gives those writes up, but deletes nothing",
     )
-    if find_mirror_conflict(view, record.id):  # that command would also choose the reverted disk
+    if find_mirror_conflict(view, record.id):
+        # Accepting the loss would also choose the home's older data over the mirror's.
         step = NextStep("first choose between its reverted disk and its mirror")
     elif not node.status.has_left:
         step = chain_steps(*_advise_saving(view, record, writes, node), step)

@@ -1,4 +1,9 @@
-"""The whole list of problems, and which one follows from which.  Pure."""
+"""Runs all finders of problems, and works out which problem has caused which.  Pure.
+
+A finder yields a `Problem`, or `Undecided` if it is too early both for an alarm and for an
+all-clear.  A problem's `follows` is the key of the problem that has caused it.  Its `grace` is how
+long it must last before anybody is notified; `IMMEDIATE`, `SLOW` and `PLANNED` are such durations.
+"""
 
 from collections.abc import Iterable, Iterator, Mapping
 
@@ -59,9 +64,10 @@ _TASK_TOPICS = (Topic.REPLICAS, Topic.CRASH_LOOP)
 class Found(msgspec.Struct, frozen=True):
     """What is wrong at one moment."""
 
-    #: The problems by key. The worst come first, each followed by those that it has caused.
+    #: The problems by key. The most severe root cause comes first, and each is followed by its
+    #: effects.
     problems: Mapping[str, Problem]
-    #: the keys of all problems, and of those that may not be over
+    #: The keys of all problems, and of all findings that are `Undecided`.
     unresolved: frozenset[str]
     #: the ids of the services that are scaled to 0
     at_zero: frozenset[str] = frozenset()
@@ -134,7 +140,7 @@ def examine(view: View, facts: Facts, crypto: Crypto, now: Timestamp) -> Iterato
     yield from find_doubts(view)
     yield from find_homes_without_data(view)
     yield None
-    yield from find_mirror_conflicts(view)  # this replaces a doubt with the same key
+    yield from find_mirror_conflicts(view)  # replaces a problem of `find_doubts`
     yield from find_unusable_volumes(view, now)
     yield from find_unchecked_nodes(view, facts)
     reported = list_reported(view, facts)
@@ -154,7 +160,7 @@ def examine(view: View, facts: Facts, crypto: Crypto, now: Timestamp) -> Iterato
         )
         for finding in (
             *task_findings,
-            *find_stalled_update(view, service, now),  # a failed update, next, replaces this
+            *find_stalled_update(view, service, now),  # `of_update` may replace this problem
             *deployments.of_update(service, judge),
             *_find_image_problems(view, service),
             *find_single_images(view, service, now),
@@ -205,9 +211,9 @@ def _find_direct_cause(view: View, problem: Problem, problems: Mapping[str, Prob
         )
         if problem.topic in _TASK_TOPICS:
             candidate_keys += (
-                trouble.key
-                for trouble in dependency_problems
-                if trouble.severity is Severity.CRITICAL
+                dependency_problem.key
+                for dependency_problem in dependency_problems
+                if dependency_problem.severity is Severity.CRITICAL
             )
     return next((key for key in candidate_keys if key in problems), "")
 
@@ -228,7 +234,7 @@ def _find_root_cause(key: str, causes: Mapping[str, str]) -> str:
 
 
 def _withdraw_all_clear(root: Problem, effect: Problem) -> Problem:
-    """Mark the root problem as needing a person if its effect does."""
+    """Take back the root problem's "you need not do anything" if its effect needs a person."""
     if root.needs_action is False and effect.needs_action:
         outlook = f"{root.outlook}, but {effect.title}; you need to act"
         return replace(root, outlook=outlook, needs_action=True)
@@ -238,7 +244,8 @@ def _withdraw_all_clear(root: Problem, effect: Problem) -> Problem:
 def _raise_severity(root: Problem, effect: Problem) -> Problem:
     """Give the root problem its effect's severity and urgency.
 
-    A root that notifies nobody by itself, such as a drained node, does so once it has an effect.
+    Some root problems, such as a drained node, have no grace time and so notify nobody.  Once such a
+    problem has an effect, receivers are notified of it too.
     """
     severity = Severity.CRITICAL if effect.severity is Severity.CRITICAL else root.severity
     if effect.grace == IMMEDIATE:

@@ -1,8 +1,9 @@
-"""A floating address without a holder, or with several.  Pure.
+"""Reports a floating address that no node holds, or that several nodes hold.  Pure.
 
-A router that hears no holder takes the address, so the address lacks a holder only if no router
-works. A new holder reports itself only after the old one's next heartbeat, so a move does not look
-like two holders.
+A floating address is an IP address that moves between nodes by VRRP.  Each candidate node runs a
+VRRP *router*, which takes the address when it hears no other holder.  So the address lacks a holder
+only if no router works.  A new holder reports itself only after the old holder's next heartbeat, so
+a move does not look like two holders.
 """
 
 from collections.abc import Iterator, Sequence

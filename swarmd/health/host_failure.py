@@ -1,4 +1,11 @@
-"""What the failure of one host would stop, for how long, and what would be lost.  Pure."""
+"""Predicts what the failure of one host would stop, for how long, and what would be lost.  Pure.
+
+A `Forecast` runs the leader's logic on a copy of the swarm's state, in which the host is marked
+down.  A *slot* is one replica of a service, such as `db.1`, and its *home* is the node that has its
+volumes.  A slot is *stranded* if its only home is down.  It *fails over* if its data is then
+restored on another node, from a backup or from a *mirror*, a copy on a second node.  A *lease* is
+how long a home may run a slot without hearing from the leader.
+"""
 
 from collections import Counter
 from collections.abc import Generator, Iterator, Sequence
@@ -75,11 +82,12 @@ def predict_stranded_slot(view: View, slot: Slot, now: Timestamp) -> Fate:
 
 
 def _forecast_slot(view: View, slot: Slot, now: Timestamp) -> Recovery:
-    service = view.service_named(slot[0])
-    nodes = homes_of(view, home_label(*slot))
+    service_name, slot_number = slot
+    service = view.service_named(service_name)
+    nodes = homes_of(view, home_label(service_name, slot_number))
     if service is None or not nodes:
         return Recovery(Method.NONE)
-    return forecast_recovery(view, service, slot[1], nodes[0], now)
+    return forecast_recovery(view, service, slot_number, nodes[0], now)
 
 
 def _find_fate(view: View, slot: Slot, recovery: Recovery, now: Timestamp) -> Fate:
@@ -123,9 +131,9 @@ class Effect(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     backup_age_seconds: int | None = None
     #: For a service that is not sticky, the mounts whose data is on the failed host.
     paths: tuple[str, ...] = ()
-    #: present only if the copy is a mirror's, and no backup
+    #: Present only if the newest copy of the data is a mirror, and not a backup.
     is_mirrored: bool | msgspec.UnsetType = msgspec.UNSET
-    #: present only if the tasks may not come back from that copy
+    #: Why the tasks may not come back from that copy. Absent if there is no such risk.
     risk: str | msgspec.UnsetType = msgspec.UNSET
 
 
@@ -134,7 +142,7 @@ class HostFailure(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
 
     node_id: str = msgspec.field(name="NodeID")
     hostname: str
-    #: it is down already
+    #: Whether the host is down already. Nothing is predicted then.
     is_down: bool = False
     loses_quorum: bool = False
     effects: Sequence[Effect] = ()
@@ -245,7 +253,7 @@ class _Failure:
                 and _find_failover_lease(self._before, slot_of(self._before, task))
             ):
                 effect = Effect(service=service.name, outcome=Outcome.NO_QUORUM)
-            elif successor and not successor.is_running:  # it was preempted
+            elif successor and not successor.is_running:  # another task has preempted this task
                 effect = self._read_outcome(service, task, successor)
             else:
                 continue
@@ -269,7 +277,8 @@ class _Failure:
         home_effect = _make_effect(service, slot, self._fates[slot])
         if risk := self._recoveries[slot].risk:
             home_effect = replace(home_effect, risk=risk)
-        # The restart policy may start no task, and a slot that has left its home may find no other.
+        # Even if the data comes back, the slot may stay down: the restart policy may start no task,
+        # or no other node may be able to become the slot's home.
         is_homeless = (
             effect.outcome is Outcome.PENDING and successor and not homes(self._after, successor)
         )

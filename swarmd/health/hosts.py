@@ -1,4 +1,9 @@
-"""Problems of nodes, managers and disks.  Pure."""
+"""Finds nodes that are down, disks that are filling up, and too few managers.  Pure.
+
+A finder yields `Undecided` if it is too early both for an alarm and for an all-clear.  A problem's
+`grace` is how long it must last before anybody is notified.  A *slot* is one replica of a service,
+and it is *stranded* if its data is on a node that is down.
+"""
 
 import re
 from collections.abc import Iterator, Sequence
@@ -29,7 +34,7 @@ _RECOVERED_PERCENT = 85
 _WARNING_PERCENT = 90
 #: The problem is critical from this share on.
 _CRITICAL_PERCENT = 97
-#: A worker's text becomes a part of a command, so it must look like a list of image ids.
+#: A node reports image ids, which are put into an advised command. Any other text is ignored.
 _IMAGE_IDS = re.compile(r"\w[\w:]*( \w[\w:]*)*", re.ASCII)
 #: The command to advise, by what takes up most of the disk. Most only list things, because only a
 #: person knows which images and volumes may go.
@@ -67,7 +72,10 @@ def _name_node(node: Node) -> str:
 
 
 def _is_drained(node: Node) -> bool:
-    """Return whether it is drained for planned work.  A witness is needed although it is drained."""
+    """Return whether the node is drained for planned work.
+
+    A witness, which is a manager that only votes, does not count: it is needed although drained.
+    """
     return node.spec.availability is Availability.DRAIN and not node.is_witness
 
 
@@ -91,7 +99,8 @@ def _find_outage(view: View, node: Node, facts: Facts, now: Timestamp | None) ->
         since=node.status.since if is_down else 0,
         node_id=node.id,
     )
-    # The engine's grace time has passed already, and nobody has stopped these tasks in order.
+    # Notify soon: the node has already waited for its engine, and running tasks show that this was
+    # not an orderly shutdown.
     if lacks_engine and any(task.is_running for task in view.tasks_on(node.id).values()):
         problem = replace(problem, grace=CERTAIN)
     if lacks_engine:
@@ -179,7 +188,7 @@ def _find_manager_shortage(view: View, voters: list[Node], facts: Facts) -> Iter
 
     A single manager is the user's choice, and gets no warning.
     """
-    # a manager without an engine still votes
+    # Only unreachable managers count as away, because a manager without an engine still votes.
     away = [node for node in voters if node.id in facts.unreachable]
     remaining = len(voters) - len(away)
     survives_another_loss = 2 * (remaining - 1) > len(voters)

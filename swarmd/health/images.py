@@ -1,4 +1,9 @@
-"""Followed tags that cannot be checked, and new images that wait for a user.  Pure."""
+"""Reports image tags that cannot be checked for updates, and new images that wait.  Pure.
+
+A service *follows* a tag if the swarm checks the registry for new images under that tag.  A new
+image waits if it is not deployed automatically, or if it runs as a canary until the user promotes
+it.
+"""
 
 import zlib
 from collections.abc import Iterator

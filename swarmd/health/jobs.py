@@ -1,4 +1,8 @@
-"""Jobs and one-shot services whose work has failed, and schedules that missed a run.  Pure."""
+"""Finds jobs and one-shot services that have failed, and schedules that missed a run.  Pure.
+
+`Undecided` means that a run is under way, so it is too early both for an alarm and for an
+all-clear.  `base` is the job's general problem, which is copied and made specific.
+"""
 
 from collections.abc import Iterator
 

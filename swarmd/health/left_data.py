@@ -1,4 +1,8 @@
-"""Finds the data that slots without a home have left on other nodes.  Pure."""
+"""Finds the data that replicas have left behind when they moved to another node.  Pure.
+
+A *slot* is one replica of a service, such as `db.1`.  A slot that is not pinned to the node with
+its volumes can be started on another node, where it lacks the data that it wrote before.
+"""
 
 from collections.abc import Iterator
 

@@ -1,4 +1,10 @@
-"""Slots that have lost their data or their copies, or may have old data.  Pure."""
+"""Finds the slots that have lost their data or its protection, or may have old data.  Pure.
+
+A *slot* is one replica of a service, such as `db.1`, and its *home* is the node that has its
+volumes.  A *sticky* slot runs only at its home, which a node label, the *home label*, marks.  There
+is a *doubt* if the home may not have the newest data.  A *mirror* is a copy of a slot's volumes on
+a second node.
+"""
 
 from collections.abc import Iterator
 
@@ -40,17 +46,17 @@ _CHOOSE = "Choose which data it goes on with"
 
 
 def loss_key(label: str) -> str:
-    """The key of the loss of the slot with this home label."""
+    """Return the key of the problem that the slot with this home label has lost its data."""
     return f"loss/{label}"
 
 
 def doubt_key(label: str) -> str:
-    """The key of the doubt about the slot with this home label."""
+    """Return the key of the problem that the slot with this home label may have old data."""
     return f"doubt/{label}"
 
 
 def find_doubts(view: View) -> Iterator[Problem]:
-    """Sticky slots whose home may have old data, even if their tasks run."""
+    """Yield a problem for each sticky slot whose home may have old data, even if its task runs."""
     for service in view.services().values():
         tasks = view.tasks_of(service.id).values() if is_sticky(view.spec(service).labels) else ()
         for slot in sorted({task.slot for task in tasks if task.is_wanted}):
@@ -111,7 +117,7 @@ def _describe_other_homes(view: View, label: str, current: Node, others: list[No
 
 
 def find_mirror_conflicts(view: View) -> Iterator[Problem]:
-    """Slots whose home lacks writes that their mirror has, even if no task is meant to run."""
+    """Yield a problem for each slot whose mirror has newer data than its home, running or not."""
     for mirror in view.mirrors().values():
         if advice := advise_on_mirror_conflict(view, mirror.id):
             service = view.service_named(mirror.service)
@@ -137,7 +143,10 @@ def unusable_key(record: VolumeRecord) -> str:
 
 
 def find_unusable_volumes(view: View, now: Timestamp) -> Iterator[Problem]:
-    """Volumes of sticky slots that are gone or cannot be told, even if no task is meant to run."""
+    """Yield a problem for each volume whose condition keeps a sticky slot from starting.
+
+    Such a volume is missing, damaged or replaced.  It is reported even if no task is meant to run.
+    """
     blocking = [record for record in view.volumes().values() if record.condition.blocks_starts]
     if not blocking:
         return
@@ -165,7 +174,7 @@ def find_unusable_volumes(view: View, now: Timestamp) -> Iterator[Problem]:
 
 
 def find_losses(view: View, now: Timestamp) -> Iterator[Problem]:
-    """Slots that await their restore, or go on without their data, until a user decides."""
+    """Yield a problem for each slot that has lost its data, until a user restores or accepts it."""
     for loss in view.losses().values():
         service = view.service_named(loss.service)
         slot = (loss.service, loss.slot)
@@ -194,7 +203,11 @@ def find_losses(view: View, now: Timestamp) -> Iterator[Problem]:
 
 
 def find_lost_owners(view: View) -> Iterator[Problem]:
-    """Protected services that get no copies, because the owner of their home has made those."""
+    """Yield a problem for each protected service whose data is no longer copied.
+
+    Of the services that share a home, one is the *owner*, whose settings cause the backups and
+    mirrors of all.  Those copies stop if the owner is removed or is no longer sticky.
+    """
     for service in view.services().values():
         if not has_lost_owner(view, service):
             continue

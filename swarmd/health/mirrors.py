@@ -1,4 +1,10 @@
-"""Mirrors that have no recent copy, and pools that fill, fail or are damaged.  Pure."""
+"""Finds mirrors without a recent copy, and pools that are full, failed or damaged.  Pure.
+
+A *slot* is one replica of a service, such as `db.1`, and its *home* is the node that has its
+volumes.  A *mirror* regularly copies those volumes from the home (`mirror.source`) to a second node
+(`mirror.target`).  Both nodes keep them in a *pool*, a btrfs file system.  `Reported` is a fault
+that a node has reported, with that node and the time.
+"""
 
 from collections.abc import Iterator, Sequence
 
@@ -42,7 +48,7 @@ def find_mirror_problems(
 ) -> Iterator[Problem]:
     """Yield the problems of pools and mirrors.
 
-    A mirror whose home is away has no problem of its own, unless the slot still takes writes.
+    A late mirror is not reported while its home is away, unless the slot still accepts writes there.
     """
     yield from (
         _describe_pool(view, item) for item in reported if item.fault.kind == FaultKind.POOL
@@ -51,12 +57,12 @@ def find_mirror_problems(
         _describe_scrub(item) for item in reported if item.fault.kind == FaultKind.POOL_SCRUB
     )
     for service, mirror, home in _list_mirrors(view):
-        is_undecided = (
+        is_data_in_question = (
             mirror.id in view.losses()
             or doubt(view, service, mirror.slot)
             or find_awaited_volume(view, service, mirror.slot)
         )
-        if _is_behind(view, service, mirror, now) and not is_undecided:
+        if _is_behind(view, service, mirror, now) and not is_data_in_question:
             yield of_service(view, service, _describe_late_mirror(view, mirror, home))
         elif problem := _describe_missing_image(view, mirror):
             yield of_service(view, service, problem)

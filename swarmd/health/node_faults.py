@@ -1,6 +1,8 @@
-"""The faults that nodes report of their proxies, networks, loops, containers and take-overs.  Pure.
+"""Turns the faults that nodes report in their heartbeats into problems.  Pure.
 
-A node's own words go only into causes.  Titles and commands are made from the records.
+Faults concern a node's proxy, its networks, the daemon's background loops, out-of-memory kills, and
+*take-overs*, which move a project from Docker Compose into the swarm.  Text that a node has written
+goes only into a problem's `cause`.  The title and the command are built from the leader's records.
 """
 
 from collections import defaultdict
@@ -24,7 +26,8 @@ from swarmd.ports import Timestamp
 from swarmd.store.find import refer_to_node
 from swarmd.store.view import View
 
-#: The grace time of a reported fault, which has lasted for ten seconds already.
+#: The grace time of a fault that a node reports: how long it must last before anybody is notified.
+#: It is short, because a node reports a fault only after ten seconds.
 REPORTED = 15 * SECOND
 #: Without a limit, the list would grow with the product of nodes and stacks.
 _MAX_PROXIES_PER_STACK = 10

@@ -1,8 +1,9 @@
-"""Blocked paths of the overlay networks, and the services that they cut off.  Pure.
+"""Finds blocked paths of the overlay networks, and the services that they cut off.  Pure.
 
-All blocked paths of a kind are one incident, because one firewall can block thousands. Receivers
-are notified again when the incident spreads. A node behind NAT has such paths by design, so its
-paths count only while they cut off a service.
+A *path* leads from the node that reports it (`path.node`) to another node (`path.fault.subject`).
+All blocked paths of one kind, plain or encrypted, are one problem, because one firewall can block
+thousands.  Users are notified again when the problem *spreads* to further paths.  A node behind NAT
+has blocked paths by design, so its paths count only while they cut off a service.
 """
 
 from collections import Counter, defaultdict
@@ -21,7 +22,8 @@ from swarmd.ports import Timestamp
 from swarmd.store.homes import may_follow_former_managers
 from swarmd.store.view import View
 
-#: A node that has returned has this long to set up its networks, and the others to notice.
+#: After a node has returned, paths to it are ignored for this long.  It needs that time to set up
+#: its networks, and the other nodes need it to notice.
 _SETUP_TIME = 15 * SECOND
 #: A further path must be blocked for this long before the incident counts as having spread.  This
 #: corresponds to the grace time of the first path.

@@ -1,4 +1,8 @@
-"""What to do about a pool that fills, and which services a full one harms.  Pure."""
+"""Advises on a pool that is filling up, and tells which services a full pool harms.  Pure.
+
+A *pool* is the btrfs file system in which a node keeps mirrored volumes.  A service's *home* is the
+node that has its volumes, and its *mirror* is the copy of those volumes on a second node.
+"""
 
 from collections.abc import Iterator
 

@@ -1,4 +1,9 @@
-"""What a problem is, and how long each may last before somebody is told."""
+"""Defines a problem, and how long a problem may last before somebody is notified.
+
+A *receiver* is a destination of notifications, such as a chat.  An *incident* is a problem together
+with the problems that it has caused.  Receivers get a message when an incident begins, and an
+*all-clear* when it ends.
+"""
 
 from collections.abc import Mapping, Sequence
 from collections.abc import Set as AbstractSet
@@ -33,7 +38,8 @@ BRIEF = 30 * SECOND
 SLOW = 10 * MINUTE
 #: The grace time of planned work.
 PLANNED = 30 * MINUTE
-#: For a problem that clients have suffered long enough.  It also ends its cause's grace time.
+#: Notify at once, because clients have already suffered long enough.  The problem that has caused
+#: such a problem is notified at once too.
 IMMEDIATE = 0
 
 
@@ -93,7 +99,7 @@ class Problem(msgspec.Struct, frozen=True, kw_only=True):
     #: The logical time at which the problem last spread. If set, it replaces `occasion`: a later
     #: spread is notified again.
     spread_at: Timestamp = 0
-    #: the key of the problem that has caused it; the two are one incident
+    #: The key of the problem that has caused this problem. Both belong to one incident.
     follows: str = ""
     stack: str = ""
     service_id: str = ""
@@ -102,7 +108,7 @@ class Problem(msgspec.Struct, frozen=True, kw_only=True):
     task_id: str = ""
     #: True for a disk or pool that lacks room, and is sound otherwise.
     is_full: bool = False
-    #: the ways to end it, the safe one first
+    #: The ways to solve the problem, with the safe way first.
     steps: Sequence[NextStep] = ()
     #: What happens next or has to happen, such as "db fails over in 25s". It may name the services
     #: of any stack.
@@ -137,19 +143,20 @@ Finding = Problem | Undecided
 
 
 class Facts(msgspec.Struct, frozen=True, kw_only=True):
-    """What the leader knows beside the records."""
+    """What the leader knows from its connections and the nodes' answers, and not from the store."""
 
     disks: Mapping[NodeID, DiskSpace] = {}
     #: voters without a connection to the leader
     unreachable: AbstractSet[NodeID] = frozenset()
-    #: The writers on each node that has guarded tasks and has answered.
+    #: The containers that write to volumes or host folders, by node. Only nodes with a task whose
+    #: data is watched for other writers are asked (see `writers.list_guarded_tasks`).
     writers: Mapping[NodeID, Sequence[Writer]] = {}
     #: the nodes that were asked for their writers, and have not answered
     unchecked: AbstractSet[NodeID] = frozenset()
     #: The report from each node's last heartbeat. Older nodes send none.
     reports: Mapping[NodeID, NodeReport] = {}
     outages: Mapping[RouteKey, Outage] = {}
-    #: by service id, then by task id
+    #: The tasks that are ejected from their routes because of errors, by service id and task id.
     ejections: Mapping[str, Mapping[str, Ejection]] = {}
 
 

@@ -1,4 +1,10 @@
-"""Rates how well each service's data is protected, by forecasts instead of settings.  Pure."""
+"""Rates how well each service's data is protected.  Pure.
+
+The rating comes from a forecast of how the data would come back after a disaster, and not from the
+service's settings.  A *slot* is one replica of a service, such as `db.1`, and its *home* is the
+node that has its volumes.  Services that share a home are rated by the slots of its *owner*, the
+service whose backup settings apply to all.
+"""
 
 from collections.abc import Iterator
 from enum import StrEnum

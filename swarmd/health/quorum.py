@@ -1,7 +1,7 @@
-"""What a manager without a leader knows to be wrong, and what it tells the receivers.  Pure.
+"""Finds the problems that a manager without a leader can see, and words its messages.  Pure.
 
-The manager cannot tell whether the others are down, or only cut off from it, so the messages allow
-for both.
+The messages go to the *receivers*, the destinations of notifications.  The manager cannot tell
+whether the other managers are down or only unreachable, so the messages allow for both.
 """
 
 from collections.abc import Collection, Iterator, Sequence

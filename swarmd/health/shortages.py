@@ -1,4 +1,9 @@
-"""Names what waiting tasks lack.  Their own error is Docker's, such as "insufficient resources"."""
+"""Says which resource or constraint keeps a pending task from being scheduled.
+
+The task's own error has Docker's wording, such as "insufficient resources", which names no amount.
+The input is a `NodeSays` for each node: the reasons why that node refuses the task.  Each `Gap` in
+a refusal is one requirement that the node does not meet.
+"""
 
 import re
 from collections.abc import Sequence
@@ -18,8 +23,10 @@ def phrase(nodes: Sequence[NodeSays]) -> str:
     resource_gaps = [node_gaps for node_gaps in gaps if all(gap.resource for gap in node_gaps)]
     if resource_gaps:
         needs = [{_format_amount(gap) for gap in node_gaps} for node_gaps in resource_gaps]
-        amounts = " and ".join(sorted(set.intersection(*needs) or set.union(*needs)))
-        if len(nodes) == 1:  # also the task of a global service, which can use no other
+        # Name what all of these nodes lack.  If they lack nothing in common, name what any lacks.
+        lacked_by_all = set.intersection(*needs)
+        amounts = " and ".join(sorted(lacked_by_all or set.union(*needs)))
+        if len(nodes) == 1:  # a swarm of one node, or a global service's task, which has one node
             return f"{nodes[0].hostname} does not have {amounts} free"
         return (
             f"no {'' if len(resource_gaps) == len(nodes) else 'suitable '}node has {amounts} free"

@@ -1,4 +1,4 @@
-"""Tasks that take too long to get ready.  Pure."""
+"""Finds updates that are stuck because a new task takes too long to get ready.  Pure."""
 
 from collections.abc import Iterator
 
@@ -13,7 +13,7 @@ from swarmd.store.view import View
 
 
 def find_stalled_update(view: View, service: Service, now: Timestamp) -> Iterator[Problem]:
-    """Report an update that has not failed only because nothing limits its wait for a task."""
+    """Report an update that keeps waiting for a task which does not get ready."""
     status = service.update_status
     if status and status.state.is_under_way and (task := _find_never_ready(view, service, now)):
         yield Problem(
@@ -31,7 +31,7 @@ def find_stalled_update(view: View, service: Service, now: Timestamp) -> Iterato
 def _find_never_ready(view: View, service: Service, now: Timestamp) -> Task | None:
     """Return an overdue task of the current version, even if an old task serves in its place."""
     spec = view.spec(service)
-    patience = max(SLOW, progress_deadline(spec.labels) or 0)
+    max_start_time = max(SLOW, progress_deadline(spec.labels) or 0)
     if not spec.runs_to_completion:
         for task in current_tasks(view, service):
             is_starting = task.node_id and not (task.running_at or task.is_terminal)
@@ -39,8 +39,8 @@ def _find_never_ready(view: View, service: Service, now: Timestamp) -> Task | No
             # The first comparison is cheap, and spares most tasks the search that the second needs.
             if (
                 is_due
-                and now - (task.tried_since or task.created_at) >= patience
-                and now - _find_start(view, task) >= patience
+                and now - (task.tried_since or task.created_at) >= max_start_time
+                and now - _find_start(view, task) >= max_start_time
             ):
                 return task
     return None

@@ -1,4 +1,9 @@
-"""What becomes of the slots of a host that is down, and whether somebody has to act.  Pure."""
+"""Predicts what becomes of the slots of a host that is down, and whether to act.  Pure.
+
+A *slot* is one replica of a service, such as `db.1`, and its *home* is the node that has its
+volumes.  A slot *fails over* if the swarm restores its data on another node by itself.  The home of
+such a slot may run it only while it has a *lease*, a permission that the managers keep renewing.
+"""
 
 from collections.abc import Sequence
 from enum import Enum, auto
@@ -17,7 +22,8 @@ from swarmd.volumes.failover import find_restore
 from swarmd.volumes.lookups import name_of
 from swarmd.volumes.recovery import Method, forecast_recovery
 
-#: This is longer than the time between two renewals of a short lease.
+#: A lease counts as just renewed for this long. That is longer than the time between two renewals
+#: of a short lease.
 _RELAY_INTERVAL = 15 * SECOND
 _MAX_NAMES = 3
 
@@ -25,7 +31,7 @@ _MAX_NAMES = 3
 class _Course(Enum):
     FAILS_OVER = auto()
     IS_RESTORED = auto()
-    #: its home reaches another manager, but not the leader
+    #: The slot keeps running: its home does not reach the leader, but reaches another manager.
     RUNS_ON = auto()
     WAITS = auto()
 
@@ -37,7 +43,7 @@ class _Prospect(NamedTuple):
     course: _Course
     #: nanoseconds until its fail-over begins
     time_left: int = 0
-    #: the forecast doubts that it comes back
+    #: Whether the forecast has found a reason why the fail-over may not work.
     is_at_risk: bool = False
 
     @property
@@ -52,7 +58,8 @@ class Outlook(NamedTuple):
     text: str
     needs_action: bool
     advice: Advice
-    #: True if some slots start elsewhere without a command, which removing the node could prevent.
+    #: True if some slots will start on another node by themselves. Removing the node that is down
+    #: could prevent that.
     is_any_coming_back: bool
 
     def __str__(self) -> str:

@@ -1,6 +1,7 @@
-"""Gathers what the leader knows beside the records, and searches for problems with it.
+"""Gathers the facts that are not in the store, and searches for problems with them.
 
-These facts are the nodes' disks, writers and faults, and which managers answer.
+These facts are how full the nodes' disks are, the faults that nodes report, which managers answer,
+and the *writers*: the containers, in or outside the swarm, that write to data on a node.
 """
 
 import asyncio
@@ -21,14 +22,14 @@ from swarmd.usage.collector import CollectUsage
 
 #: Nodes are asked about their disks this often.
 MEASURE_S: Seconds = 30.0
-#: Callers share the nodes' lists of writers for this long.
+#: The nodes' lists of writers are cached for this long.
 _WRITERS_MAX_AGE_S: Seconds = 5.0
 #: A search pauses when it has held the event loop for this long.
 _TURN_S: Seconds = 0.005
 
 
 class Survey:
-    """Finds the problems during one leadership term.  It does nothing unless somebody asks."""
+    """Finds the problems during one leadership term.  It has no background task."""
 
     def __init__(  # noqa: PLR0913
         self,
@@ -60,7 +61,8 @@ class Survey:
     async def measure(self, *, force: bool = False) -> None:
         """Ask the nodes about their disks and writers, unless that was done lately.
 
-        A second caller waits for the answers too, or it would take their absence for an all-clear.
+        A concurrent caller waits for the answers too.  Otherwise it would see no facts, and conclude
+        that the problems are over.
         """
         clock = asyncio.get_running_loop().time
         async with self._measuring:
@@ -100,7 +102,10 @@ class Survey:
         return find(self._store.view(), self._gather_facts(), self._crypto, self._store.now())
 
     async def search(self) -> Found:
-        """Do as `found`, but let the leader work meanwhile.  The result is as of the start."""
+        """Return the problems like `found`, but yield to the event loop from time to time.
+
+        The result describes the moment at which the search began.
+        """
         clock = asyncio.get_running_loop().time
         view = self._store.view()
         facts = self._gather_facts()

@@ -1,4 +1,4 @@
-"""Tokens that are in use, and expire.  Pure."""
+"""Finds tokens that are in use and about to expire.  Pure."""
 
 from collections.abc import Iterator
 

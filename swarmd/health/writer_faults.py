@@ -1,4 +1,9 @@
-"""What a node reports about foreign writers.  `writers` turns that into problems on the leader."""
+"""Lists, on a node, the containers outside the swarm that write to the data of a task.
+
+Such a container is a *foreign writer*, and a *guarded* task is one whose data is watched for them.
+The node reports each conflict as a fault, and on the leader `writers` turns the faults into
+problems.
+"""
 
 from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
 

@@ -1,4 +1,8 @@
-"""A receiver's address, which holds passwords and tokens.  Pure."""
+"""Encrypts the address of a receiver, and hides the address in error messages.  Pure.
+
+A *receiver* is a destination of notifications.  Its address is a URL, which may contain passwords
+and tokens.  To *seal* the address is to encrypt it with the receiver's own key.
+"""
 
 import re
 from urllib.parse import unquote

@@ -1,7 +1,9 @@
 """Decides what each receiver is told, and when.
 
-A receiver's record has the incidents that it knows of, so a new leader repeats none.  Only the
-times are in memory: a new leader lets each grace time begin anew.
+A *receiver* is a destination of notifications, and an *incident* is a problem together with its
+effects.  An incident is announced once its problem has outlasted its *grace time*, and ends with an
+*all-clear*.  The receiver's record in the store lists the incidents that were announced, so a new
+leader repeats none.  The timers are only in memory, so a new leader starts each grace time again.
 """
 
 from collections import Counter, defaultdict
@@ -19,7 +21,7 @@ from swarmd.store.view import View
 
 #: An incident ends when its problem has been gone for this long.
 CALM = MINUTE
-#: The most open incidents of one receiver.  A problem that finds no room is told later.
+#: The most open incidents of one receiver.  Further problems are announced when some have ended.
 MOST_INCIDENTS = 500
 #: The most notices in the outbox of one receiver.
 MOST_NOTICES = 50
@@ -94,7 +96,9 @@ class Watch:
         return len(receiver.outbox) < MOST_NOTICES and any(map(self._is_over, receiver.incidents))
 
     def _is_over(self, key: str) -> bool:
-        return key not in self._last_seen_at and self._now - self._started_at >= CALM
+        # A new leader must watch for a while before it can tell that a problem has stayed away.
+        has_watched_long_enough = self._now - self._started_at >= CALM
+        return key not in self._last_seen_at and has_watched_long_enough
 
     def _is_under_repair(self, problem: Problem, incidents: Mapping[str, Incident]) -> bool:
         """Return whether the problem is left over from an incident whose cause is being repaired."""
@@ -156,13 +160,14 @@ def _has_worsened(problem: Problem, open_incident: Incident) -> bool:
 
 def _is_news(problem: Problem, open_incident: Incident) -> bool:
     has_worsened = _has_worsened(problem, open_incident)
-    if problem.spread_at:  # the time is rough, so parts that begin together count as one
+    if problem.spread_at:
+        # `spread_at` is imprecise, so a spread shortly after the announced one is not news.
         return has_worsened or problem.spread_at > open_incident.occasion + BRIEF
     return has_worsened or problem.occasion != open_incident.occasion
 
 
 def _describe_ending(view: View, incident: Incident, *, was_at_zero: bool) -> str:
-    """Describe how an incident has ended, or return an empty string if by a recovery."""
+    """Say how an incident has ended, such as "node removed".  Return "" for a normal recovery."""
     if incident.node_id:
         node = view.node(incident.node_id)
         return "" if node and not node.status.has_left else "node removed"
@@ -181,7 +186,10 @@ def _has_room(stack: str, counts: Counter[str]) -> bool:
 
 
 def _filter_visible(receiver: Receiver, incident: Sequence[Problem]) -> Sequence[Problem]:
-    """Return the problems of an incident that concern the receiver, without other stacks'."""
+    """Return the incident's problems that match the receiver's severity and stacks.
+
+    A node's problem is also included if one of its effects matches.
+    """
     root, *effects = incident
     visible_effects = [effect for effect in effects if _concerns(receiver, effect)]
     if _concerns(receiver, root) or (visible_effects and root.topic is Topic.NODE):
@@ -191,6 +199,6 @@ def _filter_visible(receiver: Receiver, incident: Sequence[Problem]) -> Sequence
 
 def _concerns(receiver: Receiver, problem: Problem) -> bool:
     is_bad_enough = receiver.severity is Severity.WARNING or problem.severity is Severity.CRITICAL
-    is_its_own = problem.key == f"receiver/{receiver.name}"
+    is_about_this_receiver = problem.key == f"receiver/{receiver.name}"
     is_watched = not receiver.stacks or problem.stack in receiver.stacks
-    return is_bad_enough and is_watched and not is_its_own
+    return is_bad_enough and is_watched and not is_about_this_receiver

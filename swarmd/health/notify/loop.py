@@ -1,7 +1,8 @@
 """The leader's loop that stores notices and delivers them.
 
-A notice is stored before it is sent, and removed afterwards, so none is lost with a leader. A
-notice is sent twice only if the leader fails between the receiver's answer and the removal.
+A *notice* tells a *receiver*, such as a chat, that a problem has begun or ended.  A notice is
+stored before it is sent, and removed afterwards, so none is lost if the leader fails.  A notice is
+sent twice only if the leader fails between the receiver's answer and the removal.
 """
 
 import asyncio
