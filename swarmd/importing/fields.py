@@ -8,7 +8,7 @@ translators write it as they go, by calling one of three methods on each `Field`
     field.left_out(why)     the stack file has nothing for it
 
 These methods convert nothing and do not change the stack file.  They only set the field's line in
-the report, and return the field, so that a reader can follow: `app["cpus"].to("…").number()`.  A
+the report, and return the field, so that calls can be chained: `app["cpus"].to("…").number()`.  A
 later call replaces an earlier one.  A field that nobody has marked is reported as left out.
 """
 
@@ -51,8 +51,8 @@ class Scalar:
 class Field:
     """A value in a document.  An absent or null field is false, and so are its children.
 
-    The readers raise InvalidArgumentError for a value of the wrong type.  Errors and the report
-    name fields by path and do not quote them, because they may hold passwords.
+    `text`, `number` and the other getters raise InvalidArgumentError for a value of the wrong type.
+    Errors and the report name a field by its path and never quote its value, which may be a password.
     """
 
     def __init__(self, value: Any, origin: str, path: str = "") -> None:

@@ -4,8 +4,10 @@ Each Ingress has its own annotations, but all routes of a service share their op
 restriction would be lost, the service's routes are closed: they require passwords from a secret
 that does not exist.
 
-A field's `.kept()`, `.to()` and `.left_out()` only write its line in the import's report (see
-`fields`).
+The input is read through `Field` objects.  Their methods `.kept()`, `.to()` and `.left_out()`
+convert nothing: they record in the import's report what became of the field (see `fields`).  A
+*step* is an instruction to the user, printed at the top of the stack file.  `inert` makes text from
+the input safe to paste into a shell.
 """
 
 import re

@@ -37,9 +37,12 @@ class Options:
     labels: dict[str, str] = field(default_factory=dict)
     #: Whether HTTP is redirected to HTTPS. None means: only for the hosts that have TLS.
     redirects: bool | None = None
+    #: The value of the annotation `rewrite-target`.
     rewrite: str = ""
+    #: Whether the paths of the Ingress are regular expressions.
     has_patterns: bool = False
     is_canary: bool = False
+    #: Why the routes deny all clients. It is empty if they are not closed.
     closed_because: str = ""
 
     @property
@@ -48,7 +51,7 @@ class Options:
         return bool(self.closed_because or self.labels[routes.AUTH] or self.labels[routes.ALLOW])
 
     def close(self, source: Field, why: str) -> None:
-        """Leave out a field that restricts access, and therefore close the routes."""
+        """Report that a field which restricts access is left out, and deny all clients instead."""
         source.left_out(f"{why}: the routes are closed")
         if not self.closed_because:
             shell_safe_path = inert(source.path)
@@ -59,7 +62,7 @@ class Options:
         self.labels[label] = ""
         try:
             routes.option({label: value}, label)
-        except InvalidArgumentError:  # its text quotes the input
+        except InvalidArgumentError:  # not shown, because its message quotes the input
             if label == routes.ALLOW:
                 self.close(source, "it is no list of networks")
             else:
@@ -116,18 +119,19 @@ def options_of(stack: Stack, ingress: Field, neighbours: Neighbours) -> Options:
     force_ssl_redirect.to(http_label)
     if force_ssl_redirect.text() == "true":
         options.redirects = True
-    # Routes can express a rewrite only if it removes the path's prefix.
+    # Routes can express a rewrite only if it removes the path's prefix.  That is what "where it
+    # strips" means in the report.
     rewrite_target = annotation("rewrite-target")
     rewrite_target.to(f"{routes.STRIP_PATH}, where it strips")
     options.rewrite = rewrite_target.text()
     options.has_patterns = annotation("use-regex").text() == "true" or bool(options.rewrite)
     options.is_canary = annotation("canary").text() == "true"
-    _close_for_unknown_guards(options, ingress)
+    _deny_all_for_unknown_restrictions(options, ingress)
     return options
 
 
-def _close_for_unknown_guards(options: Options, ingress: Field) -> None:
-    """Close the routes for each unread field that may guard them."""
+def _deny_all_for_unknown_restrictions(options: Options, ingress: Field) -> None:
+    """Deny all clients if the Ingress may restrict access in a way that was not translated."""
     annotations = ingress["metadata.annotations"].entries()
     controller_choices = (
         annotation
@@ -170,7 +174,10 @@ def _translate_passwords(
 
 
 def certificate(stack: Stack, source: Field, neighbours: Neighbours) -> str:
-    """Declare the secret of a `secretName`, and return its name; empty if it is left out."""
+    """Add the TLS Secret that a `secretName` names to the stack, and return its name there.
+
+    Return "" if the input lacks the Secret, its certificate or its key.
+    """
     secret = neighbours.named.get(("Secret", source.text()))
     entries = data_of(secret) if secret else {}
     present = [entries[key] for key in ("tls.crt", "tls.key") if key in entries]

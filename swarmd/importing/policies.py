@@ -1,7 +1,9 @@
 """Translates the Kubernetes objects that apply to other workloads, or says what replaces them.
 
-A field's `.kept()`, `.to()` and `.left_out()` only write its line in the import's report (see
-`fields`).
+The input is read through `Field` objects.  Their methods `.kept()`, `.to()` and `.left_out()`
+convert nothing: they record in the import's report what became of the field (see `fields`).  A
+*step* is an instruction to the user, printed at the top of the stack file.  `inert` makes text from
+the input safe to paste into a shell.
 """
 
 from collections.abc import Sequence
