@@ -52,7 +52,8 @@ class Field:
     """A value in a document.  An absent or null field is false, and so are its children.
 
     `text`, `number` and the other getters raise InvalidArgumentError for a value of the wrong type.
-    Errors and the report name a field by its path and never quote its value, which may be a password.
+    Errors and the report name a field by its path and never quote its value, which may be a
+    password.
     """
 
     def __init__(self, value: Any, origin: str, path: str = "") -> None:

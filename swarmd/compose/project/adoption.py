@@ -1,4 +1,10 @@
-"""Decides what becomes of the anonymous volumes that deployed tasks have, and says what starts empty."""
+"""Decides what becomes of deployed tasks' anonymous volumes, and says which volumes start empty.
+
+A new task would get a new, empty anonymous volume.  An *adoption* prevents that: it moves the files
+of the old task's volume into a named volume.  If no new task is to mount the files, they are *set
+aside* as a volume `NAME-before-TIME`.  A *slot* is one replica of a service, and its *home* is the
+node that has its volumes.  A node is *silent* if it did not answer the request for its volumes.
+"""
 
 from collections.abc import Collection, Iterator, Sequence
 from typing import NamedTuple
@@ -64,8 +70,8 @@ def list_task_volumes(swarm: Swarm) -> Iterator[TaskVolume]:
 def plan_adoptions(specs: StackSpecs, swarm: Swarm, chosen: Collection[str]) -> list[Adoption]:
     """Return an adoption for each anonymous volume of the `chosen` services.
 
-    `specs` have the new mounts.  A named volume that exists already wins, because the anonymous one
-    is then only what a rollback has started empty.
+    `specs` have the new mounts.  If the named volume exists already, its files are kept, because the
+    anonymous volume is then only one that started empty after a rollback.
     """
     services = specs.services
     adoptions: dict[tuple[str, str], Adoption] = {}
@@ -152,7 +158,7 @@ def describe_empty_volumes(
 
 
 def describe_former_name(specs: StackSpecs, swarm: Swarm) -> Iterator[str]:
-    """Yield a line if a new project has the same volumes as one of another name that is down.
+    """Yield a line if a new project has the same volumes as another project that is down.
 
     A project is named after its folder, so a renamed folder starts empty, as it does under Compose.
     """

@@ -411,7 +411,7 @@ class _Decider:
         return tree.path != root.path and is_expected
 
     def _awaits_writer(self, tree: Tree) -> bool:
-        """Return whether each service that mounts the path depends on a writer of an outer folder."""
+        """Return whether all of the path's services depend on a writer of an outer folder."""
         return all(
             any(not outer.writers.isdisjoint(awaited) for outer in tree.list_outer())
             for awaited in (self._list_dependencies(use.name) for use in tree.uses)

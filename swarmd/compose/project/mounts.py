@@ -163,8 +163,8 @@ def find_uses(loaded: Loaded) -> dict[str, list[Use]]:
 def find_all_uses(loaded: Loaded) -> dict[str, list[Use]]:
     """Return the mounts of each path of the client's machine, including those in `BIND_KEY`.
 
-    A path in the project's folder is left out once it is known to be on a node (`is_on_node`), unless
-    it is written as a relative path.
+    A path in the project's folder is left out once it is known to be on a node (`is_on_node`),
+    unless it is written as a relative path.
     """
     paths: dict[str, list[Use]] = {}
     folder = posixpath.normpath(loaded.folder)

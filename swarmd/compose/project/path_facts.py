@@ -222,7 +222,7 @@ class PathFacts:
     def find_former_subpath(self, tree: Tree, root: Tree) -> tuple[Use, str] | None:
         """Return a mount at whose target a deployed service writes to another part of the volume.
 
-        The second value is the subpath that the service writes to.  It is empty for the whole volume.
+        The second value is the subpath that the service writes to, or "" for the whole volume.
         """
         volume, subpath = self.locate(tree, root)
         for use in tree.uses:

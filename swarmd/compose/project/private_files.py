@@ -1,7 +1,7 @@
 """Turns a config into a secret if its file is private.
 
-A file is *private* if it holds variables that must be kept secret.  Anybody who may inspect a
-config can read its data, which is not so for a secret.
+A file is *private* if it is the `.env` that holds the variables which were given to the project.
+Anybody who may inspect a config can read its data, which is not so for a secret.
 """
 
 import copy

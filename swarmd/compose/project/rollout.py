@@ -1,4 +1,9 @@
-"""Adds the labels with which `swarmd up` makes a project's updates safe.  They replace no task."""
+"""Adds the labels with which `swarmd up` makes a project's updates safe.
+
+Each such label is a *safeguard*, such as rolling back a failed update.  They are labels of the
+service and not of its containers, so adding them replaces no task.  The *plan* is the list of
+changes that `swarmd up` prints.
+"""
 
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
@@ -34,8 +39,9 @@ _PLAN_TEXTS = {
 def add_safeguards(specs: StackSpecs, policies: Mapping[str, PullPolicy]) -> StackSpecs:
     """Return the specs with each safeguard's label, unless the files set that label themselves."""
     services = specs.services
-    # These services share their network namespace.  The server behind their port may be the service
-    # that joins it, which starts only after them, so they must not wait for the port.
+    # An owner is a service whose network namespace another service joins.  The joining service may
+    # be what listens on the owner's port, and it starts after the owner.  So an owner must not wait
+    # for its port.
     network_owners = {_get_container_labels(spec).get(NETWORK_OF) for spec in services.values()}
     guarded: dict[str, api.ServiceSpec] = {}
     for name, spec in services.items():

@@ -1,4 +1,9 @@
-"""Gives a project's services the replicas, the node and the labels that `swarmd up` asks for."""
+"""Gives a project's services the replicas, the node and the labels that `swarmd up` asks for.
+
+Most functions return a changed copy of `loaded`, the project's merged files.  `swarm` has the nodes
+and the project's deployed services.  A service is *pinned* to a node by a placement constraint, and
+its *home* is the node that has its data.
+"""
 
 import copy
 import ipaddress
@@ -80,7 +85,7 @@ def add_compose_labels(loaded: Loaded) -> Loaded:
 
 
 def drop_optional_waits(loaded: Loaded) -> Loaded:
-    """Drop the optional dependencies, with a note on each, for managers that would refuse them."""
+    """Drop the optional dependencies, with a note, because older managers would refuse them."""
     loaded = _copy_model(loaded)
     notes = list(loaded.notes)
     for name, service in loaded.model["services"].items():
@@ -97,7 +102,10 @@ def drop_optional_waits(loaded: Loaded) -> Loaded:
 
 
 def add_domain_names(loaded: Loaded, level: int) -> Loaded:
-    """Turn each `domainname` into its label, or into a note if managers of that level would refuse it."""
+    """Turn each `domainname` into a label.  Add a note instead if the managers would refuse it.
+
+    `level` is the managers' feature level, which rises with the version of swarmd.
+    """
     loaded = _copy_model(loaded)
     notes = list(loaded.notes)
     for name, service in loaded.model["services"].items():
@@ -116,7 +124,7 @@ def add_domain_names(loaded: Loaded, level: int) -> Loaded:
 
 
 def choose_nodes(loaded: Loaded, stack: str, swarm: Swarm, node: str | None) -> dict[str, str]:
-    """Return the hostname to which each service is pinned: `node`, or by default its earlier one.
+    """Return the hostname to which each service is pinned: `node`, or else its earlier pin.
 
     Raises InvalidArgumentError unless exactly one node has that name.
     """
@@ -229,7 +237,7 @@ def pin_services(loaded: Loaded, swarm: Swarm, hostnames: Mapping[str, str]) -> 
 def check_data_nodes(
     services: Mapping[str, api.ServiceSpec], groups: Sequence[Group], swarm: Swarm
 ) -> None:
-    """Raises PreconditionError if `--node` would part a service from its data."""
+    """Raises PreconditionError if `--node` would move a service away from its data."""
     for group in groups:
         home = swarm.names({group.node_id}) if group.node_id else ""
         for name in sorted(services.keys() & group.services):
