@@ -244,8 +244,8 @@ def _withdraw_all_clear(root: Problem, effect: Problem) -> Problem:
 def _raise_severity(root: Problem, effect: Problem) -> Problem:
     """Give the root problem its effect's severity and urgency.
 
-    Some root problems, such as a drained node, have no grace time and so notify nobody.  Once such a
-    problem has an effect, receivers are notified of it too.
+    Some root problems, such as a drained node, have a `grace` of None and notify nobody.  Once such
+    a problem has an effect, receivers are notified of it too.
     """
     severity = Severity.CRITICAL if effect.severity is Severity.CRITICAL else root.severity
     if effect.grace == IMMEDIATE:

@@ -48,7 +48,7 @@ def find_mirror_problems(
 ) -> Iterator[Problem]:
     """Yield the problems of pools and mirrors.
 
-    A late mirror is not reported while its home is away, unless the slot still accepts writes there.
+    A late mirror is not reported while its home is away, unless the slot still accepts writes.
     """
     yield from (
         _describe_pool(view, item) for item in reported if item.fault.kind == FaultKind.POOL

@@ -61,8 +61,8 @@ class Survey:
     async def measure(self, *, force: bool = False) -> None:
         """Ask the nodes about their disks and writers, unless that was done lately.
 
-        A concurrent caller waits for the answers too.  Otherwise it would see no facts, and conclude
-        that the problems are over.
+        A concurrent caller waits for the answers too.  Otherwise it would see no facts, and
+        conclude that the problems are over.
         """
         clock = asyncio.get_running_loop().time
         async with self._measuring:

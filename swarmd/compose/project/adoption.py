@@ -70,8 +70,8 @@ def list_task_volumes(swarm: Swarm) -> Iterator[TaskVolume]:
 def plan_adoptions(specs: StackSpecs, swarm: Swarm, chosen: Collection[str]) -> list[Adoption]:
     """Return an adoption for each anonymous volume of the `chosen` services.
 
-    `specs` have the new mounts.  If the named volume exists already, its files are kept, because the
-    anonymous volume is then only one that started empty after a rollback.
+    `specs` have the new mounts.  If the named volume exists already, its files are kept, because
+    the anonymous volume is then only one that started empty after a rollback.
     """
     services = specs.services
     adoptions: dict[tuple[str, str], Adoption] = {}

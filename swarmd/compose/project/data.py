@@ -1,9 +1,9 @@
 """Keeps a project's services with their data, and with one another where they share it.
 
 The services that share a local volume or a directory of the node form a *group*.  All members get
-the same label `swarmd.shared-home`, so they run on one node, the group's *home*.  The leader chooses
-that node (see `model.storage.home_choice`).  This module asks the leader for its choice, and
-explains to the user why no node fits if the leader refuses.
+the same label `swarmd.shared-home`, so they run on one node, the group's *home*.  The leader
+chooses that node (see `model.storage.home_choice`).  This module asks the leader for its choice,
+and explains to the user why no node fits if the leader refuses.
 """
 
 import posixpath
