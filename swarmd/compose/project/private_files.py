@@ -1,4 +1,8 @@
-"""Uploads a file as a secret, although the project's files would make it a config."""
+"""Turns a config into a secret if its file is private.
+
+A file is *private* if it is the `.env` that holds the variables which were given to the project.
+Anybody who may inspect a config can read its data, which is not so for a secret.
+"""
 
 import copy
 import posixpath
